@@ -1,1 +1,1 @@
-"""What a request says: who calls, what they may do, parameters, ETags and revisions."""
+"""Request parsing: authentication, permissions, parameters, ETags and revisions."""

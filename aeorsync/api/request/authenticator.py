@@ -1,25 +1,25 @@
-"""Identifies the caller of a request, and checks that the caller may use the endpoint.
+"""Authenticates the caller of a request and checks access to the endpoint.
 
-    no bearer                                               401
-    a token that is forged, expired or of another cluster   401
-    a key that is revoked, expired or unknown               401
-    a token of scope ``sync`` outside /sync                 403
-    not root where root is needed                           403
-    a key with rules where root is needed                   403
-    a node that was removed from the cluster                403
-    a node whose certificate was revoked                    403
-    a browser's cookie, but sent by another page            403; 401 for reads
-    auth disabled, called from another machine              403
-    auth disabled, called from this machine                 root; on /sync a peer
+    no bearer token                                          401
+    a token that is forged, expired or from another cluster  401
+    a key that is revoked, expired or unknown                401
+    a token of scope ``sync`` outside /sync                  403
+    not root where root is required                          403
+    a key with rules where root is required                  403
+    a node that was removed from the cluster                 403
+    a node whose certificate was revoked                     403
+    the console's cookie, sent by another page               403; 401 for reads
+    auth disabled, called from another machine               403
+    auth disabled, called from this machine                  root; on /sync a peer
 
-The bearer is a token or the API key itself. It may come as the password of HTTP Basic or, except
-where a tree is synced, as ``?token=``. Where none is sent, the cookie of the console counts, but
-never for joining. In any case, the record of the key says what the caller may do to which paths,
-and `api.request.permissions` enforces it. A token that names no key and is not root's allows
-nothing.
+The bearer token is an access token or the API key itself. It may also be sent as the HTTP Basic
+password or, except on sync endpoints, as ``?token=``. Without one, the console's cookie is
+accepted, but never for joining a cluster. In every case, the key's record defines the caller's
+permissions on each path, and `api.request.permissions` enforces them. A token that names no key
+and is not root's has no permissions.
 
-With auth disabled, only the loopback address protects the node. A web page can reach that address
-through a host name of its own, so the host in the request has to be loopback, too.
+With authentication disabled, only the loopback address protects the node. A web page can reach
+that address through its own host name, so the request's host must also be a loopback host.
 """
 
 import re
@@ -56,7 +56,7 @@ from aeorsync.storage.store.base import Change
 MAX_REMEMBERED = 1024
 _JOIN = b"/sync/join"
 _PLAIN = re.compile(r"(?:\[[0-9A-Fa-f:.]+\]|[^\[\]@:]+)(?::[0-9]*)?\Z")
-"""A host and perhaps its port, without anything else that a URL parser may skip."""
+"""Matches a host and optional port, with nothing else that a URL parser might skip."""
 NOBODY = Caller(UUID(int=(1 << 128) - 1), access=NOTHING)
 """The caller of an open endpoint."""
 
@@ -77,7 +77,7 @@ class _Known:
 
 @dataclass(slots=True)
 class _Memory:
-    """Results of earlier checks; the oldest are forgotten first."""
+    """Cached authentication results. The oldest entries are evicted first."""
 
     claims: dict[str, Claims] = field(default_factory=dict)
     keys: dict[UUID | bytes, _Known] = field(default_factory=dict)
@@ -86,10 +86,10 @@ class _Memory:
 
 
 class Authenticator:
-    """Identifies callers, and remembers verified tokens and key records.
+    """Authenticates callers, and caches verified tokens and key records.
 
-    *No memory outlives the truth*: the expiry of a token is checked on each request, and a key
-    record is read again as soon as anything in the system namespace has changed.
+    *The cache is never stale*: token expiry is checked on each request, and a key record is
+    reloaded after any change in the system namespace.
     """
 
     def __init__(self, node: Node, *, has_console: bool = True) -> None:
@@ -98,7 +98,7 @@ class Authenticator:
         self._memory = _Memory()
         self._age = 0
         node.repository.follow(self._notice, SYSTEM)
-        node.repository.follow_private_folders(self._notice)  # rules open their stores
+        node.repository.follow_private_folders(self._notice)  # rules also grant their stores
 
     async def caller(self, scope: Scope, access: Access) -> Caller:
         """Return the caller of a request, after checking that the caller may make it.
@@ -121,7 +121,7 @@ class Authenticator:
             run = caller_run(scope)
             if run is not None:
                 roster.twins.hear(node_id, run)
-            # An open event stream is checked again and again, though its listener may be frozen.
+            # An open event stream is rechecked periodically even if its client is frozen.
             if "recheck" not in scope:
                 self.node.member.links.note_call(node_id)
         return caller
@@ -164,7 +164,7 @@ class Authenticator:
         return caller
 
     async def _signed_in(self, scope: Scope) -> Caller:
-        """Return the caller whose browser sent the token of a login session in a cookie.
+        """Authenticate a browser by the login session token in its cookie.
 
         Raises:
             UnauthorizedError: There is no such cookie, or its session has ended.
@@ -188,7 +188,7 @@ class Authenticator:
         key_id = session.key_id
         record, caller = await self._known_key(key_id, lambda: self.node.accounts.by_id(key_id))
         if is_due(session, now):
-            chains.renew(token, record.expires_at)  # nobody waits for that
+            chains.renew(token, record.expires_at)  # runs in the background
         return replace(caller, session=token)
 
     async def _token_holder(self, token: str, *, is_sync: bool) -> Caller:
@@ -206,7 +206,7 @@ class Authenticator:
         return replace(caller, is_peer=True) if is_peer else caller
 
     async def _key_holder(self, scope: Scope, text: str) -> Caller:
-        """Return the caller who sent an API key. Wrong keys count as failed logins."""
+        """Authenticate an API key. An invalid key counts as a failed login."""
         name = api_keys.digest(text)
         try:
             _, caller = await self._known_key(name, lambda: self.node.accounts.find(text))
@@ -218,7 +218,7 @@ class Authenticator:
     async def _known_key(
         self, name: UUID | bytes, find: Callable[[], KeyRecord | None]
     ) -> tuple[KeyRecord, Caller]:
-        """Return the record of a key that is valid now, and its holder."""
+        """Return the record of a currently valid key, and the corresponding caller."""
         known = self._memory.keys.get(name)
         if known is None or known.age != self._age:
             known = await bridge.run(self._look_up, self._age, find)
@@ -278,9 +278,9 @@ def query_token(query: bytes) -> str | None:
 
 
 def _bearer(scope: Scope, *, in_query: bool) -> str | None:
-    """Return the bearer of a request; None if there is none.
+    """Return the bearer token of a request, or None.
 
-    A header that holds none is refused.
+    An Authorization header without a usable token is rejected.
     """
     header: bytes | None = None
     for name, value in scope["headers"]:
@@ -306,7 +306,7 @@ def _no_bearer() -> UnauthorizedError:
 
 
 def _check_local(scope: Scope) -> None:
-    """Refuse a request that a web page of another machine may have sent."""
+    """Reject a request that may come from a web page served by another machine."""
     fields = scope["headers"]
     hosts = [f"//{value.decode('latin-1')}" for name, value in fields if name == b"host"]
     origins = [value.decode("latin-1") for name, value in fields if name == b"origin"]

@@ -1,12 +1,12 @@
-"""Lets the clients of all endpoints wait for other nodes, by the same headers.
+"""Implements the consistency headers, with which a client waits for other nodes.
 
-    X-Consistency    how many nodes must hold a change before it is answered; `consistency=` in the
-                     URL means the same, and where neither is given, the node's setting counts
-    X-Ack-Timeout    seconds that this may take
-    X-Read           `quorum`: first take over what a majority of the nodes has
+    X-Consistency    how many nodes must store a change before the response is sent. The query
+                     parameter `consistency` is equivalent. The default is the node's setting.
+    X-Ack-Timeout    maximum wait in seconds
+    X-Read           `quorum`: catch up with a majority of the nodes before reading
 
-A change is refused before its body is read if too few nodes can be reached. A repeated request
-gets its first answer, and waits again for the nodes that were missing.
+If too few nodes are reachable, a write is rejected before its body is read. A retry receives the
+original response, after waiting again for the nodes that had not acknowledged it.
 """
 
 from collections.abc import AsyncIterator
@@ -26,32 +26,32 @@ from aeorsync.wire.limits import MAX_ACK_TIMEOUT_S
 
 
 class Confirmation:
-    """What the client of one change waits for; nothing at the level `eventual`."""
+    """Waits for other nodes to acknowledge a write. Does not wait at level `eventual`."""
 
     def __init__(
         self, call: Call, writer: WaitingWriter | None = None, timeout_s: float = 0
     ) -> None:
         self._call = call
-        self.writer = writer  # sees what the request commits; None if nobody waits for other nodes
+        self.writer = writer  # tracks the request's commits; None if no wait is needed
         self._timeout_s = timeout_s
 
     async def repeated(self, before: AnsweredError) -> Response:
-        """Return the first answer of a change that was carried out before.
+        """Return the original response to a write that has already been executed.
 
-        If another node did that, this one first gets the change from it.
+        If another node executed the write, this node first pulls the change from it.
         """
         if self.writer is not None:
             if before.address is not None:
                 await self._call.node.member.guarantees.pull_from(before.address)
-            # It was made somewhere before this point of the feed.
+            # The change is at or before this position in the feed.
             self.writer.note(self._call.node.repository.head.seq)
         return before.response
 
     async def confirmed(self, response: Response) -> Response:
-        """Return the answer once enough nodes hold the change.
+        """Return the response once enough nodes have stored the change.
 
         Raises:
-            UnconfirmedError: The time is over.
+            UnconfirmedError: The timeout expired.
         """
         if self.writer is not None and self.writer.seq and self.writer.level != "eventual":
             writers = self._call.node.member.guarantees.writers
@@ -64,10 +64,10 @@ class Confirmation:
 async def confirming(
     call: Call, endpoint: Endpoint, asked: IdempotentRequest
 ) -> AsyncIterator[Confirmation]:
-    """Yield what the client of a change waits for.
+    """Yield the `Confirmation` for the consistency level of a write.
 
     Raises:
-        QuorumError: Too few nodes can be reached; nothing was changed.
+        QuorumError: Too few nodes are reachable. Nothing was changed.
     """
     if endpoint.is_local:
         yield Confirmation(call)
@@ -76,7 +76,7 @@ async def confirming(
     level, timeout_s = _level(call), _timeout(call, guarantees)
     path = None
     if endpoint.path.endswith("{path:path}"):
-        with suppress(AeorError):  # the handler refuses it, and says why
+        with suppress(AeorError):  # the handler rejects an invalid path with a specific error
             path = call.path
     is_about_files = endpoint.sees is not Revisions.ANYTHING
     writer = await guarantees.begin(level, path, asked.may_be_done, is_about_files=is_about_files)
@@ -91,10 +91,11 @@ async def confirming(
 
 @asynccontextmanager
 async def reading(call: Call) -> AsyncIterator[None]:
-    """Let the code in this block read what a majority of the nodes has, if the client wants that.
+    """Make the enclosed code a quorum read, if the client requested one.
 
-    The client gets it once a majority has it, too. That must come last: what was written here in
-    the meantime may have been read, and other nodes may not have it.
+    The node first catches up with a majority. After the read, it waits until a majority has its
+    data. That step must come last, because the read may have seen recent local writes that other
+    nodes do not have yet.
     """
     wish = call.request.headers.get(READ, "local").strip().lower()
     if wish == "local":
@@ -111,7 +112,7 @@ async def reading(call: Call) -> AsyncIterator[None]:
     refusal: AeorError | None = None
     try:
         yield
-    except AeorError as error:  # that there is no such file is an answer as well
+    except AeorError as error:  # "not found" is also a read result
         refusal = error
     await guarantees.spread(path, timeout_s)
     if refusal is not None:

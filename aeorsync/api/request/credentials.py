@@ -1,25 +1,25 @@
-"""Reads what a request says of its sender; `api.request.authenticator` decides whether it is true.
+"""Extracts credentials from a request. `api.request.authenticator` verifies them.
 
-*A browser* that is signed in to the console sends a cookie with the token of its login session
-(`core.auth.refresh_tokens`). No script can read it (``HttpOnly``), and its name has the port,
-since cookies ignore ports. Browsers send cookies by themselves, so one counts only if no other
-site made the browser send it:
+*A browser* that is signed in to the console sends a cookie with its login session token
+(`core.auth.refresh_tokens`). Scripts cannot read the cookie (``HttpOnly``). Its name includes the
+port, because cookies are not scoped by port. Browsers send cookies automatically, so the cookie is
+accepted only if no other site triggered the request:
 
     another site                  ``SameSite=Strict``: the browser sends no cookie
-    another port of this host     the same site to browsers, which then send the cookie; but
-                                  ``Sec-Fetch-Site`` or ``Origin`` tell
-    this node's own files         opened in a sandbox, which is another site
+    another port of this host     browsers treat it as the same site and send the cookie, but
+                                  ``Sec-Fetch-Site`` or ``Origin`` reveals the difference
+    this node's own files         opened in a sandbox, which counts as another site
 
-*A program* may use HTTP Basic, as `curl -u :$KEY` does: any user name, and a bearer as password.
-Some send it only after they were asked. Browsers would then open a login window over the console,
-so they are not asked. One that got the password all the same adds it to every request, so it is
-checked like a cookie.
+*A program* may use HTTP Basic, as `curl -u :$KEY` does, with any user name and a bearer token as
+the password. Some programs send it only after a challenge. Browsers receive no Basic challenge,
+because they would show a login dialog over the console. A browser that has the password anyway
+adds it to every request, so Basic credentials are checked like a cookie.
 
-*WebDAV clients* know nothing but passwords, and some call themselves what browsers do. So below
-`DAV` everybody is asked for one, and for nothing else. Pages of other origins may send it there:
-what they could change needs a method for which browsers first ask the node (`api.web.cors`).
+*WebDAV clients* support only passwords, and some use a browser's user agent. Under `DAV`, every
+client therefore receives only the Basic challenge. Pages of other origins may send the password
+there, because every write uses a method that requires a CORS preflight (`api.web.cors`).
 
-*Another node* states its id, its run and the serial of its certificate.
+*Another node* sends its id, its run id and the serial number of its certificate.
 """
 
 import binascii
@@ -34,23 +34,24 @@ from aeorsync.errors import BadRequestError, DeniedError, UnauthorizedError
 from aeorsync.wire.headers import CERTIFICATE_HEADER, FROM_HEADER, RUN_HEADER
 
 COOKIE_LIFE_S: Final = 400 * 86_400
-"""As long as browsers keep a cookie at most. The node decides when the session ends."""
+"""The maximum cookie lifetime that browsers allow. The node decides when the session ends."""
 _SAFE: Final = ("GET", "HEAD")
 _VISIT: Final = b"document"
-"""What a person opens as a page of its own: by a link, a bookmark or the address bar."""
+"""Fetch destination of a top-level navigation: a link, a bookmark or the address bar."""
 _PARTS: Final = frozenset(
     {b"script", b"style", b"worker", b"sharedworker", b"serviceworker", b"audioworklet"}
 )
-"""What acts with the rights of a page. The console's own are open; files must never be that."""
+"""Fetch destinations that run with a page's privileges. Stored files must never be loaded this
+way. The console's own assets need no authentication."""
 _PORTS: Final = {"http": 80, "https": 443}
 
 
 DAV: Final = b"/dav/"
-"""How the paths of WebDAV begin."""
+"""The prefix of WebDAV paths."""
 _TOKEN: Final = (b"www-authenticate", b"Bearer")
 _PASSWORD: Final = (b"www-authenticate", b'Basic realm="aeorsync"')
 _BROWSER: Final = b"mozilla/"
-"""How all browsers begin their name."""
+"""The prefix of every browser's user agent."""
 
 
 MAX_HOSTS = 50
@@ -63,7 +64,7 @@ _MAX_ID = len(str(1 << 63))
 
 
 def print_cookie(scope: Scope, token: str) -> str:
-    """Return the ``Set-Cookie`` header that keeps a token; an empty token ends the cookie."""
+    """Return the ``Set-Cookie`` value that stores a token. An empty token clears the cookie."""
     name, life = _cookie_name(scope), COOKIE_LIFE_S if token else 0
     secure = "; Secure" if _scheme(scope) == "https" else ""
     return f"{name}={token}; Path=/; Max-Age={life}; HttpOnly; SameSite=Strict{secure}"
@@ -81,9 +82,9 @@ def find_token(scope: Scope) -> str | None:
 
 
 def require_own_page(scope: Scope, *, or_program: bool = False) -> None:
-    """Refuse a request with a cookie that another page than the console may have caused.
+    """Reject a request with a cookie if a page other than the console may have sent it.
 
-    With ``or_program`` it may also come from a program, which has no page.
+    With ``or_program``, requests that come from no page at all are also allowed.
     """
     if scope["method"] not in _SAFE:
         is_own = _is_own(scope)
@@ -97,13 +98,13 @@ def require_own_page(scope: Scope, *, or_program: bool = False) -> None:
 
 
 def refuse_parts(scope: Scope) -> None:
-    """Refuse to make a file a part of a page, such as a script."""
+    """Reject a request that loads a file as an active part of a page, such as a script."""
     if dict(scope["headers"]).get(b"sec-fetch-dest", b"") in _PARTS:
         raise _not_for_this()
 
 
 def refuse_other_pages(scope: Scope) -> None:
-    """Refuse what signs a browser in or out for another site; programs sign in as they like."""
+    """Reject a sign-in or sign-out triggered by another site. Programs are not restricted."""
     if scope["method"] not in _SAFE and _is_own(scope) is False:
         raise _refusal()
 
@@ -120,7 +121,7 @@ def _refusal() -> DeniedError:
 
 
 def base_url(scope: Scope) -> str:
-    """Return the URL at which the browser reaches this node, without a slash at its end."""
+    """Return the URL at which the browser reaches this node, without a trailing slash."""
     host = dict(scope["headers"]).get(b"host", b"").decode("latin-1")
     return f"{_scheme(scope)}://{host}"
 
@@ -154,7 +155,7 @@ def _split(url: bytes) -> SplitResult | None:
 
 
 def _scheme(scope: Scope) -> str:
-    """Return the scheme of the URL that the browser asked for, as far as proxies tell."""
+    """Return the scheme of the URL that the browser requested, as reported by any proxy."""
     scheme: str = scope.get("scheme", "http")
     return scheme
 
@@ -182,7 +183,7 @@ def read_password(credentials: bytes) -> str:
 
 
 def challenges(scope: Scope) -> list[tuple[bytes, bytes]]:
-    """Return the headers of a refusal that say by what a caller can prove who it is."""
+    """Return the ``WWW-Authenticate`` headers for a 401 response."""
     if scope["raw_path"].startswith(DAV):
         return [_PASSWORD]
     agents = [value for name, value in scope["headers"] if name == b"user-agent"]
@@ -196,7 +197,7 @@ def is_forwarded(scope: Scope) -> bool:
 
 
 def caller_id(scope: Scope) -> int | None:
-    """Return the node id of the caller; None for a client that states none."""
+    """Return the node id of the caller, or None if it sent none."""
     for name, value in scope["headers"]:
         if name == _FROM:
             return parse_id(value.decode("latin-1"))
@@ -204,7 +205,7 @@ def caller_id(scope: Scope) -> int | None:
 
 
 def caller_run(scope: Scope) -> int | None:
-    """Return the run of the calling node; None for a client that states none."""
+    """Return the run id of the calling node, or None if it sent none."""
     for name, value in scope["headers"]:
         if name == _RUN:
             text = value.decode("latin-1")
@@ -215,7 +216,7 @@ def caller_run(scope: Scope) -> int | None:
 
 
 def caller_certificate(scope: Scope) -> int | None:
-    """Return the serial of the caller's certificate; None for a caller that states none."""
+    """Return the serial number of the caller's certificate, or None if it sent none."""
     for name, value in scope["headers"]:
         if name == _CERTIFICATE:
             return parse_serial(value.decode("latin-1"))
@@ -223,7 +224,7 @@ def caller_certificate(scope: Scope) -> int | None:
 
 
 def note_host(scope: Scope, called: set[str]) -> None:
-    """Add the name or address by which a request came to those known; at most `MAX_HOSTS`."""
+    """Record the host name or address that a request used, up to `MAX_HOSTS` hosts."""
     hosts = (value for name, value in scope["headers"] if name == b"host")
     host = _HOST.match(next(hosts, b"").decode("latin-1"))
     if host and len(called) < MAX_HOSTS:
@@ -231,7 +232,7 @@ def note_host(scope: Scope, called: set[str]) -> None:
 
 
 def parse_id(text: str) -> int:
-    """Return the node id that ``text`` spells, or refuse it."""
+    """Parse a node id, raising `BadRequestError` if it is invalid."""
     if (
         not (text.isascii() and text.isdigit())
         or len(text) > _MAX_ID

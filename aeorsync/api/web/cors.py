@@ -1,16 +1,16 @@
 """Decides which web pages of other origins may call the node (CORS).
 
-    no origins configured         no CORS headers, so browsers keep pages of other origins out
-    preflight, allowed origin     204 with the allowed methods and headers: any header, since
-                                  none is a credential that a browser adds by itself
-    preflight, other origin       403
-    call from an allowed origin   answered as always, and the page may read the answer
-    call from another origin      answered as always, but the page may not read the answer
+    no origins configured            no CORS headers, so browsers block pages of other origins
+    preflight, allowed origin        204 with the allowed methods and headers. Any header is
+                                     allowed: none is a credential that browsers add automatically
+    preflight, other origin          403
+    request from an allowed origin   handled normally, and the page may read the response
+    request from another origin      handled normally, but the page may not read the response
 
-A page of another origin is identified only by the bearer that it sends: browsers are never told to
-send credentials, and the cookie of the console counts only for the node's own pages. A node whose
-auth is disabled answers only pages of its own machine, whatever is allowed here
-(`api.request.authenticator`).
+A page of another origin is authenticated only by the bearer token that it sends. Browsers are
+never told to send credentials, and the console's cookie is accepted only from the node's own
+pages. If authentication is disabled, the node serves only pages on its own machine, regardless of
+these settings (`api.request.authenticator`).
 """
 
 import re
@@ -106,13 +106,13 @@ Fields: TypeAlias = list[tuple[bytes, bytes]]
 
 @dataclass(frozen=True, slots=True)
 class Cors:
-    """The origins whose pages may call."""
+    """The CORS policy: the origins whose pages may call the node."""
 
-    # As browsers spell them, like ``https://app.example``; ``*`` for all.
+    # In the form that browsers send, such as ``https://app.example``. ``*`` allows all.
     origins: frozenset[str] = frozenset()
 
     def preflight(self, scope: Scope) -> Response | None:
-        """Answer a browser that asks whether a page may call; None for any other request."""
+        """Return the response to a CORS preflight request, or None for any other request."""
         if not self.origins or scope["method"] != "OPTIONS":
             return None
         asked = {name: value.decode("latin-1") for name, value in scope["headers"]}
@@ -135,7 +135,7 @@ class Cors:
         return Response(status_code=204, headers=fields)
 
     def fields(self, scope: Scope) -> Fields:
-        """Return the CORS headers of the answer to a request."""
+        """Return the CORS headers to add to the response to a request."""
         if not self.origins:
             return []
         fields = [(b"vary", b"Origin")]

@@ -1,16 +1,16 @@
-"""Defines an endpoint, which is one row of the route table, and the call that its handler gets.
+"""Defines `Endpoint`, a row of the route table, and `Call`, the argument of a handler.
 
     routes = Routes()
 
     @routes.add("POST", "/system/users", request=UserRequest, status=201, parameters=(ID,))
     async def make_user(call: Call) -> Json[UserReply]:
-        # The docstring; its first line is the summary of the document.
+        # The first line of the docstring becomes the OpenAPI summary.
         request = await call.body(UserRequest)
         ...
-        return answer(UserReply(...), 201)
+        return json_response(UserReply(...), 201)
 
-Routing, access checks, body checks and `GET /openapi.json` all read these rows, so the document
-always matches the server.
+Routing, access checks, body validation and `GET /openapi.json` all read the route table, so the
+OpenAPI document always matches the server.
 """
 
 from collections.abc import Awaitable, Callable
@@ -51,11 +51,11 @@ T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 Reply = TypeVar("Reply", bound=Response)
 _LONG: Final = 256 * limits.KIB
-"""Bytes of JSON from which on the event loop does not wait until it is parsed."""
+"""JSON bodies larger than this are parsed in a thread, to keep the event loop responsive."""
 
 
 class Access(Enum):
-    """Which callers may use an endpoint. Peers may use those for root under /sync, too."""
+    """The callers that may use an endpoint. Peers may also use root endpoints under /sync."""
 
     OPEN = "everybody, without a bearer"
     GUEST = "everybody, but no pages of other origins"
@@ -75,7 +75,7 @@ class Revisions(Enum):
 
 @dataclass(frozen=True, slots=True, eq=False)  # each request looks for some in a tuple
 class Parameter:
-    """One query parameter or request header, for the document."""
+    """A query parameter or header, as described in the OpenAPI document."""
 
     name: str
     schema: dict[str, Any]
@@ -85,21 +85,21 @@ class Parameter:
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One request on its way through a handler."""
+    """The context of one request, which is passed to its handler."""
 
     request: Request
     node: Node
     caller: Caller
-    share: Share  # the memory that the request holds until its answer is sent
-    # The request as one that the client may repeat; None for an endpoint without `ID`.
+    share: Share  # the memory reserved for the request until its response is sent
+    # The idempotency state of the request. None for an endpoint without `ID`.
     asked: IdempotentRequest | None = None
-    intent: Intent = OURS  # what goes with all that the request changes; `commit` adds the answer
+    intent: Intent = OURS  # metadata for all changes of the request; `commit` adds the response
 
     @property
     def path(self) -> TreePath:
-        """The tree path in the URL, which follows the prefix of the route; decoded once.
+        """The tree path that follows the route prefix in the URL, decoded once.
 
-        One in the system namespace raises `NotFoundError`.
+        A path in the system namespace raises `NotFoundError`.
         """
         return paths.parse(self.raw_path)
 
@@ -112,27 +112,27 @@ class Call:
 
     @property
     def is_from_node(self) -> bool:
-        """Whether another node sent the request. It may be newer, and send unknown fields."""
+        """Whether another node sent the request. A newer node may send unknown fields."""
         # Where auth is disabled, every caller on /sync counts as a peer.
         is_peer = self.caller.is_peer and not self.node.is_open
         return is_peer or FROM_HEADER in self.request.headers
 
     def headers(self) -> dict[bytes, bytes]:
-        """Return the header fields that the endpoint declares, by their names in lower case."""
+        """Return the request headers that the endpoint declares, by lowercase name."""
         return dict(self.request.scope["headers"])
 
     def add_to_digest(self, data: bytes | bytearray) -> None:
-        """Add a part of the body, or its hash, to what identifies a repeated request."""
+        """Add part of the body, or its hash, to the digest that identifies a retry."""
         if self.asked is not None:
             self.asked.add_to_digest(data)
 
     async def stop_if_repeated(self) -> None:
-        """Begin the work once the whole body has arrived; `bytes` calls this itself."""
+        """Stop if the request is a retry. Call this after reading the body, as `bytes` does."""
         if self.asked is not None:
             await self.asked.stop_if_repeated()
 
     async def body(self, shape: type[T], limit: int = limits.MAX_JSON) -> T:
-        """Read the JSON body as ``shape``; it may have ``limit`` bytes."""
+        """Read a JSON body of at most ``limit`` bytes and decode it as ``shape``."""
         data = await self.bytes(limit)
         self.share.take_parsed(data)
         if len(data) > _LONG:
@@ -140,18 +140,18 @@ class Call:
         return self.parse(data, shape)
 
     async def in_turn(self, work: Callable[[], T]) -> T:
-        """Run long work in a thread, in its turn, until the client leaves; after the body."""
+        """Queue slow work for a thread, until the client disconnects. Read the body first."""
         return await self.node.limits.walks.run(work, self.share.owner, self.request.receive)
 
     def parse(self, data: bytes, shape: type[T]) -> T:
-        """Read JSON that came with the request; see `json_body.parse_body`."""
+        """Decode JSON that came with the request; see `json_body.parse_body`."""
         return parse_body(data, shape, is_lenient=self.is_from_node)
 
     async def bytes(self, limit: int, take: Callable[[int], object] | None = None) -> bytes:
-        """Read the whole body, of at most ``limit`` bytes.
+        """Read the whole body, which may have at most ``limit`` bytes.
 
-        ``take`` gets the length of each piece before it is kept, and raises to refuse it. By
-        default the piece is taken from `share`.
+        ``take`` is called with the length of each piece before the piece is buffered, and raises
+        to reject it. By default, the memory is reserved from `share`.
         """
         stated = self.request.headers.get("content-length", "")
         if stated.isdecimal() and int(stated) > limit:
@@ -177,15 +177,15 @@ class Call:
         *,
         blocks: bool = False,
     ) -> Reply:
-        """Have the writer thread make a change, wait for it, and return the answer.
+        """Run a change in the writer thread, wait for it, and return the response.
 
-        The answer is stored with the change where the client may repeat the request.
+        If the request has an idempotency key, the response is stored in the same commit.
 
         Args:
-            begin: Hands the operation to the writer thread, with what goes with it.
-            reply: Makes the answer from the result of the operation. It may be called more than
-                once, and also in the writer thread.
-            blocks: Whether ``begin`` takes a while and needs a thread.
+            begin: Submits the operation to the writer thread, with the given intent.
+            reply: Builds the response from the result of the operation. It may be called more than
+                once, including in the writer thread.
+            blocks: Whether ``begin`` is slow and must run in a thread.
         """
         kept = None if self.asked is None else self.asked.keeping(reply)
         intent = msgspec.structs.replace(self.intent, answer=kept)
@@ -209,11 +209,11 @@ _GENERAL = frozenset(
         ),
     }
 )
-"""Headers that every handler gets: those that describe the bodies, and those of calling nodes."""
+"""Headers passed to every handler: those about bodies, and those that peers send."""
 
 
 class Json(Response, Generic[T_co]):
-    """A JSON answer, and the type of what it says."""
+    """A JSON response, parameterized by the type of its body."""
 
 
 Handler = Callable[[Call], Awaitable[Response]]
@@ -225,39 +225,39 @@ class Endpoint:
     """One row of the route table."""
 
     method: str
-    # Route; ``{path:path}`` at its end takes a whole tree path, ``{folder:path}/`` one that ends
-    # in a slash, ``{name}`` one segment.
+    # The route. A final ``{path:path}`` matches a whole tree path, ``{folder:path}/`` matches a
+    # tree path that ends in a slash, and ``{name}`` matches one segment.
     path: str
     handler: Handler
-    summary: str  # one sentence for the document
+    summary: str  # one sentence for the OpenAPI document
     access: Access = Access.ROOT
-    request: Any = None  # type that checks the JSON body; None when there is none, or it is raw
-    reply: Any = None  # type of the JSON answer, or several; None when it is raw
-    status: int = 200  # status of success
-    # Errors that it may raise, beside those of every endpoint.
+    request: Any = None  # type of the JSON body; None if there is no body or it is raw
+    reply: Any = None  # type or types of the JSON response; None if the response is raw
+    status: int = 200  # status code on success
+    # Errors that the handler may raise, in addition to those common to all endpoints.
     errors: tuple[type[AeorError], ...] = ()
-    # Query parameters and headers that it reads; it never gets others.
+    # Query parameters and headers that the handler reads. It never receives others.
     parameters: tuple[Parameter, ...] = field(default=())
-    needs_ready: bool = True  # whether it answers 503 while the node is still starting
+    needs_ready: bool = True  # whether it returns 503 while the node is starting
     takes_bytes: bool = False  # whether the body of the request is a file
-    parts: tuple[Any, ...] = ()  # further types that the document has to describe
-    may_be_empty: bool = False  # whether the JSON body may be left out
-    # Media types of the answer that are not ``reply``; ``*/*`` for those of files.
+    parts: tuple[Any, ...] = ()  # additional types for the OpenAPI document to describe
+    may_be_empty: bool = False  # whether the JSON body is optional
+    # Response media types other than that of ``reply``. ``*/*`` stands for those of files.
     media: tuple[str, ...] = ()
-    also: tuple[int, ...] = ()  # other statuses of success
+    also: tuple[int, ...] = ()  # additional status codes on success
     sees: Revisions = Revisions.ANYTHING  # which revisions of the tree it serves
-    # Whether unknown query parameters are ignored: monitors add their own, and the answer is the
-    # same for every caller.
+    # Whether unknown query parameters are ignored. Monitoring tools add their own, and the
+    # response is the same for every caller.
     is_watched: bool = False
-    # Whether web pages listen to it; their `EventSource` gives up when refused.
+    # Whether web pages subscribe to it. An `EventSource` does not reconnect after an error.
     is_for_pages: bool = False
-    tells: tuple[Parameter, ...] = ()  # headers of a success, beside those of every answer
-    # A query parameter without which the row does not fit; empty if it always does.
+    tells: tuple[Parameter, ...] = ()  # additional headers of a successful response
+    # A query parameter that must be present for the route to match. Empty if there is none.
     needs: str = ""
-    is_local: bool = False  # whether what it changes concerns only this node, and goes to no other
-    # Whether the OpenAPI document has it: that knows no methods of WebDAV.
+    is_local: bool = False  # whether its changes stay on this node and are not replicated
+    # Whether the OpenAPI document includes it. OpenAPI does not support WebDAV methods.
     is_described: bool = True
-    # Names of the headers that its handler gets, in lower case.
+    # Lowercase names of the headers that are passed to the handler.
     heard: frozenset[bytes] = field(init=False)
 
     def __post_init__(self) -> None:
@@ -271,7 +271,7 @@ class Endpoint:
 
 
 class Options(TypedDict, total=False):
-    """What a route may say of its endpoint; see `Endpoint`."""
+    """The keyword options of `Routes.add`; see `Endpoint`."""
 
     access: Access
     request: Any
@@ -305,10 +305,10 @@ class Routes(list[Endpoint]):
         reply: object = None,
         **options: Unpack[Options],
     ) -> Callable[[Answers], Answers]:
-        """Have the function below answer an endpoint.
+        """Return a decorator that registers a function as the handler of an endpoint.
 
-        ``summary`` is by default the first line of its docstring; ``reply`` is the type of its
-        JSON answer, if it does not return `Json`.
+        ``summary`` defaults to the first line of the handler's docstring. ``reply`` is the type of
+        the JSON response, for a handler that does not return `Json`.
         """
 
         def declared(handler: Answers) -> Answers:
@@ -321,7 +321,7 @@ class Routes(list[Endpoint]):
 
 
 def _documented(returned: object) -> object:
-    """Return the type of the JSON answer of a function, or several."""
+    """Return the JSON body type, or types, named by a handler's return annotation."""
     kinds = tuple(
         get_args(one)[0] for one in (returned, *get_args(returned)) if get_origin(one) is Json
     )
@@ -335,10 +335,10 @@ ID = Parameter(
     "Id of this request, best a random UUID: sent again under it, it gets its first answer.",
     "header",
 )
-"""A parameter of each endpoint that changes something; see `api.web.idempotency`.
+"""The idempotency key of each endpoint that writes; see `api.web.idempotency`.
 
-With it come the check that the node takes changes, the author, and the wait for other nodes.
-"""
+Declaring it also enables the check that the node accepts writes, the recording of the author, and
+the wait for other nodes."""
 _LEVELS: Final = "`eventual`, `quorum`, `strong`, or a number of other nodes"
 _PATIENCE: Final = Parameter(
     ACK_TIMEOUT, {"type": "number"}, "Seconds to wait for other nodes at most.", "header"
@@ -348,7 +348,7 @@ WAITING: Final = (
     Parameter("consistency", {"type": "string"}, f"The same as `{CONSISTENCY}`."),
     _PATIENCE,
 )
-"""Parameters of each endpoint that changes what all nodes have; see `api.request.consistency`."""
+"""Parameters of each endpoint that changes replicated data; see `api.request.consistency`."""
 READING: Final = (
     Parameter(
         READ,
@@ -371,15 +371,15 @@ ETAG = Parameter(
 SNAPSHOT = Parameter("snapshot", {"type": "string"}, "Name or id of a snapshot to read.")
 
 NO_STORE: Final = {"Cache-Control": "no-store"}
-"""Headers of an answer that holds a secret."""
+"""Headers of a response that contains a secret."""
 
 _encode = msgspec.json.Encoder().encode
 
 
 async def walked(call: Call, walk: Callable[[], T]) -> Json[T]:
-    """Run a long walk of the tree, and return its result as JSON.
+    """Run a slow tree walk and return its result as JSON.
 
-    Only a few walks run at a time. The answer counts as memory of the request.
+    The number of concurrent walks is limited. The response counts toward the request's memory.
     """
     found = await call.in_turn(walk)
     reply = answer(found)
@@ -388,5 +388,5 @@ async def walked(call: Call, walk: Callable[[], T]) -> Json[T]:
 
 
 def answer(value: T, status: int = 200, headers: dict[str, str] | None = None) -> Json[T]:
-    """Return a JSON answer."""
+    """Return a JSON response."""
     return Json(_encode(value), status, headers, media_type="application/json")

@@ -1,17 +1,18 @@
-"""Lets clients repeat a write safely: a request that was carried out gets its first answer again.
+"""Makes writes safe to retry: a completed request returns its original response.
 
-A client may give a write an id (``Idempotency-Key``). If no answer arrives, the client sends the
-request again with the same id:
+A client may send an ``Idempotency-Key`` with a write. If no response arrives, the client retries
+the request with the same key:
 
-    the first request is still running    the node waits for it
-    it was carried out                    the node sends the answer of the first request
-    the id belongs to another request     422
-    it was refused, or never arrived      the node carries the request out
+    the original request is still running    the node waits for it
+    it has completed                         the node returns the original response
+    the key belongs to another request       422
+    it was rejected, or never arrived        the node executes the request
 
-The answer is stored in the same commit as the change (`IdempotentRequest.keeping`), so neither is
-ever durable alone. A request of several commits stores the result of each with it
-(`api.web.steps`). Its answer is stored afterwards (`IdempotentRequest.keep`), like that of a
-request that changes nothing in the tree.
+The response is stored in the same commit as the change (`IdempotentRequest.response_to_commit`),
+so neither is ever durable alone. A request with several commits stores each step's result in that
+step's commit (`api.web.steps`). Its response is stored afterwards
+(`IdempotentRequest.store_response`), as is the response to a request that does not change the
+tree.
 """
 
 from collections.abc import Callable, Iterable
@@ -33,26 +34,26 @@ from aeorsync.wire.headers import ACK_TIMEOUT, CONSISTENCY, ID_HEADER, REPEAT_HE
 T = TypeVar("T")
 MAX_ID: Final = 255  # characters
 _PATIENCE: Final = {CONSISTENCY, ACK_TIMEOUT}
-"""Headers that say how long to wait, not what to do: a repeat may ask for less."""
+"""Headers that only control waiting. A retry may change them, for example to wait less."""
 _ASIDE: Final = (b"token=", b"consistency=")
 
 
 class AnsweredError(Exception):
-    """The request was carried out before, so its handler stops."""
+    """Stops the handler because the request has already been executed."""
 
     def __init__(self, response: Response, address: str | None = None) -> None:
         super().__init__("it was carried out before")
         self.response = response
-        self.address = address  # where the node answers that carried it out; None for this node
+        self.address = address  # address of the node that executed it; None for this node
 
 
 class IdempotentRequest:
-    """One request that the client may repeat. Belongs to the event loop, unless said otherwise."""
+    """A request that the client may retry. Used on the event loop unless noted."""
 
     def __init__(self, node: Node, owner: bytes, scope: Scope, heard: Iterable[str]) -> None:
-        """Read the id from the headers.
+        """Read the idempotency key from the headers.
 
-        ``owner`` is `Caller.owner`; ``heard`` names the headers that the endpoint reads.
+        ``owner`` is `Caller.owner`. ``header_names`` lists the headers that the endpoint reads.
         """
         fields = dict(scope["headers"])
         self._node = node
@@ -75,21 +76,23 @@ class IdempotentRequest:
             self.add_to_digest(repr((scope["raw_path"], parts, headers)).encode())
 
     def name(self, text: str) -> None:
-        """Set the id of a request that has it elsewhere than in the header; empty for none."""
+        """Set an idempotency key that was not sent in the header. Empty means no key."""
         if text and not self._id:
             self._id, self._key = text, AnswerKey.of(self._owner, text)
 
     def add_to_digest(self, data: bytes | bytearray) -> None:
-        """Add a part of the request to its digest, which tells other requests from repeats."""
+        """Add part of the request to the digest that distinguishes retries from other requests."""
         if self._id and not self._digest:
             self._hasher.update(data)
 
     async def stop_if_repeated(self) -> None:
-        """Begin the work, once the whole request has arrived and no other with its id is running.
+        """Wait for any running request with the same key, and stop if this one is a retry.
+
+        Call this once the whole request has arrived.
 
         Raises:
-            AnsweredError: The request was carried out before.
-            ReusedIdError: Another request with this id was carried out before.
+            AlreadyExecutedError: The request has already been executed.
+            ReusedIdError: A different request with this key has already been executed.
         """
         if not self._id or self._digest:
             return
@@ -109,20 +112,20 @@ class IdempotentRequest:
         raise AnsweredError(response_of(first), address)
 
     async def may_be_done(self) -> bool:
-        """Return whether the request may have been carried out before."""
+        """Return whether the request may already have been executed."""
         if not self._id:
             return False
         return self._is_repeat or await bridge.run(find, self._node, self._key) is not None
 
     def leave(self) -> None:
-        """End the work, so that a waiting repeat goes on."""
+        """Mark the request as finished, so that a waiting retry can continue."""
         if self._digest:
             self._node.underway.leave(self._key.name)
 
     def keeping(self, reply: Callable[[T], Response]) -> KeptAnswer | None:
-        """Return the answer to commit with an operation; None if nobody may ask for it again.
+        """Return the response to store in the commit, or None if there is no idempotency key.
 
-        ``reply`` makes it from the result of the operation, in the writer thread.
+        ``reply`` builds the response from the result of the operation, in the writer thread.
         """
         if not self._digest:
             return None
@@ -135,9 +138,9 @@ class IdempotentRequest:
         return KeptAnswer(self._key.name, record, self._holds)
 
     async def keep(self, response: Response) -> None:
-        """Store the answer after the operation, unless `keeping` did so already.
+        """Store the response after the operation, unless the commit already stored it.
 
-        If that fails, the client gets the answer all the same, because the operation is done.
+        If storing fails, the client still receives the response, because the operation is done.
         """
         if self._digest and not self._is_kept:
             record = await bridge.run(self._record, response)
@@ -147,7 +150,7 @@ class IdempotentRequest:
                 await bridge.await_result(keeping)
 
     def step_key(self, label: str) -> AnswerKey | None:
-        """Return where the result of one step is kept; None if nobody may ask for it again."""
+        """Return the storage key for a step's result, or None if there is no idempotency key."""
         if not self._digest:
             return None
         return AnswerKey.of(self._owner, f"{self._id}\0{self._digest.hex()}\0{label}")
@@ -168,18 +171,18 @@ class IdempotentRequest:
 
 
 def find(node: Node, place: AnswerKey) -> Answer | None:
-    """Return the answer that this node stored under a key; None if it has none. Blocking."""
+    """Return the response that this node stored under a key, or None. Blocking."""
     record = node.repository.store.answers([place.name]).get(place.name)
     return None if record is None else place.open(record, node.wall.now_ms())
 
 
 def response_of(stored: Answer) -> Response:
-    """Return a stored answer as a response."""
+    """Convert a stored response to an HTTP response."""
     return Response(stored.body, stored.status, stored.fields)
 
 
 def _read_id(given: bytes) -> str:
-    """Return the id in a header, which may be quoted, as in the draft of the IETF."""
+    """Return the idempotency key in a header. The IETF draft allows it to be quoted."""
     text = given.decode("latin-1").strip()
     if len(text) > 1 and text[0] == text[-1] == '"':
         text = text[1:-1]

@@ -1,9 +1,9 @@
-"""Reads the JSON body of a request, and refuses fields that the node does not know.
+"""Decodes JSON request bodies and rejects unknown fields.
 
-If a misspelled field were ignored, the client would get something else than it asked for: a key
-without its rules, a link without its filters. So the types of requests forbid unknown fields, and
-the error names the field that was probably meant. Another node of the cluster may be newer and
-send fields that this node does not know yet; those are ignored.
+Ignoring a misspelled field would give the client a result that it did not request, such as a key
+without its rules or a peer connection without its filters. Request types therefore forbid unknown
+fields, and the error suggests the field that was probably meant. Unknown fields from another node
+are ignored, because that node may run a newer version.
 """
 
 import json
@@ -22,26 +22,27 @@ from aeorsync.wire.limits import KIB
 T = TypeVar("T")
 
 BY_HAND: Final = 16 * KIB
-"""Longest body, in bytes, that is searched for repeated names. Longer ones come from programs,
-which build them from tables that have each name once."""
+"""Maximum size in bytes of a body that is checked for duplicate field names. Larger bodies come
+from programs, which build them from mappings with unique keys."""
 
 
 class _Unknown(NamedTuple):
-    """A field that the type of its object does not have."""
+    """A field in a JSON object that the expected type does not define."""
 
     fields: dict[str, Any]  # the object
     name: str
-    place: str  # names of the fields around the object, each followed by a dot
+    place: str  # names of the enclosing fields, each followed by a dot
     known: list[str]  # names of the fields that the object may have
 
 
 def parse_body(data: bytes, shape: type[T], *, is_lenient: bool = False) -> T:
-    """Read JSON, in any encoding that `decode_text` knows, as ``shape``.
+    """Decode JSON as ``shape``, from any encoding that `decode_text` supports.
 
-    ``is_lenient`` ignores unknown fields, because the sender is another node.
+    ``is_lenient`` ignores unknown fields. It is set when the sender is another node.
     """
     if data[:1] == b"\0" or data[:1] > b"\x7f":
-        # JSON never begins so: an editor added a byte order mark, or used another encoding.
+        # JSON never starts with such a byte. An editor added a byte order mark or used another
+        # encoding.
         data = decode_text(data).encode()
     try:
         found = msgspec.json.decode(data, type=shape)
@@ -55,7 +56,7 @@ def parse_body(data: bytes, shape: type[T], *, is_lenient: bool = False) -> T:
 
 
 def fit(value: object, shape: type[T], place: str = "", *, is_lenient: bool = False) -> T:
-    """Convert JSON that was parsed already to ``shape``; ``place`` names the fields around it."""
+    """Convert already parsed JSON to ``shape``. ``place`` names the enclosing fields."""
     try:
         return msgspec.convert(value, shape)
     except msgspec.ValidationError as error:
@@ -70,7 +71,7 @@ def _convert_again(
     *,
     is_lenient: bool,
 ) -> T:
-    """Convert a value without its unknown fields if that is allowed, else raise the error."""
+    """Retry the conversion without unknown fields if allowed. Otherwise raise an error."""
     found = _unknown(value, inspect.type_info(shape), place)
     unknown = list(found if is_lenient else islice(found, 1))
     if unknown and is_lenient:
@@ -121,7 +122,7 @@ def _load(data: bytes, pairs: Callable[[list[tuple[str, Any]]], Any] | None = No
 
 
 def _unique_fields(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Return the object that has these fields; refuse a name with two different values."""
+    """Build an object from its fields, rejecting a name with two different values."""
     fields = dict(pairs)
     if len(fields) < len(pairs):
         for name, value in pairs:

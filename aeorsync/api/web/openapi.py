@@ -1,11 +1,11 @@
 """`GET /openapi.json`: the route table as an OpenAPI 3.1 document.
 
-The document is made from the rows that also route and check the requests. msgspec makes the
-schemas of their types, which are then completed for generators of clients:
+The document is generated from the same rows that route and validate requests. msgspec generates
+the schemas, which are then adjusted for client generators:
 
-    each field           gets its description from the docstring of its type
-    fields of answers    are required, except those that may be unset
-    fields of requests   lose their defaults: a client that leaves a field out need not know them
+    every field       gets its description from the docstring of its type
+    response fields   are required, except those that may be unset
+    request fields    lose their defaults: a client that omits a field need not know them
 """
 
 import re
@@ -49,7 +49,7 @@ _FIELDS: Final = {
     "416": "Content-Range",
     "429": "Retry-After",
 }
-"""By status: the header that such refusals have beside those of every answer."""
+"""The additional header of an error response, by status code."""
 _SCHEMES: Final = ("bearer", "basic")
 _SECURITY: Final[list[dict[str, list[str]]]] = [{one: []} for one in _SCHEMES]
 _UUID: Final = {"type": "string", "format": "uuid"}
@@ -71,7 +71,7 @@ _ATTRIBUTE: Final = re.compile(r"^ {8}(\w+): (.*(?:\n {12}.*)*)", re.MULTILINE)
 
 
 def endpoint(table: Sequence[Endpoint]) -> Endpoint:
-    """Return the endpoint that sends the document of a table, including this endpoint."""
+    """Return the endpoint that serves the OpenAPI document of a table and of itself."""
 
     @cache
     def built() -> bytes:
@@ -139,7 +139,7 @@ def _operation(row: Endpoint, kinds: dict[Any, Json]) -> Json:
 
 
 def _callers(row: Endpoint) -> str:
-    """Return in words which callers may use an endpoint."""
+    """Describe which callers may use an endpoint."""
     has_peers = row.access is Access.ROOT and row.path.startswith("/sync/")
     return f"{row.access.value} and for peers" if has_peers else f"{row.access.value}"
 
@@ -172,7 +172,7 @@ def _success(row: Endpoint, kinds: dict[Any, Json]) -> Json:
     if replies:
         content[_JSON] = {"schema": replies[0] if len(replies) == 1 else {"anyOf": replies}}
     if _ANY in row.media:
-        # Generated clients take an answer for bytes only where it is called so.
+        # Generated clients treat a response as binary only if it has this media type.
         content[_BYTES] = _RAW
     content |= dict.fromkeys((*row.media, *_named(row, "Accept")), _RAW)
     if content and row.method != "HEAD":
@@ -257,13 +257,13 @@ def _complete(schema: Json, kind: inspect.StructType, *, is_request: bool) -> No
 
 
 def _docstring(kind: type) -> tuple[str, str]:
-    """Return the two parts of a docstring: what the type is, and its attributes."""
+    """Split the docstring of a type into its description and its attributes."""
     about, _, attributes = (kind.__doc__ or "").partition("\n\n    Attributes:\n")
     return about, attributes
 
 
 def _plain(text: str) -> str:
-    """Return a docstring as one line, without the notation of Python."""
+    """Return a docstring as one line, without Python notation."""
     return re.sub(r"\bNone\b", "null", " ".join(text.split())).replace("``", "`")
 
 

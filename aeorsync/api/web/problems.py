@@ -1,7 +1,7 @@
-"""Turns exceptions into answers: every refusal is JSON with ``error`` and ``code``.
+"""Converts exceptions to error responses: JSON with ``error`` and ``code``.
 
-An `AeorError` tells the client what went wrong. Of any other exception the client learns only that
-it happened; the log has the details.
+The message of an `AeorError` is sent to the client. Any other exception produces a generic error,
+and its details go to the log.
 """
 
 import errno
@@ -25,13 +25,13 @@ from aeorsync.errors import (
 from aeorsync.wire.headers import print_no_range
 
 SILENT = "is_silent"
-"""Is true in the scope of a request whose body the server has given up waiting for."""
+"""Key in the ASGI scope that is true if the server timed out waiting for the body."""
 _NO_FILES = {errno.EMFILE, errno.ENFILE}
 _INTERNAL = Problem("Something went wrong on this node; its log says what.", AeorError.code)
 
 
 class MethodError(BadRequestError):
-    """The path is known, the method is not."""
+    """The endpoint does not support this method."""
 
     code = "METHOD_NOT_ALLOWED"
     status = 405
@@ -42,7 +42,7 @@ class MethodError(BadRequestError):
 
 
 class MediaTypeError(BadRequestError):
-    """The body is of a type this endpoint does not read."""
+    """The endpoint does not accept the media type of the body."""
 
     code = "UNSUPPORTED_MEDIA_TYPE"
     status = 415
@@ -60,10 +60,10 @@ class RouteError(NotFoundError):
 
 
 def understood(error: Exception, *, lacks_packs: bool = False) -> Exception:
-    """Return the error to answer: `UnavailableError` when the process may open no more files.
+    """Return the error to report, converting temporary failures to `UnavailableError`.
 
-    Any code may meet that limit, also an import that opens a module for the first time. While the
-    node lacks packs, what cannot be read is only missing for now.
+    Any code may reach the limit on open files, even the first import of a module. While the node
+    is missing packs, unreadable data is only temporarily unavailable.
     """
     if isinstance(error, CorruptError) and lacks_packs:
         return UnavailableError(
@@ -76,14 +76,15 @@ def understood(error: Exception, *, lacks_packs: bool = False) -> Exception:
 
 
 def is_expected(error: Exception) -> bool:
-    """Whether an error is a refusal that the client caused or can handle; others are logged."""
+    """Whether the client caused an error or can handle it. Other errors are logged."""
     return isinstance(error, AeorError) and error.status != AeorError.status
 
 
 def let_go(error: BaseException | None) -> None:
-    """Free what the functions that an error ended still hold, as parts of a body.
+    """Clear an error's tracebacks to free what their frames hold, such as body data.
 
-    The error is among that itself, so it would all stay until the next search for such cycles.
+    The frames also refer to the error, so this memory would otherwise stay allocated until the
+    next cyclic garbage collection.
     """
     while error is not None:
         error.__traceback__ = None
@@ -91,7 +92,7 @@ def let_go(error: BaseException | None) -> None:
 
 
 def refusal(error: Exception) -> Response:
-    """Return the answer that tells the client of an error."""
+    """Return the HTTP response for an error."""
     if not isinstance(error, AeorError):
         return answer(_INTERNAL, AeorError.status)
     problem: Problem | dict[str, object] = Problem(error.message, error.code)
@@ -110,5 +111,5 @@ def _headers(error: AeorError) -> Iterable[tuple[str, str]]:
     elif isinstance(error, OverloadedError):
         yield "Retry-After", "1"
     elif isinstance(error, (TooLargeError, FullError)):
-        # Otherwise the server would have to read the rest of the body and drop it.
+        # Otherwise the server would have to read and discard the rest of the body.
         yield "Connection", "close"

@@ -1,8 +1,8 @@
-"""The request and answer bodies of `/files`, `/links`, `/auth/token` and `/system/health`.
+"""Request and response bodies of `/files`, `/links`, `/auth/token` and `/system/health`.
 
-Times are milliseconds since the Unix epoch unless said otherwise; hashes are 64 hex digits.
-``entry_type`` is a `core.versions.Kind`. Names and shapes are AeorDB's, with fields of our own
-added: ``content_hash``, ``etag``, ``mtime``, ``executable``, ``mode``, ``conflict``.
+Times are milliseconds since the Unix epoch unless stated otherwise. Hashes are 64 hex digits.
+``entry_type`` is a `core.versions.Kind`. The names and shapes follow AeorDB, with these additional
+fields: ``content_hash``, ``etag``, ``mtime``, ``executable``, ``mode``, ``conflict``.
 """
 
 from typing import Literal
@@ -15,11 +15,11 @@ from aeorsync.wire.conflicts import Kept
 
 
 class Problem(msgspec.Struct, frozen=True):
-    """Why a request was refused.
+    """An error response.
 
     Attributes:
-        error: One sentence for a person.
-        code: Stable upper-case word for programs.
+        error: Human-readable message.
+        code: Stable, machine-readable error code in upper case.
     """
 
     error: str
@@ -30,11 +30,11 @@ class Problem(msgspec.Struct, frozen=True):
 
 
 class TokenRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """An API key to be traded for a token.
+    """A request to exchange an API key for a token.
 
     Attributes:
-        api_key: The whole text of the key.
-        include_refresh: Whether to give a refresh token, too.
+        api_key: The full API key.
+        include_refresh: Whether to also issue a refresh token.
     """
 
     api_key: str
@@ -42,21 +42,21 @@ class TokenRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class RefreshRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A refresh token to be traded for a token and the next refresh token.
+    """A request to exchange a refresh token for a new token and refresh token.
 
     Attributes:
-        refresh_token: ``aeor_r_`` and 64 hex digits.
+        refresh_token: ``aeor_r_`` followed by 64 hex digits.
     """
 
     refresh_token: str
 
 
 class RenameRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Where to move a file, a symlink or a folder.
+    """A request to move a file, symlink or folder.
 
     Attributes:
-        to: Its new path; folders above it are made.
-        replace: Whether it takes the place of what is there.
+        to: The new path. Missing parent folders are created.
+        replace: Whether to replace an existing entry at the new path.
     """
 
     to: str = ""
@@ -64,22 +64,22 @@ class RenameRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class PathRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The folder to make.
+    """A request to create a folder.
 
     Attributes:
-        path: Its path.
+        path: Path of the folder.
     """
 
     path: str
 
 
 class RestoreRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What to bring back.
+    """A request to restore a deleted entry from the trash.
 
     Attributes:
-        path: Where it was deleted.
-        recursive: Of a folder also what was deleted in it together with it: without a pause of a
-            minute between two deletions. What was made there since stays.
+        path: Path of the deleted entry.
+        recursive: For a folder, also restore the entries that were deleted with it, meaning
+            without a gap of a minute between two deletions. Entries created since then are kept.
     """
 
     path: str
@@ -87,14 +87,14 @@ class RestoreRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class CopyRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What to copy, and the folder to copy it into.
+    """A request to copy entries into a folder.
 
     Attributes:
-        paths: Files, symlinks and folders.
-        destination: The folder that they are copied into, each under its own name; made if it is
-            missing.
-        exact: Whether ``destination`` is the new path itself, of the only one.
-        replace: With ``exact``: whether the copy takes the place of what is there.
+        paths: The files, symlinks and folders to copy.
+        destination: The folder to copy into. Each entry keeps its name. The folder is created if
+            it is missing.
+        exact: Whether ``destination`` is the full path of the copy. Requires a single source.
+        replace: With ``exact``, whether the copy replaces an existing entry.
     """
 
     paths: list[str]
@@ -104,36 +104,36 @@ class CopyRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class LinkRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Where a symlink points.
+    """A request to create or change a symlink.
 
     Attributes:
-        target: Kept verbatim: relative to the folder of the symlink, or absolute in the tree. It
-            need not exist.
+        target: The target, relative to the symlink's folder or absolute in the tree. It is stored
+            verbatim and need not exist.
     """
 
     target: str = ""
 
 
-# Replies
+# Responses
 
 
 class ListReply(msgspec.Struct, frozen=True, kw_only=True):
-    """What all answers have whose ``items`` come whole, or by name a page at a time.
+    """Base of responses that return ``items`` in full or paginated by name.
 
     Attributes:
-        next: In a page what to go on after, None at the end; else absent.
+        next: Cursor for the next page, or None on the last page. Absent without pagination.
     """
 
     next: str | UnsetType | None = UNSET
 
 
 class TokenReply(msgspec.Struct, frozen=True):
-    """A token.
+    """An access token.
 
     Attributes:
-        token: Send it as the bearer.
-        expires_in: Seconds that it lives.
-        refresh_token: Gives the next token, once; absent if it was not asked for.
+        token: The value to send as the bearer token.
+        expires_in: Lifetime of the token in seconds.
+        refresh_token: Single-use token for obtaining the next token. Absent unless requested.
     """
 
     token: str
@@ -142,20 +142,21 @@ class TokenReply(msgspec.Struct, frozen=True):
 
 
 class FileReply(msgspec.Struct, frozen=True):
-    """A file that was stored.
+    """Metadata of a stored file.
 
     Attributes:
-        path: Its path.
-        content_type: Media type, as stated or as guessed.
-        size: Bytes.
-        created_at: When the path first came to be.
+        path: Path of the file.
+        content_type: Media type, as declared or detected.
+        size: Size in bytes.
+        created_at: When the path was first created.
         updated_at: When this version was accepted.
-        hash: Identity: path, media type and chunks.
-        content_hash: BLAKE3-256 of the bytes.
-        etag: Value of the ETag field, quotes included: what the writer has seen by now, so it is
-            a base for the next write and never covers somebody else's version.
-        conflict: Whether somebody else's version is kept beside this one.
-        kept: What this settled a conflict against, and how each comes back; absent if nothing.
+        hash: Identity hash of the path, media type and chunks.
+        content_hash: BLAKE3-256 of the content.
+        etag: Value of the ETag header, including quotes. It covers only the versions that the
+            writer has seen, never someone else's version, so it can be the base of the next write.
+        conflict: Whether someone else's version is kept alongside this one.
+        kept: The versions that this write superseded in resolving a conflict, and how to restore
+            each. Absent if there are none.
     """
 
     path: str
@@ -171,10 +172,10 @@ class FileReply(msgspec.Struct, frozen=True):
 
 
 class LinkReply(msgspec.Struct, frozen=True):
-    """A symlink itself, not what it points at.
+    """Metadata of a symlink, not of its target.
 
     Attributes:
-        hash: Identity: path, type and target.
+        hash: Identity hash of the path, type and target.
     """
 
     path: str
@@ -187,27 +188,27 @@ class LinkReply(msgspec.Struct, frozen=True):
 
 
 class Item(msgspec.Struct, frozen=True):
-    """One row of a listing.
+    """An entry in a listing.
 
     Attributes:
         path: Full path.
-        name: Last component.
-        entry_type: 2 file, 3 folder, 8 symlink.
-        hash: Identity; empty for a folder.
-        size: Bytes; 0 for a folder.
-        created_at: 0 for a folder that exists only through what is in it.
-        updated_at: 0 for a folder that exists only through what is in it.
-        content_type: None for anything but a file.
-        content_hash: BLAKE3-256 of a file's bytes; None for anything else.
-        etag: Value of the ETag field; None for a folder that is not an entry of its own.
-        mtime: When the content changed, as its writer stated.
-        executable: Whether a file may be executed.
-        conflict: Whether other versions wait to be resolved.
-        target: Where a symlink points; absent otherwise.
-        mode: Permission bits for a copy, three octal digits, as ``GET`` tells them; absent for a
-            symlink, and for a folder that is not an entry of its own.
-        effective_permissions: The eight flags of the caller at this path; absent for a caller
-            without rules.
+        name: Last component of the path.
+        entry_type: 2 for a file, 3 for a folder, 8 for a symlink.
+        hash: Identity hash. Empty for a folder.
+        size: Size in bytes. 0 for a folder.
+        created_at: 0 for an implicit folder, which exists only because it contains entries.
+        updated_at: 0 for an implicit folder.
+        content_type: Media type of a file. None for other entries.
+        content_hash: BLAKE3-256 of a file's content. None for other entries.
+        etag: Value of the ETag header. None for an implicit folder.
+        mtime: Modification time of the content, as reported by its writer.
+        executable: Whether the file is executable.
+        conflict: Whether the entry has an unresolved conflict.
+        target: Target of a symlink. Absent for other entries.
+        mode: Permission bits for a local copy, as three octal digits, the same as ``GET`` reports.
+            Absent for a symlink and for an implicit folder.
+        effective_permissions: The caller's eight permission flags at this path. Absent for a
+            caller without rules.
     """
 
     path: str
@@ -229,15 +230,15 @@ class Item(msgspec.Struct, frozen=True):
 
 
 class Listing(msgspec.Struct, frozen=True, kw_only=True):
-    """Part of what is in a folder.
+    """A page of a folder listing.
 
     Attributes:
-        items: The rows asked for.
-        total: How many there are, whatever was asked for; absent in a page by name, since it
-            would cost a look at all.
-        limit: As asked, or the most there is; None for no limit.
-        offset: As asked; absent in a page by name.
-        next: In a page by name what to go on after, None at the end; else absent.
+        items: The requested entries.
+        total: Total number of entries, regardless of limit and offset. Absent when paginating by
+            name, because counting would read every entry.
+        limit: The requested limit, or the maximum. None if there is no limit.
+        offset: The requested offset. Absent when paginating by name.
+        next: Cursor for the next page, or None on the last page. Absent unless paginating by name.
     """
 
     items: list[Item]
@@ -248,13 +249,12 @@ class Listing(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DeletedReply(msgspec.Struct, frozen=True):
-    """Something was deleted.
+    """The result of a deletion.
 
     Attributes:
-        path: Its path, without the leading slash.
+        path: The deleted path, without the leading slash.
         entry_type: Absent for a file.
-        kept: Other versions of a file, which were in conflict and are kept; absent if there are
-            none.
+        kept: Conflicting versions of the file that are retained. Absent if there are none.
     """
 
     deleted: bool
@@ -264,10 +264,11 @@ class DeletedReply(msgspec.Struct, frozen=True):
 
 
 class RenamedReply(msgspec.Struct, frozen=True):
-    """Something was moved.
+    """The result of a move.
 
     Attributes:
-        public_links: How many public links show it at its new place; absent if none.
+        public_links: Number of public links that expose the entry at its new path. Absent if there
+            are none.
     """
 
     source: str = msgspec.field(name="from")
@@ -277,11 +278,11 @@ class RenamedReply(msgspec.Struct, frozen=True):
 
 
 class MadeReply(msgspec.Struct, frozen=True):
-    """A folder exists.
+    """The result of creating a folder.
 
     Attributes:
-        entry_type: 3.
-        created: Whether it did not exist before.
+        entry_type: Always 3.
+        created: False if the folder already existed.
     """
 
     path: str
@@ -290,24 +291,24 @@ class MadeReply(msgspec.Struct, frozen=True):
 
 
 class CopiedReply(Copied, frozen=True, omit_defaults=True):
-    """What was copied.
+    """The result of a copy.
 
     Attributes:
-        copied: Paths that were made.
-        errors: Why a source was not copied, one sentence each; absent if all were.
+        copied: Paths that were created.
+        errors: One message for each source that was not copied. Absent if all were copied.
     """
 
 
 class DeletedItem(Trashed, frozen=True):
-    """One deletion that can be taken back."""
+    """A deleted entry that can be restored."""
 
 
 class DeletedListing(msgspec.Struct, frozen=True, kw_only=True):
-    """Deletions.
+    """A listing of deleted entries.
 
     Attributes:
-        total: How many there are, those left out by the limit included; absent in a page by name.
-        next: In a page by name what to go on after, None at the end; else absent.
+        total: Total number of entries, regardless of the limit. Absent when paginating by name.
+        next: Cursor for the next page, or None on the last page. Absent unless paginating by name.
     """
 
     items: list[DeletedItem]
@@ -316,42 +317,42 @@ class DeletedListing(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RestoredReply(Undeleted, frozen=True, omit_defaults=True):
-    """A deletion was taken back.
+    """The result of restoring a deleted entry.
 
     Attributes:
-        restored: True.
+        restored: Always true.
     """
 
     restored: bool  # is sent first: the inherited fields are keyword-only
 
 
 class HealthReply(msgspec.Struct, frozen=True):
-    """How the node is."""
+    """The health of the node."""
 
     status: Literal["healthy", "degraded", "unhealthy"]
     version: str
 
 
 class ReadyReply(msgspec.Struct, frozen=True):
-    """The node takes requests."""
+    """Confirmation that the node is ready to accept requests."""
 
     ready: Literal[True] = True
 
 
 class StartingReply(msgspec.Struct, frozen=True):
-    """A node that is not ready yet; the two ``_at`` are RFC 3339.
+    """The status of a node that is not ready yet. Timestamps are in RFC 3339 format.
 
     Attributes:
-        phase: Word for what it is doing.
-        message: Sentence for a person.
-        version: Of the software.
-        started_at: When the process began.
+        phase: Machine-readable name of the current phase.
+        message: Human-readable description of the current phase.
+        version: Software version.
+        started_at: When the process started.
         updated_at: When the phase or its progress last changed.
-        progress: 0 to 1.
-        eta: Always None: nobody knows.
+        progress: Progress from 0 to 1.
+        eta: Always None, because the node makes no estimate.
         elapsed_ms: Milliseconds since ``started_at``.
-        error: As in every refusal; only with status 503.
-        code: The same.
+        error: Error message. Present only with status 503.
+        code: Error code. Present only with status 503.
     """
 
     status: Literal["starting"]

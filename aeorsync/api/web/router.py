@@ -1,19 +1,19 @@
-"""Finds the row of the route table that answers a request.
+"""Matches a request to a row of the route table.
 
-Paths are matched as the client sent them, before decoding, so that no encoded byte can evade a
-rule or turn one path into another.
+Paths are matched before decoding, so that an encoded byte cannot bypass a rule or turn one path
+into another.
 
-    exact      /blobs/check                 wins over any shape
-    shape      /sync/peers/{node_id}        each name takes one segment, decoded once
-    prefix     /files/{path:path}           takes the rest of the path, which may be empty
-    folder     /files/{folder:path}/        takes the rest of a path that ends in a slash
+    exact      /blobs/check                 takes precedence over any shape
+    shape      /sync/peers/{node_id}        each name matches one segment, decoded once
+    prefix     /files/{path:path}           matches the rest of the path, which may be empty
+    folder     /files/{folder:path}/        matches the rest of a path that ends in a slash
 
-An endpoint for GET also answers HEAD, without the body, if no endpoint of its own does. Endpoints
-for GET that send files or streams do not: the body would be made for nothing.
+A GET endpoint also handles HEAD, without the body, if there is no HEAD endpoint. GET endpoints
+that send files or streams are excluded, because producing their body would be wasted work.
 
-A file may have any name, so the more exact row wins for its own method only: `POST /files/mkdir`
-is an endpoint, `GET /files/mkdir` is a file. A row may also need a parameter:
-`GET /files/download?path=/a` is an endpoint, `GET /files/download` is a file.
+A file may have any name, so a more specific route takes precedence only for its own method:
+`POST /files/mkdir` is an endpoint, while `GET /files/mkdir` is a file. A route may also require a
+parameter: `GET /files/download?path=/a` is an endpoint, while `GET /files/download` is a file.
 """
 
 import re
@@ -25,18 +25,18 @@ from aeorsync.api.web.problems import MethodError, RouteError
 from aeorsync.core import paths
 
 _REST = re.compile(r"(.*/)\{\w+:path\}(/?)\Z")
-"""The route of a prefix or a folder: what comes before the tree path, and after it."""
+"""Matches a prefix or folder route, capturing the text before and after the tree path."""
 
 _SHORT = {"application/json", "text/plain"}
-"""Media types of answers that are made for HEAD, too, and then not sent."""
+"""Media types of responses that are also built for HEAD, whose body is then discarded."""
 
 
 @dataclass(frozen=True, slots=True)
 class Match:
-    """The row that answers a request."""
+    """The route that matches a request."""
 
     endpoint: Endpoint
-    prefix: bytes  # what comes before the tree path in the URL; the whole path if there is none
+    prefix: bytes  # the part of the URL before the tree path, or the whole URL path
     # The decoded segment for each name of a shape.
     segments: dict[str, str] = field(default_factory=dict)
 
@@ -46,19 +46,19 @@ class Router:
 
     def __init__(self, endpoints: Iterable[Endpoint]) -> None:
         self._exact: dict[bytes, dict[str, Match]] = {}
-        # By their first segment, which is never variable: most paths fit no shape at all.
+        # Indexed by the first segment, which is never variable. Most paths match no shape.
         self._shapes: dict[bytes, dict[tuple[str, ...], dict[str, Endpoint]]] = {}
         self._prefixes: dict[tuple[bytes, bytes], dict[str, Match]] = {}
-        # Folders first: they are more exact than the prefix they begin with.
+        # Add folder routes first, because they are more specific than their prefix routes.
         for endpoint in sorted(endpoints, key=lambda row: not row.path.endswith("/")):
             self._add(endpoint)
 
     def find(self, method: str, raw: bytes, query: bytes = b"") -> Match:
-        """Return the row for a request; ``raw`` is its path as it came, with one slash in front.
+        """Return the route for a request. ``raw`` is its undecoded path, with one leading slash.
 
         Raises:
-            RouteError: No row has this path.
-            MethodError: One has, but not with this method.
+            RouteError: No route matches the path.
+            MethodError: A route matches the path, but not the method.
         """
         allowed: set[str] = set()
         short: Match | None = None
@@ -90,7 +90,7 @@ class Router:
             self._exact.setdefault(path.encode(), {})[method] = Match(endpoint, path.encode())
 
     def _fitting(self, raw: bytes) -> Iterator[dict[str, Match]]:
-        """Yield the rows whose path fits, by method, the most exact first."""
+        """Yield the routes that match a path, keyed by method, most specific first."""
         if raw in self._exact:
             yield self._exact[raw]
         else:
@@ -113,7 +113,7 @@ class Router:
 
 
 def _fits(endpoint: Endpoint, query: bytes) -> bool:
-    """Whether a query has the parameter that an endpoint needs."""
+    """Whether a query string has the parameter that an endpoint requires."""
     if not endpoint.needs:
         return True
     needed = f"{endpoint.needs}=".encode()

@@ -1,15 +1,14 @@
-r"""Streams of events to clients that stay connected: ``text/event-stream``.
+"""Server-sent event streams (``text/event-stream``).
 
-    id: 57\nevent: entries_created\ndata: {...}\n\n
+sse-starlette sends the events and keepalives that a stream's generator yields. Each event has the
+lines ``id``, ``event`` and ``data``. The generator yields bytes, so that an event is serialized
+once for all streams.
 
-sse-starlette sends what the generator of a stream yields: events, and signs of life. Each comes as
-bytes, so that an event is printed once for all streams.
-
-A stream ends when the client leaves, when the bus closes, or when the caller may no longer listen.
-When the caller may hear other things than before, it ends, too, or goes on under the new rules.
-The stream checks that when anything in the system namespace changes, and every 4 s, because keys
-expire. Every 15 s it sends a heartbeat. To a client that asks for a pulse it also sends empty
-comments, as often as asked, so the client knows that it is there.
+A stream ends when the client disconnects, the bus closes, or the caller loses access. When the
+caller's rules change, the stream either ends or continues under the new rules. Access is checked
+after any change in the system namespace, and every 4 s because keys expire. A heartbeat event is
+sent every 15 s. A client can also request empty keepalive comments at an interval of its choice,
+to confirm that the connection is alive.
 """
 
 import asyncio
@@ -32,21 +31,21 @@ from aeorsync.wire.peers import ClockTold, Heartbeat
 BEAT_S = 15.0
 CHECK_S = 4.0
 _SLOTS = 20
-"""Times a second at which timers of streams may end. Streams share them, because waking an idle
-process for each stream alone costs more than the streams do."""
+"""Timer slots per second. Streams share the slots, because waking an idle process separately for
+each stream would cost more than the streams themselves."""
 _PEER_SLOTS = 1
-"""The same for streams to peers, which are few, and all have a pulse."""
+"""Timer slots per second for streams to peers, which are few and all use keepalives."""
 EMPTY = b":\n\n"
-"""An empty comment: no event, and the client's last event id stays."""
+"""An empty comment. It is not an event and does not change the client's last event id."""
 STREAM_COST = 40 * limits.KIB
-"""Bytes that a stream takes, its connection included."""
+"""Memory used by one stream, including its connection, in bytes."""
 PULSES = Parameter(
     PULSE,
     {"type": "integer", "minimum": 1, "maximum": MAX_PULSE_S},
     "Seconds after which at least an empty comment comes.",
     "header",
 )
-"""A header of answers to clients that sent the same header."""
+"""The response header for clients that sent the same header in the request."""
 
 # When the node stops, it closes the bus, and each stream ends after its last event.
 AppStatus.disable_automatic_graceful_drain()  # type: ignore[no-untyped-call]
@@ -61,40 +60,40 @@ class EventStream(EventSourceResponse):
 
 
 def print_event(kind: str, data: bytes, mark: str) -> bytes:
-    """Return one event: JSON on one line, and the client's position in the feed once it has it."""
+    """Serialize an event: one line of JSON, and the feed position that follows it."""
     return ServerSentEvent(data.decode(), event=kind, id=mark, sep="\n").encode()
 
 
 def print_mark(mark: str) -> bytes:
-    """Return a comment that keeps the connection alive and moves the client's position."""
+    """Return a keepalive comment that advances the client's position in the feed."""
     return ServerSentEvent(comment="ping", id=mark, sep="\n").encode()
 
 
 @dataclass(frozen=True, slots=True)
 class Turn:
-    """What a stream has to send after it woke up."""
+    """The data that a stream must send after it wakes up."""
 
-    batch: Batch[Committed]  # commits from the bus; empty when only a timer ended
+    batch: Batch[Committed]  # commits from the bus; empty if only a timer fired
     beat: Heartbeat | None
     pulse: bytes | None
 
 
 def require_room(call: Call) -> None:
-    """Refuse a stream that this node has no room for."""
+    """Reserve memory for a new stream, or reject it if the node is at capacity."""
     if not call.caller.is_peer and call.node.bus.listeners >= limits.MAX_STREAMS:
         raise OverloadedError("too many event streams are open on this node; try again later")
     call.share.take(STREAM_COST)
 
 
 def pulse_of(call: Call) -> float:
-    """Return the seconds after which the client wants an empty comment; 0 if it wants none."""
+    """Return the keepalive interval that the client requested, in seconds, or 0."""
     return read_pulse(call.request.headers.get(PULSE, ""))
 
 
 class Watch:
-    """Waits for one stream: for commits, and for its timers.
+    """Waits for commits and timers on behalf of one stream.
 
-    With ``follows``, the stream goes on when the rules of the caller change.
+    With ``follows``, the stream continues when the caller's rules change.
     """
 
     def __init__(
@@ -107,19 +106,19 @@ class Watch:
         self._clock = asyncio.get_running_loop().time
         self._slots = _PEER_SLOTS if call.caller.is_peer else _SLOTS
         now = self._clock()
-        self._next_check = 0.0  # the key may have ended before anybody listened
+        self._next_check = 0.0  # the key may have expired or been revoked before the stream began
         self._next_beat = self._slot(now + BEAT_S)
         self._pulse_s = pulse_of(call)
         self._next_pulse = self._slot(now + self._pulse_s) if self._pulse_s else inf
 
     def _slot(self, when: float) -> float:
-        """Return the slot, in time of the event loop, nearest to when a timer is due."""
+        """Round a deadline to the nearest timer slot, in event loop time."""
         return round(when * self._slots) / self._slots
 
     async def turn(self, *, waits: bool = True) -> Turn | None:
-        """Wait until there is something to send; None when the stream must end.
+        """Wait until there is something to send. Return None if the stream must end.
 
-        Without ``waits`` it returns at once, because there is something to send already.
+        If ``waits`` is false, return immediately, because the caller already has data to send.
         """
         until = min(self._next_check, self._next_beat, self._next_pulse) if waits else 0.0
         self._call.node.bus.wake_at(until, self._listener)
@@ -127,7 +126,7 @@ class Watch:
             batch = await anext(self._listener)
         except StopAsyncIteration:
             return None
-        # Checks go by the clock, not by what woke the stream: endless commits must not delay them.
+        # Schedule checks by the clock, so that a steady flow of commits cannot delay them.
         now = self._clock()
         if now >= self._next_check or _is_about_callers(batch):
             self._next_check = self._slot(now + CHECK_S)
@@ -141,9 +140,10 @@ class Watch:
         return Turn(batch, beat, pulse)
 
     async def may_send(self) -> bool:
-        """Whether what was read since the last turn may be sent.
+        """Whether data read since the last wakeup may be sent.
 
-        If the key ended meanwhile and more was written, a listener for one commit has lagged.
+        If the key was invalidated and more was written since, a listener that buffers one commit
+        has lagged.
         """
         return not self._listener.lagged or await self._may_stay()
 
@@ -162,6 +162,6 @@ class Watch:
 
 
 def _is_about_callers(batch: Batch[Committed]) -> bool:
-    """Whether a batch may change what callers may do: a revoked key ends its streams at once."""
+    """Whether a batch may affect permissions. Revoking a key ends its streams immediately."""
     changes = (change for committed in batch.events for change in committed.changes)
     return batch.lagged or any(is_system_key(change.key) for change in changes)

@@ -1,11 +1,11 @@
-"""Answers requests while the node is not ready: the server listens first, then opens its data.
+"""Handles requests while the node starts: the server listens before it opens its data.
 
-    starting    `GET /system/health` gets 200 and other requests 503, both with the progress of
-                the start. An event stream for pages begins, sends no events, and ends when the
-                node is ready.
-    open        the node answers
+    starting    `GET /system/health` returns 200 and other requests 503, both with the startup
+                progress. An event stream for web pages opens, sends no events, and ends when
+                the node is ready.
+    open        the node handles requests
 
-A node that is shutting down answers like one that is starting.
+A node that is shutting down responds like a node that is starting.
 """
 
 import asyncio
@@ -25,11 +25,11 @@ from aeorsync.errors import UnavailableError
 from aeorsync.runtime.clock import WallClock
 
 PULSE_S = 2
-"""While the node starts, event streams are sent an empty comment so often."""
+"""Keepalive interval of event streams while the node starts, in seconds."""
 
 
 class StartupGate:
-    """Closed until the node is ready. Belongs to the event loop."""
+    """Holds requests back from the node until it is ready. Used only on the event loop."""
 
     def __init__(self, wall: WallClock) -> None:
         self._wall = wall
@@ -46,29 +46,29 @@ class StartupGate:
 
     @property
     def waiting(self) -> str | None:
-        """One sentence for a person about why the node does not answer; None once it is ready."""
+        """A message that explains why the node is not ready, or None once it is ready."""
         return self._message if self._node is None else None
 
     def report(self, phase: str, message: str, progress: float) -> None:
-        """Set what answers report: a word for programs, a sentence for a person, and 0 to 1."""
+        """Set the reported phase name, human-readable message and progress (0 to 1)."""
         self._phase, self._message, self._progress = phase, message, progress
         self._updated_ms = self._wall.now_ms()
 
     def open(self, node: Node) -> None:
-        """Let the node answer requests from now on."""
+        """Start passing requests to the node."""
         self._node = node
         self._is_decided.set()
 
     def close(self) -> None:
-        """Let the node get no further requests; those that it has go on."""
+        """Stop passing requests to the node. Requests in progress continue."""
         self._node = None
         self._is_decided.set()
         self.report("stopping", "The node is shutting down.", 0.0)
 
     def respond(self, endpoint: Endpoint | None) -> Response:
-        """Answer while the node is not ready; ``endpoint`` is None for an unknown path."""
+        """Respond while the node is not ready. ``endpoint`` is None for an unknown path."""
         if endpoint is not None and endpoint.is_for_pages:
-            # The `EventSource` of a page connects again when a stream ends, never after a refusal.
+            # An `EventSource` reconnects when a stream ends, but never after an error response.
             return EventStream(self._silence(), PULSE_S)
         is_health = endpoint is not None and not endpoint.needs_ready
         reply = StartingReply(

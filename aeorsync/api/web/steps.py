@@ -1,7 +1,7 @@
-"""Commits the steps of a request each for itself, and none twice if the request is repeated.
+"""Commits each step of a request separately, and only once even if it is retried.
 
-The result of each step is stored in its commit. If the node is killed before the answer is kept,
-the repeated request gets these results, and does only the rest.
+The result of each step is stored in its commit. If the node is killed before it stores the
+response, a retry reuses these results and runs only the remaining steps.
 """
 
 from collections.abc import Callable, Iterable
@@ -20,23 +20,23 @@ T = TypeVar("T")
 
 
 class Steps(Generic[T]):
-    """The steps of one request, which have labels, and results of one type."""
+    """The labeled steps of one request, whose results all have the same type."""
 
     def __init__(self, call: Call, kind: type[T]) -> None:
-        """Begin, once the body of the request was read."""
+        """Create the steps. The request body must already have been read."""
         self._call = call
         self._kind = kind
         self._keys: dict[str, AnswerKey] = {}
-        # The results of the steps that were committed when the request came before.
+        # Results of the steps that an earlier attempt of the request committed.
         self.done: dict[str, T] = {}
 
     async def recall(self, labels: Iterable[str]) -> None:
-        """Name the steps, and find out which of them are done."""
+        """Declare the step labels and load the results of steps that are already done."""
         if self._call.asked is not None:
             await bridge.run(self._recall, self._call.asked.step_key, labels)
 
     def commit(self, label: str, operation: Callable[[Draft], T]) -> "Future[T]":
-        """Hand a step to the writer thread, unless it is done; return its result."""
+        """Submit a step to the writer thread unless it is done, and return its result."""
         call, key = self._call, self._keys.get(label)
         if label in self.done:
             return self.again(label)
@@ -52,7 +52,7 @@ class Steps(Generic[T]):
         return call.node.tree.commit(operation, msgspec.structs.replace(call.intent, answer=kept))
 
     def again(self, label: str) -> "Future[T]":
-        """Return the result of a step that is done, by a commit: other nodes may be waited for."""
+        """Return a finished step's result through a commit, so replication can be awaited."""
         return self._call.node.tree.commit(lambda _: self.done[label], self._call.intent)
 
     def _recall(self, key_of: Callable[[str], AnswerKey | None], labels: Iterable[str]) -> None:
