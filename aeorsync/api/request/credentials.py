@@ -110,7 +110,7 @@ def refuse_other_pages(scope: Scope) -> None:
 
 
 def _not_for_this() -> UnauthorizedError:
-    return UnauthorizedError("the session of the console is not for this")
+    return UnauthorizedError("the console session is not valid for this request")
 
 
 def _refusal() -> DeniedError:

@@ -57,11 +57,11 @@ _LONG: Final = 256 * limits.KIB
 class Access(Enum):
     """The callers that may use an endpoint. Peers may also use root endpoints under /sync."""
 
-    OPEN = "everybody, without a bearer"
-    GUEST = "everybody, but no pages of other origins"
-    USER = "every key"
+    OPEN = "anyone, without authentication"
+    GUEST = "anyone except web pages of other origins"
+    USER = "any API key"
     ROOT = "root"
-    SYNC = "every key and for peers"
+    SYNC = "any API key and for peers"
 
 
 class Revisions(Enum):
@@ -332,7 +332,8 @@ FORK = Parameter("fork", {"type": "string"}, "Name or id of the fork to read or 
 ID = Parameter(
     ID_HEADER,
     {"type": "string", "maxLength": 255},
-    "Id of this request, best a random UUID: sent again under it, it gets its first answer.",
+    "Idempotency key, ideally a random UUID. A retry with the same key receives the original "
+    "response.",
     "header",
 )
 """The idempotency key of each endpoint that writes; see `api.web.idempotency`.
@@ -341,10 +342,15 @@ Declaring it also enables the check that the node accepts writes, the recording 
 the wait for other nodes."""
 _LEVELS: Final = "`eventual`, `quorum`, `strong`, or a number of other nodes"
 _PATIENCE: Final = Parameter(
-    ACK_TIMEOUT, {"type": "number"}, "Seconds to wait for other nodes at most.", "header"
+    ACK_TIMEOUT, {"type": "number"}, "Maximum time to wait for other nodes, in seconds.", "header"
 )
 WAITING: Final = (
-    Parameter(CONSISTENCY, {"type": "string"}, f"Which nodes must hold it: {_LEVELS}.", "header"),
+    Parameter(
+        CONSISTENCY,
+        {"type": "string"},
+        f"The nodes that must store the change before the response is sent: {_LEVELS}.",
+        "header",
+    ),
     Parameter("consistency", {"type": "string"}, f"The same as `{CONSISTENCY}`."),
     _PATIENCE,
 )
@@ -353,20 +359,29 @@ READING: Final = (
     Parameter(
         READ,
         {"type": "string", "enum": ["local", "quorum"]},
-        "`quorum`: first take over what a majority of the nodes has.",
+        "With `quorum`, the node catches up with a majority of the nodes before it reads.",
         "header",
     ),
     _PATIENCE,
 )
 """Parameters of each endpoint that reads the tree."""
 HOLDERS: Final = Parameter(
-    ACKNOWLEDGED_BY, {"type": "string"}, "Ids of the nodes that hold it, if asked for.", "header"
+    ACKNOWLEDGED_BY,
+    {"type": "string"},
+    "Ids of the nodes that have stored the change, if acknowledgment was requested.",
+    "header",
 )
 ATTACHMENT = Parameter(
-    "Content-Disposition", {"type": "string"}, "The name to save it under.", "header"
+    "Content-Disposition",
+    {"type": "string"},
+    "The suggested file name for the download.",
+    "header",
 )
 ETAG = Parameter(
-    "ETag", {"type": "string"}, "What the caller has seen with this answer.", "header"
+    "ETag",
+    {"type": "string"},
+    "Identifies the versions that the caller has seen with this response.",
+    "header",
 )
 SNAPSHOT = Parameter("snapshot", {"type": "string"}, "Name or id of a snapshot to read.")
 

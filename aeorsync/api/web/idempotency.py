@@ -42,7 +42,7 @@ class AnsweredError(Exception):
     """Stops the handler because the request has already been executed."""
 
     def __init__(self, response: Response, address: str | None = None) -> None:
-        super().__init__("it was carried out before")
+        super().__init__("the request has already been executed")
         self.response = response
         self.address = address  # address of the node that executed it; None for this node
 
@@ -106,8 +106,8 @@ class IdempotentRequest:
             return
         if first.said not in (digest, b""):
             raise ReusedIdError(
-                f"the {ID_HEADER} of this request was that of another one; nothing was changed:"
-                " give each request its own"
+                f"the {ID_HEADER} of this request was already used for a different request; "
+                "nothing was changed: use a new key for each request"
             )
         raise AnsweredError(response_of(first), address)
 
@@ -188,6 +188,6 @@ def _read_id(given: bytes) -> str:
         text = text[1:-1]
     if not (0 < len(text) <= MAX_ID and text.isascii() and text.isprintable()):
         raise BadRequestError(
-            f"{ID_HEADER} has 1 to {MAX_ID} printable ASCII characters, best a random UUID"
+            f"{ID_HEADER} must be 1 to {MAX_ID} printable ASCII characters, ideally a random UUID"
         )
     return text

@@ -84,7 +84,7 @@ def endpoint(table: Sequence[Endpoint]) -> Endpoint:
         "GET",
         "/openapi.json",
         show,
-        "This document.",
+        "Get this OpenAPI document.",
         access=Access.OPEN,
         reply=dict[str, Any],
         is_watched=True,
@@ -184,7 +184,7 @@ def _responses(row: Endpoint, kinds: dict[Any, Json]) -> Json:
     responses: Json = dict.fromkeys(map(str, (row.status, *row.also)), _success(row, kinds))
     if _NOT_MODIFIED in row.also:
         responses[str(_NOT_MODIFIED)] = {
-            "description": "It still is what the reader has.",
+            "description": "Not modified: the client's cached copy is still current.",
             "headers": {"ETag": {"schema": {"type": "string"}}},
         }
     for status, about in _problems(row).items():

@@ -71,7 +71,9 @@ def understood(error: Exception, *, lacks_packs: bool = False) -> Exception:
             " packs back, or let it reach another node"
         )
     if isinstance(error, OSError) and error.errno in _NO_FILES:
-        return UnavailableError(f"this node cannot do that now: {error.strerror}; try later")
+        return UnavailableError(
+            f"this node is temporarily unable to handle the request: {error.strerror}; try later"
+        )
     return error
 
 

@@ -42,7 +42,7 @@ STREAM_COST = 40 * limits.KIB
 PULSES = Parameter(
     PULSE,
     {"type": "integer", "minimum": 1, "maximum": MAX_PULSE_S},
-    "Seconds after which at least an empty comment comes.",
+    "Keepalive interval in seconds. At least an empty comment is sent this often.",
     "header",
 )
 """The response header for clients that sent the same header in the request."""
