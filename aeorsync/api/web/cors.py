@@ -115,12 +115,12 @@ class Cors:
         """Return the response to a CORS preflight request, or None for any other request."""
         if not self.origins or scope["method"] != "OPTIONS":
             return None
-        asked = {name: value.decode("latin-1") for name, value in scope["headers"]}
-        method = asked.get(b"access-control-request-method")
-        if b"origin" not in asked or method is None:
+        request_headers = {name: value.decode("latin-1") for name, value in scope["headers"]}
+        method = request_headers.get(b"access-control-request-method")
+        if b"origin" not in request_headers or method is None:
             return None
-        wanted = asked.get(b"access-control-request-headers", "").strip()
-        if not self._allows(asked[b"origin"]):
+        wanted = request_headers.get(b"access-control-request-headers", "").strip()
+        if not self._allows(request_headers[b"origin"]):
             return _refusal("pages of this origin may not call this node")
         if method not in METHODS or (wanted and not _NAMES.fullmatch(wanted)):
             return _refusal("pages may not call this node with that method, or those headers")
