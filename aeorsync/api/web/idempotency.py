@@ -50,7 +50,7 @@ class AnsweredError(Exception):
 class IdempotentRequest:
     """A request that the client may retry. Used on the event loop unless noted."""
 
-    def __init__(self, node: Node, owner: bytes, scope: Scope, heard: Iterable[str]) -> None:
+    def __init__(self, node: Node, owner: bytes, scope: Scope, header_names: Iterable[str]) -> None:
         """Read the idempotency key from the headers.
 
         ``owner`` is `Caller.owner`. ``header_names`` lists the headers that the endpoint reads.
@@ -67,8 +67,8 @@ class IdempotentRequest:
         given = fields.get(ID_HEADER.lower().encode())
         if given is not None:
             self.name(_read_id(given))
-            told = {"Content-Type", *heard} - _PATIENCE
-            names = sorted(name.lower().encode() for name in told)
+            digested = {"Content-Type", *header_names} - _PATIENCE
+            names = sorted(name.lower().encode() for name in digested)
             headers = [(name, fields[name]) for name in names if name in fields]
             parts = [
                 part for part in scope["query_string"].split(b"&") if not part.startswith(_ASIDE)
@@ -170,10 +170,10 @@ class IdempotentRequest:
         return self._key.seal(answer, randomness.token_bytes(NONCE_SIZE))
 
 
-def find(node: Node, place: AnswerKey) -> Answer | None:
+def find(node: Node, key: AnswerKey) -> Answer | None:
     """Return the response that this node stored under a key, or None. Blocking."""
-    record = node.repository.store.answers([place.name]).get(place.name)
-    return None if record is None else place.open(record, node.wall.now_ms())
+    record = node.repository.store.answers([key.name]).get(key.name)
+    return None if record is None else key.open(record, node.wall.now_ms())
 
 
 def response_of(stored: Answer) -> Response:
