@@ -96,8 +96,8 @@ def document(table: Iterable[Endpoint]) -> Json:
     """Return the OpenAPI document of a table."""
     rows = [row for row in table if row.is_described]
     requests = {row.request for row in rows} - {None}
-    answers = {Problem, *(kind for row in rows for kind in (*_replies(row), *row.parts))}
-    by_type, components = describe(requests, answers)
+    response_types = {Problem, *(kind for row in rows for kind in (*_replies(row), *row.parts))}
+    by_type, components = describe(requests, response_types)
     routes: Json = {}
     for row in rows:
         path = _SEGMENT.sub(r"{\1}", row.path)
@@ -229,9 +229,9 @@ def _parameter(parameter: Parameter) -> Json:
     }
 
 
-def describe(requests: Collection[Any], answers: Collection[Any]) -> tuple[dict[Any, Json], Json]:
+def describe(requests: Collection[Any], response_types: Collection[Any]) -> tuple[dict[Any, Json], Json]:
     """Return the schema of each type, and the components that the schemas refer to by name."""
-    kinds = sorted({*requests, *answers}, key=str)
+    kinds = sorted({*requests, *response_types}, key=str)
     found, components = msgspec.json.schema_components(kinds, ref_template=_REF)
     sent = {one.cls for kind in requests for one in _structs(inspect.type_info(kind))}
     for kind in kinds:
