@@ -62,7 +62,7 @@ class Confirmation:
 
 @asynccontextmanager
 async def confirming(
-    call: Call, endpoint: Endpoint, asked: IdempotentRequest
+    call: Call, endpoint: Endpoint, idempotency: IdempotentRequest
 ) -> AsyncIterator[Confirmation]:
     """Yield the `Confirmation` for the consistency level of a write.
 
@@ -79,7 +79,7 @@ async def confirming(
         with suppress(AeorError):  # the handler rejects an invalid path with a specific error
             path = call.path
     is_about_files = endpoint.sees is not Revisions.ANYTHING
-    writer = await guarantees.begin(level, path, asked.may_be_done, is_about_files=is_about_files)
+    writer = await guarantees.begin(level, path, idempotency.may_be_done, is_about_files=is_about_files)
     if writer is None:
         yield Confirmation(call)
         return
@@ -97,12 +97,12 @@ async def reading(call: Call) -> AsyncIterator[None]:
     data. That step must come last, because the read may have seen recent local writes that other
     nodes do not have yet.
     """
-    wish = call.request.headers.get(READ, "local").strip().lower()
-    if wish == "local":
+    read_level = call.request.headers.get(READ, "local").strip().lower()
+    if read_level == "local":
         yield
         return
-    if wish != "quorum":
-        raise BadRequestError(f"{READ} is local or quorum, not {wish[:40]!r}")
+    if read_level != "quorum":
+        raise BadRequestError(f"{READ} is local or quorum, not {read_level[:40]!r}")
     guarantees = call.node.member.guarantees
     path = None
     with suppress(AeorError):
