@@ -280,7 +280,7 @@ class _Sender:
         self._has_body = self._method != "HEAD"
         self.is_started = False
         self.request_id = scope["request_id"] = _request_id(scope)
-        self._fields = [(b"x-request-id", self.request_id), *cors.fields(scope)]
+        self._fields = [(b"x-request-id", self.request_id), *cors.response_headers(scope)]
         self._is_url_secret = query_token(scope["query_string"]) is not None
         if self._is_url_secret:
             self._fields.append((b"referrer-policy", b"no-referrer"))

@@ -134,7 +134,7 @@ class Cors:
         }
         return Response(status_code=204, headers=fields)
 
-    def fields(self, scope: Scope) -> Fields:
+    def response_headers(self, scope: Scope) -> Fields:
         """Return the CORS headers to add to the response to a request."""
         if not self.origins:
             return []

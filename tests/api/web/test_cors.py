@@ -82,7 +82,7 @@ def test_without_origins_nothing_is_said(still: Browser) -> None:
 def test_every_origin_may_be_let_in() -> None:
     cors = Cors(frozenset({"*"}))
     scope = {"headers": [(b"origin", b"https://anything.example")]}
-    assert (b"access-control-allow-origin", b"*") in cors.fields(scope)
+    assert (b"access-control-allow-origin", b"*") in cors.response_headers(scope)
 
 
 def test_an_allowed_page_may_use_webdav_with_a_password(open_call: Browser) -> None:
