@@ -125,7 +125,7 @@ async def commit(call: Call) -> Json[CommitReply]:
         # The writer thread checks each path again, while everybody waits.
         caller = replace(caller, access=caller.access.remembering())
         checking = partial(to_batch, node, caller, request, chunks, denied)
-        changes = await (call.in_turn if caller.access.is_slow else bridge.run)(checking)
+        changes = await (call.run_queued if caller.access.is_slow else bridge.run)(checking)
         stated = await bridge.run(_origins, node, request) if request.origins else []
         step = _Step(node, permissions.positions_of(call), request, changes, stated)
         reply = await call.commit(lambda by: node.repository.commit(step.run, by), step.answered)

@@ -152,7 +152,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
     if call.caller.is_peer:
         body, named = await with_recovery(call.node, page)
     else:
-        body, named = await recovered(call.node, partial(call.in_turn, page))
+        body, named = await recovered(call.node, partial(call.run_queued, page))
     call.share.take(len(body))
     await call.node.files.chunk_access.tell(reader_filter.rules, named)
     return Response(body, media_type="application/json")

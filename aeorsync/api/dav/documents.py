@@ -41,7 +41,7 @@ async def read_body(call: Call, limit: int, interpret: Callable[[bytes], T]) -> 
     body = await call.bytes(limit)
     call.share.take(_NODE_MEMORY * (body.count(b"<") + body.count(b"=")))
     if len(body) > _SHORT_BODY:
-        return await call.in_turn(lambda: interpret(body))
+        return await call.run_queued(lambda: interpret(body))
     return interpret(body)
 
 

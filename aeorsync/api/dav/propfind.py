@@ -44,7 +44,7 @@ async def respond(call: Call) -> Response:
     call.share.take(len(start))
     if not listing.is_complete:
         # A caller with too many long requests is refused here, before the status is sent.
-        page = await call.in_turn(listing.next_page)
+        page = await call.run_queued(listing.next_page)
         call.share.take(len(page))
         start += page
     if listing.is_complete:

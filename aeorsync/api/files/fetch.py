@@ -255,7 +255,7 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     node = call.node
     is_long = len(items) > FEW or any(item.range.mode in _SEARCHED for item in items)
     planning = partial(_plan, node, call.caller, request, items)
-    plan = await recovered(node, partial(call.in_turn if is_long else bridge.run, planning))
+    plan = await recovered(node, partial(call.run_queued if is_long else bridge.run, planning))
     reader = GeneratedBody(node)
     made = _files(node, reader, plan) if request.items is None else _list(node, reader, plan)
     return StreamingResponse(streamed(made), media_type="application/json")

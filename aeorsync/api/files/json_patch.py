@@ -112,7 +112,7 @@ async def _merged(
         document = await with_recovery(node, _read, node.tree, old.version.content)
     work = partial(_patched, patch, depth, node.repository, document)
     return await (
-        call.in_turn(work) if len(patch) + len(document or b"") > _LONG else bridge.run(work)
+        call.run_queued(work) if len(patch) + len(document or b"") > _LONG else bridge.run(work)
     )
 
 

@@ -197,7 +197,7 @@ async def restore_at(
             refuse_restore(view, path)
             return around, *without_private(view, found)
 
-    around, found, private = await call.in_turn(look)
+    around, found, private = await call.run_queued(look)
     files = [was.content for one in found for was in one.versions if was.kind == Kind.FILE]
     is_checked = check_content or not is_dry
     absent = frozenset(await bring_here(node, lambda: files) if is_checked else ())
@@ -207,7 +207,7 @@ async def restore_at(
         with node.repository.view() as view:
             return restorable(view, found, when_ms, absent)
 
-    possible, blocked = await call.in_turn(plan) if is_checked else ([], [])
+    possible, blocked = await call.run_queued(plan) if is_checked else ([], [])
     tell = partial(_reply, path, when_ms, private, {one.path for one in blocked})
     stays = [one for one in found if not one.is_known or one.lacks(absent)]
     unknown = [msgspec.structs.replace(one, is_known=False) for one in (*stays, *blocked)]
@@ -225,7 +225,7 @@ async def restore_at(
             unversioned = _unversioned(call, path) or UNSET
             return msgspec.structs.replace(reply, **facts, unversioned=unversioned)
 
-        return answer(await call.in_turn(preview))
+        return answer(await call.run_queued(preview))
     if is_hopeless:
         raise bytes_not_here()
     require = unless_changed(call)
@@ -240,7 +240,7 @@ async def restore_at(
         all_of_it = _in_order([*restored, *unknown])
         return answer(tell(all_of_it, all_of_it, before, _MOST))
 
-    ready = await call.in_turn(partial(node.repository.run_apart, operation, call.intent))
+    ready = await call.run_queued(partial(node.repository.run_apart, operation, call.intent))
     return await call.commit(lambda by: node.repository.commit(ready, by, alone=True), reply)
 
 

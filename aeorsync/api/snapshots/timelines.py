@@ -44,7 +44,7 @@ async def show_timeline(call: Call) -> Json[Timeline]:
     query = Query.of(call)
     before = query.whole("before", 0)
     limit = min(query.whole("limit", 1) or _DEFAULT_LIMIT, _MAX_LIMIT)
-    return answer(await call.in_turn(lambda: _timeline(call, limit, before)))
+    return answer(await call.run_queued(lambda: _timeline(call, limit, before)))
 
 
 def _timeline(call: Call, limit: int, before: int | None) -> Timeline:

@@ -139,7 +139,7 @@ class Call:
             return await bridge.run(self.parse, data, shape)
         return self.parse(data, shape)
 
-    async def in_turn(self, work: Callable[[], T]) -> T:
+    async def run_queued(self, work: Callable[[], T]) -> T:
         """Queue slow work for a thread, until the client disconnects. Read the body first."""
         return await self.node.limits.walks.run(work, self.share.owner, self.request.receive)
 
@@ -396,7 +396,7 @@ async def walked(call: Call, walk: Callable[[], T]) -> Json[T]:
 
     The number of concurrent walks is limited. The response counts toward the request's memory.
     """
-    found = await call.in_turn(walk)
+    found = await call.run_queued(walk)
     reply = answer(found)
     call.share.take(len(reply.body))
     return reply
