@@ -254,7 +254,7 @@ async def _change(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
             is_alike=lambda: not call.node.repository.policies.table.has_writers,
         )
         try:
-            response = await _handle(replace(call, asked=asked, intent=intent), endpoint)
+            response = await _handle(replace(call, idempotency=asked, intent=intent), endpoint)
             await asked.keep(response)
         except AnsweredError as before:  # only the handler knows when it has the whole request
             response = await confirmation.repeated(before)

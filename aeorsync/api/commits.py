@@ -245,9 +245,9 @@ async def _framed(call: Call, share: Share, chunks: CommitChunks) -> CommitReque
 
 def _name(call: Call, request: CommitRequest, body: bytes) -> None:
     """Use ``op`` as the id of the request if it has no other, and add the body to its digest."""
-    if call.asked is not None:
-        call.asked.name(request.op)
-        call.asked.add_to_digest(body)
+    if call.idempotency is not None:
+        call.idempotency.name(request.op)
+        call.idempotency.add_to_digest(body)
 
 
 async def _first(batches: AsyncIterator[list[Frame]]) -> tuple[Frame, list[Frame]]:

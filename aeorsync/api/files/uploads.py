@@ -282,7 +282,7 @@ async def _foresee(call: Call, statement: Statement, around: Around, size: int) 
         await bridge.run(call.node.tree.dry_run, operation, call.intent)
     except AeorError:
         # What is in the way may be this very file, if the request is a repeated one.
-        if call.asked is None or not await call.asked.may_be_done():
+        if call.idempotency is None or not await call.idempotency.may_be_done():
             raise
 
 

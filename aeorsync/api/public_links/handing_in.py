@@ -93,7 +93,7 @@ async def hand_in(call: Call) -> Json[HandedIn]:
     check_body(headers)
     await bridge.run(_refuse_early, here)
     before = await bridge.run(call.node.accounts.public_links.use, here.key.key_id)
-    if call.asked is not None and await call.asked.may_be_done():
+    if call.idempotency is not None and await call.idempotency.may_be_done():
         before = LinkUse()  # it has this very file
     unfinished = call.node.limits.link_tally.unfinished
     meter = UploadMeter(unfinished, here.key.key_id, here.link.space, call.node.wall)

@@ -92,7 +92,7 @@ class Call:
     caller: Caller
     share: Share  # the memory reserved for the request until its response is sent
     # The idempotency state of the request. None for an endpoint without `ID`.
-    asked: IdempotentRequest | None = None
+    idempotency: IdempotentRequest | None = None
     intent: Intent = OURS  # metadata for all changes of the request; `commit` adds the response
 
     @property
@@ -123,13 +123,13 @@ class Call:
 
     def add_to_digest(self, data: bytes | bytearray) -> None:
         """Add part of the body, or its hash, to the digest that identifies a retry."""
-        if self.asked is not None:
-            self.asked.add_to_digest(data)
+        if self.idempotency is not None:
+            self.idempotency.add_to_digest(data)
 
     async def stop_if_repeated(self) -> None:
         """Stop if the request is a retry. Call this after reading the body, as `bytes` does."""
-        if self.asked is not None:
-            await self.asked.stop_if_repeated()
+        if self.idempotency is not None:
+            await self.idempotency.stop_if_repeated()
 
     async def body(self, shape: type[T], limit: int = limits.MAX_JSON) -> T:
         """Read a JSON body of at most ``limit`` bytes and decode it as ``shape``."""
@@ -187,7 +187,7 @@ class Call:
                 once, including in the writer thread.
             blocks: Whether ``begin`` is slow and must run in a thread.
         """
-        kept = None if self.asked is None else self.asked.keeping(reply)
+        kept = None if self.idempotency is None else self.idempotency.keeping(reply)
         intent = msgspec.structs.replace(self.intent, answer=kept)
         future = await bridge.run(begin, intent) if blocks else begin(intent)
         return reply(await bridge.await_result(future))

@@ -32,8 +32,8 @@ class Steps(Generic[T]):
 
     async def recall(self, labels: Iterable[str]) -> None:
         """Declare the step labels and load the results of steps that are already done."""
-        if self._call.asked is not None:
-            await bridge.run(self._recall, self._call.asked.step_key, labels)
+        if self._call.idempotency is not None:
+            await bridge.run(self._recall, self._call.idempotency.step_key, labels)
 
     def commit(self, label: str, operation: Callable[[Draft], T]) -> "Future[T]":
         """Submit a step to the writer thread unless it is done, and return its result."""
