@@ -79,7 +79,7 @@ class Parameter:
 
     name: str
     schema: dict[str, Any]
-    about: str  # one sentence
+    description: str  # one sentence
     place: str = "query"  # ``query`` or ``header``
 
 

@@ -152,7 +152,7 @@ def _replies(row: Endpoint) -> tuple[Any, ...]:
 
 def _named(row: Endpoint, field: str) -> list[str]:
     """Return the media types that the description of a request header names."""
-    about = " ".join(one.about for one in row.parameters if one.name == field)
+    about = " ".join(one.description for one in row.parameters if one.name == field)
     return _MEDIA_TYPE.findall(about)
 
 
@@ -165,7 +165,7 @@ def _success(row: Endpoint, kinds: dict[Any, Json]) -> Json:
     found: Json = {"description": row.summary}
     if row.tells:
         found["headers"] = {
-            one.name: {"schema": one.schema, "description": one.about} for one in row.tells
+            one.name: {"schema": one.schema, "description": one.description} for one in row.tells
         }
     content: Json = {}
     replies = [kinds[kind] for kind in _replies(row)]
@@ -225,7 +225,7 @@ def _parameter(parameter: Parameter) -> Json:
         "name": parameter.name,
         "in": parameter.place,
         "schema": parameter.schema,
-        "description": parameter.about,
+        "description": parameter.description,
     }
 
 
