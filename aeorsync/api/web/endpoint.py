@@ -187,7 +187,7 @@ class Call:
                 once, including in the writer thread.
             blocks: Whether ``begin`` is slow and must run in a thread.
         """
-        kept = None if self.idempotency is None else self.idempotency.keeping(reply)
+        kept = None if self.idempotency is None else self.idempotency.response_to_commit(reply)
         intent = msgspec.structs.replace(self.intent, answer=kept)
         future = await bridge.run(begin, intent) if blocks else begin(intent)
         return reply(await bridge.await_result(future))

@@ -122,7 +122,7 @@ class IdempotentRequest:
         if self._digest:
             self._node.underway.leave(self._key.name)
 
-    def keeping(self, reply: Callable[[T], Response]) -> KeptAnswer | None:
+    def response_to_commit(self, reply: Callable[[T], Response]) -> KeptAnswer | None:
         """Return the response to store in the commit, or None if there is no idempotency key.
 
         ``reply`` builds the response from the result of the operation, in the writer thread.
