@@ -255,7 +255,7 @@ async def _change(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
         )
         try:
             response = await _handle(replace(call, idempotency=asked, intent=intent), endpoint)
-            await asked.keep(response)
+            await asked.store_response(response)
         except AnsweredError as before:  # only the handler knows when it has the whole request
             response = await confirmation.repeated(before)
         finally:

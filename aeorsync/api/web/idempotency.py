@@ -137,7 +137,7 @@ class IdempotentRequest:
 
         return KeptAnswer(self._key.name, record, self._holds)
 
-    async def keep(self, response: Response) -> None:
+    async def store_response(self, response: Response) -> None:
         """Store the response after the operation, unless the commit already stored it.
 
         If storing fails, the client still receives the response, because the operation is done.

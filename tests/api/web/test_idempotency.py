@@ -219,7 +219,7 @@ def test_nothing_is_told_of_what_failed_has_no_name_or_is_of_somebody_else(call:
 @pytest.fixture
 def killed(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nothing is stored after the commits of a request."""
-    monkeypatch.setattr(IdempotentRequest, "keep", AsyncMock(return_value=None))
+    monkeypatch.setattr(IdempotentRequest, "store_response", AsyncMock(return_value=None))
 
 
 @EACH_STORE
