@@ -62,7 +62,7 @@ class Router:
         """
         allowed: set[str] = set()
         short: Match | None = None
-        for rows in self._fitting(raw):
+        for rows in self._matching_routes(raw):
             match = rows.get(method)
             if match is not None and _fits(match.endpoint, query):
                 return match
@@ -89,7 +89,7 @@ class Router:
         else:
             self._exact.setdefault(path.encode(), {})[method] = Match(endpoint, path.encode())
 
-    def _fitting(self, raw: bytes) -> Iterator[dict[str, Match]]:
+    def _matching_routes(self, raw: bytes) -> Iterator[dict[str, Match]]:
         """Yield the routes that match a path, keyed by method, most specific first."""
         if raw in self._exact:
             yield self._exact[raw]
