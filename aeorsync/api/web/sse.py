@@ -130,7 +130,7 @@ class Watch:
         now = self._clock()
         if now >= self._next_check or _is_about_callers(batch):
             self._next_check = self._slot(now + CHECK_S)
-            if not await self._may_stay():
+            if not await self._is_still_authorized():
                 return None
         beat = pulse = None
         if now >= self._next_beat:
@@ -145,9 +145,9 @@ class Watch:
         If the key was invalidated and more was written since, a listener that buffers one commit
         has lagged.
         """
-        return not self._listener.lagged or await self._may_stay()
+        return not self._listener.lagged or await self._is_still_authorized()
 
-    async def _may_stay(self) -> bool:
+    async def _is_still_authorized(self) -> bool:
         was = self.access
         try:
             self.access = (await self._call.request.scope["recheck"]()).access
