@@ -69,7 +69,7 @@ class StartupGate:
         """Respond while the node is not ready. ``endpoint`` is None for an unknown path."""
         if endpoint is not None and endpoint.is_for_pages:
             # An `EventSource` reconnects when a stream ends, but never after an error response.
-            return EventStream(self._silence(), PULSE_S)
+            return EventStream(self._send_keepalives(), PULSE_S)
         is_health = endpoint is not None and not endpoint.needs_ready
         reply = StartingReply(
             status="starting",
@@ -86,7 +86,7 @@ class StartupGate:
         )
         return answer(reply, 200 if is_health else 503)
 
-    async def _silence(self) -> AsyncGenerator[bytes, None]:
+    async def _send_keepalives(self) -> AsyncGenerator[bytes, None]:
         while True:
             yield EMPTY
             with suppress(TimeoutError):
