@@ -447,7 +447,7 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
     if request.undo is None:
         places, more = await _first_places(call, request)
         how = (None, "") if request.pick == "both" else (request.pick, None)
-        await steps.recall(places)
+        await steps.load_results(places)
         begun: _Begun = [
             (path, steps.commit(path, partial(_decide_one, call, path, picking(call, path, *how))))
             for path in places
@@ -464,7 +464,7 @@ async def _undo(call: Call, steps: Steps[Settled], wanted: dict[str, str]) -> _B
     _require_few(wanted)
     begun: _Begun = []
     versions = {paths.parse(path): wanted[path] for path in wanted}
-    await steps.recall(versions)
+    await steps.load_results(versions)
     for path, version_id in versions.items():
         if path in steps.done:
             begun.append((path, steps.again(path)))
@@ -508,7 +508,7 @@ async def _first_places(call: Call, request: SettleRequest) -> tuple[list[TreePa
     if request.prefix is None:
         return places
     choice = Steps(call, tuple[list[TreePath], bool])
-    await choice.recall([_CHOICE])
+    await choice.load_results([_CHOICE])
     return await bridge.await_result(choice.commit(_CHOICE, lambda _: places))
 
 

@@ -91,7 +91,7 @@ async def batch(call: Call) -> Json[BatchResults]:
     wanted = {str(at): one for at, one in enumerate((await call.body(BatchRequest)).changes)}
     _check(list(wanted.values()))
     steps = Steps(call, list[Kept])
-    await steps.recall(wanted)
+    await steps.load_results(wanted)
     results: list[BatchResult] = []
 
     async def make(call: Call, labels: list[str]) -> None:

@@ -260,7 +260,7 @@ async def copy(call: Call) -> Json[CopiedReply]:
     errors: list[str] = []
     steps = Steps(call, list[TreePath])
     sources = {str(number): text for number, text in enumerate(request.paths)}
-    await steps.recall(sources)
+    await steps.load_results(sources)
 
     async def make(call: Call, labels: list[str]) -> None:
         copies = [await _begin_copy(call, steps, at, sources[at], folder) for at in labels]

@@ -30,7 +30,7 @@ class Steps(Generic[T]):
         # Results of the steps that an earlier attempt of the request committed.
         self.done: dict[str, T] = {}
 
-    async def recall(self, labels: Iterable[str]) -> None:
+    async def load_results(self, labels: Iterable[str]) -> None:
         """Declare the step labels and load the results of steps that are already done."""
         if self._call.idempotency is not None:
             await bridge.run(self._recall, self._call.idempotency.step_key, labels)
