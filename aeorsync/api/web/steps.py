@@ -33,7 +33,7 @@ class Steps(Generic[T]):
     async def load_results(self, labels: Iterable[str]) -> None:
         """Declare the step labels and load the results of steps that are already done."""
         if self._call.idempotency is not None:
-            await bridge.run(self._recall, self._call.idempotency.step_key, labels)
+            await bridge.run(self._load_results, self._call.idempotency.step_key, labels)
 
     def commit(self, label: str, operation: Callable[[Draft], T]) -> "Future[T]":
         """Submit a step to the writer thread unless it is done, and return its result."""
@@ -55,7 +55,7 @@ class Steps(Generic[T]):
         """Return a finished step's result through a commit, so replication can be awaited."""
         return self._call.node.tree.commit(lambda _: self.done[label], self._call.intent)
 
-    def _recall(self, key_of: Callable[[str], AnswerKey | None], labels: Iterable[str]) -> None:
+    def _load_results(self, key_of: Callable[[str], AnswerKey | None], labels: Iterable[str]) -> None:
         node = self._call.node
         keys = self._keys = {label: key for label in labels if (key := key_of(label))}
         names = [key.name for key in keys.values()]
