@@ -467,7 +467,7 @@ async def _undo(call: Call, steps: Steps[Settled], wanted: dict[str, str]) -> _B
     await steps.load_results(versions)
     for path, version_id in versions.items():
         if path in steps.done:
-            begun.append((path, steps.again(path)))
+            begun.append((path, steps.replay(path)))
             continue
         try:
             decision = await undoing(call, path, version_id)

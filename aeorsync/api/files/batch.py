@@ -139,7 +139,7 @@ def _begin(
 ) -> "Future[list[Kept]] | AeorError":
     """Hand a change to the writer thread; None for one that was made by an earlier request."""
     if prepared is None:
-        return steps.again(label)
+        return steps.replay(label)
     return prepared if isinstance(prepared, AeorError) else steps.commit(label, prepared)
 
 

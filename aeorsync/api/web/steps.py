@@ -39,7 +39,7 @@ class Steps(Generic[T]):
         """Submit a step to the writer thread unless it is done, and return its result."""
         call, key = self._call, self._keys.get(label)
         if label in self.done:
-            return self.again(label)
+            return self.replay(label)
         if key is None:
             return call.node.tree.commit(operation, call.intent)
         now_ms = call.node.wall.now_ms()
@@ -51,7 +51,7 @@ class Steps(Generic[T]):
         kept = KeptAnswer(key.name, record, lambda old: key.open(old, now_ms) is not None)
         return call.node.tree.commit(operation, msgspec.structs.replace(call.intent, answer=kept))
 
-    def again(self, label: str) -> "Future[T]":
+    def replay(self, label: str) -> "Future[T]":
         """Return a finished step's result through a commit, so replication can be awaited."""
         return self._call.node.tree.commit(lambda _: self.done[label], self._call.intent)
 
