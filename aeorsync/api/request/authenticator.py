@@ -95,7 +95,7 @@ class Authenticator:
     def __init__(self, node: Node, *, has_console: bool = True) -> None:
         self.node = node
         self._has_console = has_console
-        self._memory = _Memory()
+        self._cache = _Memory()
         self._age = 0
         node.repository.follow(self._notice, SYSTEM)
         node.repository.follow_private_folders(self._notice)  # rules also grant their stores
@@ -174,11 +174,11 @@ class Authenticator:
             raise _no_bearer()
         token = RefreshToken.parse(text)
         chains, now = self.node.accounts.chains, self.node.wall.now_ms()
-        age, session = self._memory.cookies.get(text, (-1, None))
+        age, session = self._cache.cookies.get(text, (-1, None))
         if age != self._age:
             age = self._age
             session = await bridge.run(chains.get, token)
-            _remember(self._memory.cookies, text, (age, session))
+            _remember(self._cache.cookies, text, (age, session))
         if (
             session is None
             or not session.in_browser
@@ -219,10 +219,10 @@ class Authenticator:
         self, name: UUID | bytes, find: Callable[[], KeyRecord | None]
     ) -> tuple[KeyRecord, Caller]:
         """Return the record of a currently valid key, and the corresponding caller."""
-        known = self._memory.keys.get(name)
+        known = self._cache.keys.get(name)
         if known is None or known.age != self._age:
             known = await bridge.run(self._look_up, self._age, find)
-            _remember(self._memory.keys, name, known)
+            _remember(self._cache.keys, name, known)
         record = known.record
         if record is None or not record.usable(self.node.wall.now_ms()):
             raise UnauthorizedError("The API key is unknown, revoked or expired")
@@ -237,11 +237,11 @@ class Authenticator:
         """Whether the login session that a token belongs to was revoked."""
         if session is None:
             return False
-        age, is_revoked = self._memory.login_sessions.get(session, (-1, False))
+        age, is_revoked = self._cache.login_sessions.get(session, (-1, False))
         if age != self._age:
             age = self._age
             is_revoked = await bridge.run(self.node.accounts.chains.is_revoked, key_id, session)
-            _remember(self._memory.login_sessions, session, (age, is_revoked))
+            _remember(self._cache.login_sessions, session, (age, is_revoked))
         return is_revoked
 
     def _look_up(self, age: int, find: Callable[[], KeyRecord | None]) -> _Known:
@@ -256,13 +256,13 @@ class Authenticator:
 
     def _claims(self, token: str) -> Claims:
         now = self.node.wall.now_ms() // 1000
-        claims = self._memory.claims.get(token)
+        claims = self._cache.claims.get(token)
         if claims is None or claims.expires + tokens.LEEWAY <= now:
             claims = tokens.verify(self.node.signing_key, token, now)
             if claims.scope not in {None, SYNC}:
                 # An unknown scope was meant to limit the token, so it must not allow everything.
                 raise UnauthorizedError("Invalid or expired token")
-            _remember(self._memory.claims, token, claims)
+            _remember(self._cache.claims, token, claims)
         return claims
 
     def _notice(self, _: list[Change]) -> None:

@@ -131,7 +131,7 @@ def test_what_is_remembered_is_bounded(call: Browser, monkeypatch: pytest.Monkey
         assert status(call, call.here.mint(life=life)) == 200
     authenticator = call.here.app._authenticator
     assert authenticator is not None
-    assert len(authenticator._memory.claims) == 3
+    assert len(authenticator._cache.claims) == 3
 
 
 # Auth disabled
