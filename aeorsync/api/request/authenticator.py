@@ -110,7 +110,7 @@ class Authenticator:
             RevokedError: The caller is a node whose certificate was revoked.
             TwinError: The caller is a copy of another node.
         """
-        caller = await self._known(scope, access)
+        caller = await self._authenticate(scope, access)
         if caller.is_root and scope.get("scheme") == "https":
             note_host(scope, self.node.called)
         node_id = caller_id(scope) if caller.is_peer else None
@@ -126,7 +126,7 @@ class Authenticator:
                 self.node.member.links.note_call(node_id)
         return caller
 
-    async def _known(self, scope: Scope, access: Access) -> Caller:
+    async def _authenticate(self, scope: Scope, access: Access) -> Caller:
         if self.node.is_open:
             _check_local(scope)
         if access is Access.OPEN:
