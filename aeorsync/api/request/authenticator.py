@@ -97,8 +97,8 @@ class Authenticator:
         self._has_console = has_console
         self._cache = _Memory()
         self._age = 0
-        node.repository.follow(self._notice, SYSTEM)
-        node.repository.follow_private_folders(self._notice)  # rules also grant their stores
+        node.repository.follow(self._invalidate_cache, SYSTEM)
+        node.repository.follow_private_folders(self._invalidate_cache)  # rules also grant their stores
 
     async def caller(self, scope: Scope, access: Access) -> Caller:
         """Return the caller of a request, after checking that the caller may make it.
@@ -265,7 +265,7 @@ class Authenticator:
             _remember(self._cache.claims, token, claims)
         return claims
 
-    def _notice(self, _: list[Change]) -> None:
+    def _invalidate_cache(self, _: list[Change]) -> None:
         self._age += 1
 
 
