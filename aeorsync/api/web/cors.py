@@ -41,7 +41,7 @@ METHODS: Final = (
 )
 MAX_AGE_S: Final = 3600
 ANY: Final = "*"
-_SENT: Final = (
+_ALLOWED_HEADERS: Final = (
     "Authorization",
     "Content-Type",
     "Accept",
@@ -125,8 +125,8 @@ class Cors:
         if method not in METHODS or (wanted and not _NAMES.fullmatch(wanted)):
             return _refusal("pages may not call this node with that method, or those headers")
         names = [name.strip() for name in wanted.split(",") if name.strip()]
-        known = {name.lower() for name in _SENT}
-        sent = [*_SENT, *(name for name in names if name.lower() not in known)]
+        known = {name.lower() for name in _ALLOWED_HEADERS}
+        sent = [*_ALLOWED_HEADERS, *(name for name in names if name.lower() not in known)]
         fields = {
             "Access-Control-Allow-Methods": ", ".join(METHODS),
             "Access-Control-Allow-Headers": ", ".join(sent),

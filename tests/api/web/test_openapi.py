@@ -58,7 +58,7 @@ def test_web_pages_may_send_and_read_the_headers_that_the_document_names() -> No
     open_to_pages = [row for row in described if row.access in {Access.OPEN, Access.USER}]
     sent = {one.name for row in open_to_pages for one in row.parameters if one.place == "header"}
     # Browsers state the others themselves.
-    assert sent <= {*cors._SENT, "Accept-Encoding", "Cookie", "User-Agent"}
+    assert sent <= {*cors._ALLOWED_HEADERS, "Accept-Encoding", "Cookie", "User-Agent"}
     assert {one.name for row in open_to_pages for one in row.tells} <= set(cors._READ)
 
 
