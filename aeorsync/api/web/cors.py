@@ -69,7 +69,7 @@ _ALLOWED_HEADERS: Final = (
     PULSE,
     REPEAT_HEADER,
 )
-_READ: Final = (
+_EXPOSED_HEADERS: Final = (
     "Accept-Ranges",
     "Content-Disposition",
     "Content-Length",
@@ -143,7 +143,7 @@ class Cors:
             if name == b"origin" and self._allows(value.decode("latin-1")):
                 shown = ANY.encode() if ANY in self.origins else value
                 fields.append((b"access-control-allow-origin", shown))
-                fields.append((b"access-control-expose-headers", ", ".join(_READ).encode()))
+                fields.append((b"access-control-expose-headers", ", ".join(_EXPOSED_HEADERS).encode()))
                 break
         return fields
 

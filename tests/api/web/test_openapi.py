@@ -59,7 +59,7 @@ def test_web_pages_may_send_and_read_the_headers_that_the_document_names() -> No
     sent = {one.name for row in open_to_pages for one in row.parameters if one.place == "header"}
     # Browsers state the others themselves.
     assert sent <= {*cors._ALLOWED_HEADERS, "Accept-Encoding", "Cookie", "User-Agent"}
-    assert {one.name for row in open_to_pages for one in row.tells} <= set(cors._READ)
+    assert {one.name for row in open_to_pages for one in row.tells} <= set(cors._EXPOSED_HEADERS)
 
 
 def test_every_operation_has_a_name_of_its_own_and_its_parameters(document: Any) -> None:
