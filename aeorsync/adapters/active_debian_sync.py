@@ -17,7 +17,7 @@ from starlette.responses import Response
 from aeorsync.api.cluster.peers import links_of
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, answer
+from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.on_demand import TriggerReport
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.core.addresses import PORT, complete
@@ -267,7 +267,7 @@ async def show_status(call: Call) -> Json[ClusterStatus]:
         peers_count=len(peers),
         replication=_replication(node, peers),
     )
-    return answer(reply)
+    return json_response(reply)
 
 
 def _replication(node: Node, peers: list[PeerState]) -> Replication:
@@ -311,7 +311,7 @@ async def show_stats(call: Call) -> Json[ClusterStats]:
         average_bandwidth=speed,
         average_bandwidth_str=f"{speed / 1e6:.2f} MB/s",
     )
-    return answer(reply)
+    return json_response(reply)
 
 
 @routes.add("GET", f"{_CLUSTER}/nodes")
@@ -319,7 +319,7 @@ async def list_nodes(call: Call) -> Json[ClusterNodes]:
     """The links by name."""
     sums = await bridge.run(call.node.sync_stats.history.sums)
     found = [_node(peer, sums) for peer in await links_of(call.node)]
-    return answer(ClusterNodes(sorted(found, key=lambda one: (one.name.casefold(), one.id))))
+    return json_response(ClusterNodes(sorted(found, key=lambda one: (one.name.casefold(), one.id))))
 
 
 def _node(peer: PeerState, sums: Mapping[tuple[int, str], CycleSums]) -> ClusterNode:
@@ -371,7 +371,7 @@ async def add_node(call: Call) -> Json[Outcome]:
         await member.add_peer(address, PeerTerms(label=request.name, enabled=request.enabled))
     else:
         await member.change_peer(known, PeerPatch(address=address, enabled=request.enabled))
-    return answer(Outcome("success", "Peer added successfully"))
+    return json_response(Outcome("success", "Peer added successfully"))
 
 
 @routes.add("POST", f"{_CLUSTER}/nodes/remove", request=NodeNameRequest, errors=(NotFoundError,))
@@ -384,7 +384,7 @@ async def remove_node(call: Call) -> Json[Outcome]:
     known = await _find(call.node, request.name)
     if known is not None:
         await call.node.member.remove_peer(known)
-    return answer(Outcome("success", "Peer removed successfully"))
+    return json_response(Outcome("success", "Peer removed successfully"))
 
 
 @routes.add(
@@ -406,7 +406,7 @@ async def replicate(call: Call) -> Json[Outcome]:
     task = asyncio.create_task(cycle)
     _begun.add(task)
     task.add_done_callback(_begun.discard)
-    return answer(Outcome("success", "Replication started"))
+    return json_response(Outcome("success", "Replication started"))
 
 
 @routes.add("POST", f"{_CLUSTER}/stop")
@@ -414,8 +414,8 @@ async def replicate(call: Call) -> Json[Outcome]:
 async def stop(call: Call) -> Json[Outcome]:
     """Stop the exchanges that run."""
     if call.node.member.stop_cycles():
-        return answer(Outcome("stopping", "Replication is stopping"))
-    return answer(Outcome("not_running", "No replication is running"))
+        return json_response(Outcome("stopping", "Replication is stopping"))
+    return json_response(Outcome("not_running", "No replication is running"))
 
 
 # What was done
@@ -445,7 +445,7 @@ async def show_history(call: Call) -> Json[ClusterEvents]:
         status=query.word("status", (*STATUSES, ""), "") or None,
         limit=min(query.whole("limit", 1, _ROWS) or _ROWS, MAX_LIMIT),
     )
-    return answer(ClusterEvents([_event(row, names) for row in rows]))
+    return json_response(ClusterEvents([_event(row, names) for row in rows]))
 
 
 def _event(row: CycleRow, names: Mapping[int, str]) -> ClusterEvent:

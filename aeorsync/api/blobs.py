@@ -46,7 +46,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.request.etag_headers import PART, READ_CONDITIONS
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer
+from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.chunks.signature import describe, follow_steps
@@ -96,7 +96,7 @@ routes = Routes()
 @routes.add("GET", "/blobs/config", access=Access.USER)
 async def config(call: Call) -> Json[ConfigReply]:
     """Tell which cluster this is, and how chunks are named."""
-    return answer(
+    return json_response(
         ConfigReply(
             HASH_ALGORITHM,
             limits.MAX_CHUNK,
@@ -143,7 +143,7 @@ async def check(call: Call) -> Json[CheckReply] | Response:
         names = await bridge.run(_names, call, body)
         held = await _hold(call, set(names.values()))
         have = [text for text, name in names.items() if name in held]
-        return answer(CheckReply(have, [text for text, name in names.items() if name not in held]))
+        return json_response(CheckReply(have, [text for text, name in names.items() if name not in held]))
 
 
 def _names(call: Call, body: bytes) -> dict[str, bytes]:
@@ -171,8 +171,8 @@ async def put_chunk(call: Call) -> Json[StoredReply]:
     # A caller with rules must not learn which chunks others have uploaded.
     is_new = taken.created if call.caller.access.is_everything else not before
     if is_new:
-        return answer(StoredReply("created", name.hex()), 201)
-    return answer(StoredReply("exists", name.hex()))
+        return json_response(StoredReply("created", name.hex()), 201)
+    return json_response(StoredReply("exists", name.hex()))
 
 
 async def _small_body(call: Call) -> bytes:
@@ -226,7 +226,7 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
                     raise BadRequestError("the chunks have no header")
                 await receiver.take(frames[1:] if is_first else frames)
                 is_first = False
-        return answer(BatchReply(receiver.created, receiver.exists))
+        return json_response(BatchReply(receiver.created, receiver.exists))
 
 
 @routes.add(
@@ -342,7 +342,7 @@ async def follow_recipes(call: Call) -> Json[RecipesReply]:
                 made = await bridge.run(_make, call.node.repository, fair)
                 await receiver.add(list(made.values()))
                 refused += [one.id.hex() for one in group if one.id not in made]
-        return answer(RecipesReply(receiver.created + receiver.exists, refused))
+        return json_response(RecipesReply(receiver.created + receiver.exists, refused))
 
 
 def _read_recipes(body: bytes) -> list[Delta]:
@@ -417,7 +417,7 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
             _require_short(size)
             names += [chunk.id.hex() for chunk in chunks]
             await receiver.add(chunks)
-    return answer(StretchReply(names, size))
+    return json_response(StretchReply(names, size))
 
 
 def _require_short(size: int) -> None:

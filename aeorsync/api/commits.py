@@ -36,7 +36,7 @@ from aeorsync.api.web.endpoint import (
     Parameter,
     Revisions,
     Routes,
-    answer,
+    json_response,
 )
 from aeorsync.api.web.idempotency import find, response_of
 from aeorsync.api.web.json_body import fit
@@ -542,7 +542,7 @@ class _Step:
         covers_all = all(done.is_alone for done in outcome.puts)
         self.draft = draft if covers_all and self._begins_on(draft) else None
         self.reply = _reply(self.node, outcome, len(self.request.files))
-        self.response = answer(self.reply)
+        self.response = json_response(self.reply)
         return outcome
 
     def answered(self, _: Outcome) -> Json[CommitReply]:
@@ -554,7 +554,7 @@ class _Step:
         if self.reply is None or (end := self._end(self.reply)) is None:
             return response
         root_hash, above = end
-        return answer(msgspec.structs.replace(self.reply, root_hash=root_hash, above=above))
+        return json_response(msgspec.structs.replace(self.reply, root_hash=root_hash, above=above))
 
     def _begins_on(self, draft: Draft) -> bool:
         since = self.request.since_root_hash

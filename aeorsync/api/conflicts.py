@@ -31,7 +31,7 @@ from aeorsync.api.web.endpoint import (
     Parameter,
     Revisions,
     Routes,
-    answer,
+    json_response,
     walked,
 )
 from aeorsync.api.web.steps import Steps
@@ -105,7 +105,7 @@ async def list_conflicts(call: Call) -> Json[ConflictsReply]:
 async def show_conflict(call: Call) -> Json[Meta]:
     """Show one conflict."""
     permissions.require(call, call.path, Op.READ, no_conflict(call.path).message)
-    return answer(await bridge.run(_show, call.node, call.path, call.caller.access))
+    return json_response(await bridge.run(_show, call.node, call.path, call.caller.access))
 
 
 def _list(node: Node, access: rules.Access, paging: Paging) -> ConflictsReply:
@@ -424,7 +424,7 @@ async def _carry_out(call: Call, decision: Decision, reply: Callable[[Decided], 
         return decision(draft)
 
     return await call.commit(
-        lambda by: call.node.repository.commit(operation, by), lambda done: answer(reply(done))
+        lambda by: call.node.repository.commit(operation, by), lambda done: json_response(reply(done))
     )
 
 
@@ -457,7 +457,7 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
             raise BadRequestError("undo names the paths itself, and picks nothing")
         begun = await _undo(call, steps, request.undo)
     items = [await _settled(path, future) for path, future in begun]
-    return answer(SettledReply(items, more))
+    return json_response(SettledReply(items, more))
 
 
 async def _undo(call: Call, steps: Steps[Settled], wanted: dict[str, str]) -> _Begun:

@@ -31,7 +31,7 @@ from aeorsync.api.web.endpoint import (
     Parameter,
     Revisions,
     Routes,
-    answer,
+    json_response,
 )
 from aeorsync.api.web.replies import DeletedReply
 from aeorsync.core import paths
@@ -120,7 +120,7 @@ async def make(call: Call) -> Json[ShareLink]:
     return await mint(
         call,
         request,
-        lambda _, record: answer(_shown(call.node, base, record), 201, NO_STORE),
+        lambda _, record: json_response(_shown(call.node, base, record), 201, NO_STORE),
     )
 
 
@@ -138,7 +138,7 @@ async def list_links(call: Call) -> Json[ShareLinks]:
     found = await bridge.run(_links_to, call.node, call.caller, path)
     told = (record for record in found if not is_hidden(record, call.caller.access))
     links = [_shown(call.node, address(call), record) for record in told]
-    return answer(ShareLinks(path, links), headers=NO_STORE)
+    return json_response(ShareLinks(path, links), headers=NO_STORE)
 
 
 @routes.add(
@@ -160,7 +160,7 @@ async def end(call: Call) -> Json[ShareLinkRevoked] | Json[DeletedReply]:
     key_id = found[0].key_id
     return await call.commit(
         lambda by: call.node.accounts.revoke([key_id], by),
-        lambda _: answer(ShareLinkRevoked(revoked=True, key_id=key_id)),
+        lambda _: json_response(ShareLinkRevoked(revoked=True, key_id=key_id)),
     )
 
 

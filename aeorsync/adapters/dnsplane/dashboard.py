@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 import msgspec
 
 from aeorsync.api.cluster.peers import links_of
-from aeorsync.api.web.endpoint import Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.cluster.srv_peers import SrvState
 from aeorsync.core.paths import ROOT
@@ -113,7 +113,7 @@ async def show(call: Call) -> Json[DashboardData]:
         effective_peer_count=sum(peer.enabled for peer in peers),
         peers=[_shown(peer) for peer in peers],
     )
-    return answer(DashboardData(cluster))
+    return json_response(DashboardData(cluster))
 
 
 def _shown(peer: PeerState) -> PeerShown:

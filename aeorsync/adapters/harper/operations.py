@@ -36,7 +36,7 @@ from aeorsync.api.cluster.joining import joiner_of
 from aeorsync.api.cluster.peers import links_of
 from aeorsync.api.request.credentials import read_password
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.cluster.peers.records import Direction, PeerState
 from aeorsync.core.addresses import complete, parse_address
 from aeorsync.core.auth.serials import parse_serial
@@ -372,7 +372,7 @@ async def operate(call: Call) -> Json[object]:
     if name not in _SHAPES:
         raise BadRequestError(no_such("operation", name, _SHAPES))
     shape = _SHAPES[name]
-    return answer(await _WORK[shape](call, call.parse(data, shape)))
+    return json_response(await _WORK[shape](call, call.parse(data, shape)))
 
 
 # Names of nodes

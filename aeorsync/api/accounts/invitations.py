@@ -20,7 +20,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import base_url
 from aeorsync.api.state.invitations import LIFE_S, Admission, Invitation, Terms
 from aeorsync.api.state.node import Caller, Node
-from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.json_body import parse_body
 from aeorsync.core import dots, paths
 from aeorsync.core.addresses import brief, complete, parse_address, seen_as
@@ -150,7 +150,7 @@ async def invite(call: Call) -> Json[InvitationMade]:
         url=url,
         expires_at=node.wall.now_ms() + LIFE_S * 1000,
     )
-    return answer(reply, 201, NO_STORE)
+    return json_response(reply, 201, NO_STORE)
 
 
 @routes.add("GET", "/invitations/{number}", access=Access.USER, errors=(NotFoundError,))
@@ -166,7 +166,7 @@ async def show(call: Call) -> Json[InvitationState]:
         key_id=None if guest is None or guest.record is None else guest.record.key_id,
         tries_left=found.tries,
     )
-    return answer(reply, headers=NO_STORE)
+    return json_response(reply, headers=NO_STORE)
 
 
 @routes.add(
@@ -182,7 +182,7 @@ async def greet(call: Call) -> Json[HelloReply]:
     found, now = _find(call), call.node.wall.monotonic()
     host, _ = call.request.scope.get("client") or ("unknown", 0)
     call.node.limits.hellos.take(host, now)
-    return answer(HelloReply(*await found.greet(request.message, now)), headers=NO_STORE)
+    return json_response(HelloReply(*await found.greet(request.message, now)), headers=NO_STORE)
 
 
 @routes.add(
@@ -215,7 +215,7 @@ async def take(call: Call) -> Json[TakeReply]:
         authority=(await bridge.run(authority_of, node.signing_key)).certificate,
         addresses=tuple(dict.fromkeys(filter(None, (base_url(call.request.scope), node.address)))),
     )
-    return answer(TakeReply(secret.seal(msgspec.json.encode(welcome))), headers=NO_STORE)
+    return json_response(TakeReply(secret.seal(msgspec.json.encode(welcome))), headers=NO_STORE)
 
 
 async def key_of_code(call: Call, text: str, name: str) -> KeyRecord:

@@ -2,7 +2,7 @@
 
 from msgspec import UNSET
 
-from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import RefreshRequest, TokenReply, TokenRequest
 from aeorsync.core.auth import api_keys, refresh_tokens, tokens
 from aeorsync.core.auth.api_keys import ApiKey, KeyRecord
@@ -114,4 +114,4 @@ def _answer(call: Call, record: KeyRecord, following: RefreshToken | None) -> Js
         chain=None if following is None else refresh_tokens.mark(following.name),
     )
     text = UNSET if following is None else following.text
-    return answer(TokenReply(token, life, text), headers=NO_STORE)
+    return json_response(TokenReply(token, life, text), headers=NO_STORE)

@@ -17,7 +17,7 @@ from aeorsync.api.accounts.replies import (
 )
 from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import ID, Call, Json, Routes, json_response
 from aeorsync.core.auth.api_keys import read_rules
 from aeorsync.core.auth.users import (
     UserRecord,
@@ -61,7 +61,7 @@ async def make_user(call: Call) -> Json[UserReply]:
     )
     return await call.commit(
         lambda by: call.node.accounts.users.add(user, by),
-        lambda made: answer(_among(made, []), 201),
+        lambda made: json_response(_among(made, []), 201),
     )
 
 
@@ -78,7 +78,7 @@ async def show_user(call: Call) -> Json[UserReply]:
     user_id = id_of(call, "user_id")
     for reply in await bridge.run(_replies, call.node):
         if reply.user_id == user_id:
-            return answer(reply)
+            return json_response(reply)
     raise no_user()
 
 
@@ -97,7 +97,7 @@ async def change_user(call: Call) -> Json[UserReply]:
     others = [user for user in await bridge.run(users.all) if user.user_id != user_id]
     return await call.commit(
         lambda by: users.change(user_id, lambda old: msgspec.structs.replace(old, **changes), by),
-        lambda changed: answer(_among(changed, others)),
+        lambda changed: json_response(_among(changed, others)),
     )
 
 
@@ -107,7 +107,7 @@ async def delete_user(call: Call) -> Json[UserDeleted]:
     user_id = id_of(call, "user_id")
     return await call.commit(
         lambda by: call.node.accounts.remove_user(user_id, by),
-        lambda _: answer(UserDeleted(deleted=True, user_id=user_id)),
+        lambda _: json_response(UserDeleted(deleted=True, user_id=user_id)),
     )
 
 

@@ -5,7 +5,7 @@ from typing import Literal
 import msgspec
 
 from aeorsync.api.request import permissions
-from aeorsync.api.web.endpoint import ID, Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import ID, Call, Json, Routes, json_response
 from aeorsync.errors import ConflictError
 
 routes = Routes()
@@ -48,4 +48,4 @@ async def decide(call: Call) -> Json[AbsenceReply]:
     deleted = await member.absence.decide(deletes=deletes, author=call.caller.mark)
     for peer in member.peers():
         member.wake(peer.node_id)
-    return answer(AbsenceReply(deleted))
+    return json_response(AbsenceReply(deleted))

@@ -10,7 +10,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import parse_id
 from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.core.auth.authorities import authority_of
 from aeorsync.core.auth.serials import Serial, print_serial
@@ -97,7 +97,7 @@ async def revoke(call: Call) -> Json[CertificateState]:
     made = max(now, latest)
     await bridge.run(revocations.add, [int(Serial(node_id, made, now))], call.intent)
     names = await bridge.run(node.member.names)
-    return answer(_state(node, node_id, names.get(node_id)))
+    return json_response(_state(node, node_id, names.get(node_id)))
 
 
 def _state(node: Node, node_id: int, name: str | None) -> CertificateState:

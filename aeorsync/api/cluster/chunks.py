@@ -32,7 +32,7 @@ from aeorsync.api.cluster.diff import PROJECTED_MAX, projected
 from aeorsync.api.cluster.members import scope_of_caller
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Caller, Node
-from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer
+from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
 from aeorsync.core.hashing import HASH_SIZE, Buffer, parse_hash, parse_ids
 from aeorsync.errors import (
     AeorError,
@@ -228,7 +228,7 @@ def _fitting(repository: Repository, pairs: Sequence[tuple[str, bytes]]) -> int:
 def _refusal(fitting: int) -> Response:
     text = "the chunks do not fit into one answer; ask for fewer at a time"
     refusal = ChunksRefusal(text, TooLargeError.code, fitting)
-    return answer(refusal, TooLargeError.status)
+    return json_response(refusal, TooLargeError.status)
 
 
 async def _json(

@@ -24,7 +24,7 @@ from aeorsync.api.cluster.diff import check_reader
 from aeorsync.api.cluster.members import admit_caller, require_not_away, scope_of_caller
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer
+from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.placement.holdings import MAX_ASKED
 from aeorsync.cluster.placement.past_handover import fetch_past
 from aeorsync.core.hashing import parse_hash, parse_ids
@@ -92,7 +92,7 @@ async def nodes(call: Call) -> Json[NodesReply] | Response:
     if wants_frames(call.request):
         frames = await bridge.run(_frames, call.node, head, found)
         return Response(frames, media_type=FRAMES_TYPE)
-    return answer(
+    return json_response(
         NodesReply(
             node_id=head.node,
             root_hash=head.root.hex(),
@@ -165,7 +165,7 @@ async def holding(call: Call) -> Json[HoldingReply]:
     holdings = call.node.member.holdings
     whole = await bridge.run(holdings.whole, request.trees)
     reply = await holdings.confirm(request.files)
-    return answer(HoldingReply(reply.held, whole, reply.lost, reply.cuts))
+    return json_response(HoldingReply(reply.held, whole, reply.lost, reply.cuts))
 
 
 @routes.add("POST", "/sync/fetch-past", request=FetchPastRequest)
@@ -174,7 +174,7 @@ async def fetch_past_versions(call: Call) -> Json[FetchPastReply]:
     request = await call.body(FetchPastRequest, limits.MAX_BLOBS_JSON)
     if len(request.files) > MAX_ASKED:
         raise TooLargeError(f"one request names at most {MAX_ASKED} files")
-    return answer(await fetch_past(call.node.repository, call.node.member.source, request.files))
+    return json_response(await fetch_past(call.node.repository, call.node.member.source, request.files))
 
 
 @routes.add(
@@ -190,4 +190,4 @@ async def repair(call: Call) -> Json[RepairReply]:
     peer = Query.of(call).whole("peer", 1)
     repaired = await call.node.member.repair(peer)
     root = call.node.repository.head.root.hex()
-    return answer(RepairReply(results=repaired.results, skipped=repaired.skipped, root_hash=root))
+    return json_response(RepairReply(results=repaired.results, skipped=repaired.skipped, root_hash=root))

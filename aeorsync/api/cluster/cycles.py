@@ -7,7 +7,7 @@ import msgspec
 
 from aeorsync.api.request.credentials import caller_id, caller_run
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, answer
+from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.on_demand import TriggerReport
 from aeorsync.cluster.peers.sync_stats import CycleStopped
 from aeorsync.errors import BadRequestError, NotFoundError
@@ -55,7 +55,7 @@ async def trigger(call: Call) -> Json[TriggerReport]:
         node_id=query.whole("peer", 1),
         is_push=direction == "push",
     )
-    return answer(report)
+    return json_response(report)
 
 
 @routes.add(
@@ -67,7 +67,7 @@ async def trigger(call: Call) -> Json[TriggerReport]:
 async def stop(call: Call) -> Json[StopReply]:
     """Stop the cycles that run with every peer, or one; what they have taken stays."""
     query = Query.of(call)
-    return answer(StopReply(call.node.member.stop_cycles(query.whole("peer", 1))))
+    return json_response(StopReply(call.node.member.stop_cycles(query.whole("peer", 1))))
 
 
 @routes.add(
@@ -91,4 +91,4 @@ async def hear(call: Call) -> Json[CyclesNoted]:
     if request.taken is not None and call.caller.is_peer:
         run = caller_run(call.request.scope) or 0
         await call.node.member.guarantees.acknowledged(peer, request.taken, run)
-    return answer(CyclesNoted(len(request.cycles)))
+    return json_response(CyclesNoted(len(request.cycles)))

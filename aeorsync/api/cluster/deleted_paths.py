@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from aeorsync.api.cluster.members import require_not_away
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Access, Call, Json, Revisions, Routes, answer
+from aeorsync.api.web.endpoint import Access, Call, Json, Revisions, Routes, json_response
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
 from aeorsync.core.auth.access import Op
@@ -74,7 +74,7 @@ async def deleted_paths(call: Call) -> Json[TrashReply]:
     wanted = await bridge.run(_find_versions, repository, request.versions, access)
     sealed = [one for each in found for one in each.versions[:1] if one.media_type == SEALED_TYPE]
     await _fetch(call.node, [*sealed, *wanted.values()])
-    return answer(await bridge.run(_reply, repository, found, wanted, remaining))
+    return json_response(await bridge.run(_reply, repository, found, wanted, remaining))
 
 
 class _DeletedPaths:

@@ -29,7 +29,7 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPosition, FeedPositions
 from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.state.node import Caller, Node
-from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer
+from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.feed import (
     ReaderFilter,
     Step,
@@ -142,12 +142,12 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         member = call.node.member
         told = await member.versionless.tell(member.links.all, member.rights, states)
         if isinstance(told, DiffReply):
-            return answer(told)
+            return json_response(told)
         since, reader_filter = told.since, told.reader_filter
     root = call.node.repository.head.root.hex()
     if since == root and reader_filter.rules.is_everything:
         reply = DiffReply(root_hash=root, changes=Changes(), cluster=call.node.cluster)
-        return answer(msgspec.structs.replace(reply, policies=_policies(call.node, reader_filter)))
+        return json_response(msgspec.structs.replace(reply, policies=_policies(call.node, reader_filter)))
     page = partial(_page, call.node, since, reader_filter, request, is_peer=call.caller.is_peer)
     if call.caller.is_peer:
         body, named = await with_recovery(call.node, page)

@@ -15,7 +15,7 @@ from aeorsync.api.request import etag_headers
 from aeorsync.api.request.paging import BY_NAME, Paging
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.cluster.feed import is_wanted
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import TreePath, from_key
@@ -63,7 +63,7 @@ async def list_diverged(call: Call) -> Json[DivergedReply]:
     paging = Paging.read(Query.of(call), _ROWS, _ROWS)
     rights = node.member.rights.of(node.member.node_id)
     if rights == EVERYTHING:
-        return answer(DivergedReply([]))
+        return json_response(DivergedReply([]))
     passing = Filter.parse(*rights)
     page, last = await node.limits.walks.run(
         lambda: paging.cut(_own(node, passing, paging.key), lambda one: one[0])
@@ -72,7 +72,7 @@ async def list_diverged(call: Call) -> Json[DivergedReply]:
     items = [
         DivergedPath(path, one.deleted, one.updated) for path, one in page if path not in known
     ]
-    return answer(DivergedReply(items, more=last is not None, next=last))
+    return json_response(DivergedReply(items, more=last is not None, next=last))
 
 
 def _own(node: Node, passing: Filter, after: bytes) -> Iterator[tuple[TreePath, Version]]:

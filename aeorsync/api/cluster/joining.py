@@ -2,7 +2,7 @@
 
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Joins
-from aeorsync.api.web.endpoint import Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.errors import (
     ConflictError,
     UnavailableError,
@@ -16,7 +16,7 @@ routes = Routes()
 async def join_another(call: Call) -> Json[JoiningReply]:
     """Join the cluster of another node, and bring all files and keys along."""
     request = await call.body(JoiningRequest)
-    return answer(await joiner_of(call).join(request))
+    return json_response(await joiner_of(call).join(request))
 
 
 def joiner_of(call: Call) -> Joins:

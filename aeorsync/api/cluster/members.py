@@ -12,7 +12,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import caller_id, parse_id
 from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import ID, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
 from aeorsync.cluster.peers.records import PeerState
@@ -120,10 +120,10 @@ async def remove_member(call: Call) -> Json[MemberState]:
     node = call.node
     if node_id == node.member.node_id:
         told = await node.member.leaving.be_removed()
-        return answer(msgspec.json.decode(told, type=MemberState))
+        return json_response(msgspec.json.decode(told, type=MemberState))
     member = await node.member.remove_member(node_id, call.intent)
     links = _links(node)
-    return answer(_state(node, member, links, await bridge.run(_told, node, links)))
+    return json_response(_state(node, member, links, await bridge.run(_told, node, links)))
 
 
 async def admit_caller(call: Call) -> None:

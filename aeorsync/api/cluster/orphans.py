@@ -5,7 +5,7 @@ import msgspec
 from aeorsync.api.cluster.placement import work_of_all
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import parse_id
-from aeorsync.api.web.endpoint import Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.cluster.members.leave import Orphans, find_orphans, told
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import bridge
@@ -46,4 +46,4 @@ async def show_orphans(call: Call) -> Json[OrphansReply]:
             f"Other nodes still have to fetch {lacking:,} files, which may be on {name} alone:"
             " see aeorsync cluster status"
         )
-    return answer(OrphansReply(found, lacking, lines))
+    return json_response(OrphansReply(found, lacking, lines))

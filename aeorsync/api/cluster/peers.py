@@ -16,7 +16,7 @@ from aeorsync.api.request.credentials import base_url
 from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, NO_STORE, Call, Json, Parameter, Routes, answer
+from aeorsync.api.web.endpoint import ID, NO_STORE, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.peers.records import PeerState, Removal
 from aeorsync.core.addresses import parse_address, seen_as
@@ -119,7 +119,7 @@ async def add_peer(call: Call) -> Json[PeerState]:
         raise BadRequestError("a peer needs an address")
     request = await bridge.run(with_stored_paths, call.node.repository, request)
     peer = await call.node.member.add_peer(request.address, request, request.node_id)
-    return answer((await named(call.node, [peer]))[0], 201)
+    return json_response((await named(call.node, [peer]))[0], 201)
 
 
 @routes.add(
@@ -135,7 +135,7 @@ async def change_peer(call: Call) -> Json[PeerState]:
     node_id, terms = _peer_id(call), await call.body(PeerPatch)
     terms = await bridge.run(with_stored_paths, call.node.repository, terms)
     peer = await call.node.member.change_peer(node_id, terms)
-    return answer((await named(call.node, [peer]))[0])
+    return json_response((await named(call.node, [peer]))[0])
 
 
 @routes.add(
@@ -144,7 +144,7 @@ async def change_peer(call: Call) -> Json[PeerState]:
 async def remove_peer(call: Call) -> Json[RemovedReply]:
     """Remove a link, on both ends if the other one can be reached."""
     removal: Removal = await call.node.member.remove_peer(_peer_id(call))
-    return answer(
+    return json_response(
         RemovedReply(
             removed=True,
             node_id=removal.node_id,
@@ -190,7 +190,7 @@ async def join_cluster(call: Call) -> Json[JoinReply]:
     await _write(call, record)
     left = tuple(sorted(await bridge.run(Members(node.repository).left)))
     reply = JoinReply(node.signing_key.to_text(), node.member.node_id, peer.node_id, left)
-    return answer(reply, headers=NO_STORE)
+    return json_response(reply, headers=NO_STORE)
 
 
 async def _refuse_taken(node: Node, name: str, joining: int | None) -> None:
@@ -241,7 +241,7 @@ async def compare_clocks(call: Call) -> Json[ClockReply] | Response:
         version=__version__,
     )
     if not Query.of(call).flag("brief"):
-        return answer(reply)
+        return json_response(reply)
     brief = BriefClock(reply.t1, reply.t2, reply.node_id, reply.database, reply.version)
     return Response(msgspec.msgpack.encode(brief), media_type="application/msgpack")
 
@@ -253,7 +253,7 @@ async def leave(call: Call) -> Json[LeaveReply]:
     member = call.node.member
     is_meant = request.told in {None, member.node_id}
     record = await member.forget_peer(request.node_id) if is_meant else None
-    return answer(LeaveReply(removed=record is not None))
+    return json_response(LeaveReply(removed=record is not None))
 
 
 @routes.add("POST", "/sync/wake", request=WakeRequest, status=202)
@@ -263,7 +263,7 @@ async def wake(call: Call) -> Json[WakeReply]:
     address = _caller_address(call) if call.caller.is_peer else None
     call.node.member.wake(request.node_id, repair=request.repair, address=address)
     linked = call.node.member.push_policy(request.node_id).is_linked
-    return answer(WakeReply(accepted=True, linked=linked), 202)
+    return json_response(WakeReply(accepted=True, linked=linked), 202)
 
 
 def _caller_address(call: Call) -> str | None:

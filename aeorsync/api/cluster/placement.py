@@ -13,7 +13,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, Call, Json, Parameter, Routes, answer
+from aeorsync.api.web.endpoint import ID, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.links.link import Link, active_nodes
 from aeorsync.cluster.placement.keeper import Moves
@@ -36,7 +36,7 @@ routes = Routes()
 @routes.add("GET", "/sync/leaving")
 async def show_leaving(call: Call) -> Json[LeavingState]:
     """Show whether this node is leaving the cluster, and how far it is."""
-    return answer(call.node.member.leaving.state)
+    return json_response(call.node.member.leaving.state)
 
 
 @routes.add("PUT", "/sync/leaving", errors=(ConflictError,), parameters=(ID,))
@@ -44,7 +44,7 @@ async def leave(call: Call) -> Json[LeavingState]:
     """Let this node leave: others take over all that only it has."""
     permissions.require_person(call, "cannot make a node leave")
     await call.node.member.leaving.begin(call.intent)
-    return answer(call.node.member.leaving.state)
+    return json_response(call.node.member.leaving.state)
 
 
 @routes.add("DELETE", "/sync/leaving", parameters=(ID,))
@@ -52,7 +52,7 @@ async def stay(call: Call) -> Json[LeavingState]:
     """Let this node stay after all."""
     permissions.require_person(call, "cannot make a node stay")
     await call.node.member.leaving.stay(call.intent)
-    return answer(call.node.member.leaving.state)
+    return json_response(call.node.member.leaving.state)
 
 
 class PartitionState(msgspec.Struct, frozen=True):
@@ -223,8 +223,8 @@ async def show_work(call: Call) -> Json[WorkReply]:
     Other nodes are asked.
     """
     if Query.of(call).flag("own"):
-        return answer(WorkReply([_own_work(call.node)]))
-    return answer(WorkReply(await work_of_all(call.node)))
+        return json_response(WorkReply([_own_work(call.node)]))
+    return json_response(WorkReply(await work_of_all(call.node)))
 
 
 async def work_of_all(node: Node) -> list[NodeWork]:

@@ -10,7 +10,7 @@ from msgspec import UNSET, UnsetType
 from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.web.endpoint import ID, Call, Json, Parameter, Routes, answer
+from aeorsync.api.web.endpoint import ID, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.core.durations import duration_text, parse_duration
 from aeorsync.core.policies import (
@@ -160,7 +160,7 @@ async def change_policy(call: Call) -> Json[PolicyState]:
         raise BadRequestError(text)
     policies = call.node.repository.policies
     policy = await bridge.await_result(policies.change(folder, said, call.intent))
-    return answer(_state(policy, nodes, await bridge.run(lambda: policies.table)))
+    return json_response(_state(policy, nodes, await bridge.run(lambda: policies.table)))
 
 
 @routes.add(
@@ -177,7 +177,7 @@ async def remove_policy(call: Call) -> Json[PolicyRemoved]:
         raise BadRequestError("say which folder: ?path=/photos")
     folder = parse_folder(text)
     await bridge.await_result(call.node.repository.policies.remove(folder, call.intent))
-    return answer(PolicyRemoved(removed=True, path=to_glob(folder)))
+    return json_response(PolicyRemoved(removed=True, path=to_glob(folder)))
 
 
 async def _nodes(call: Call) -> _Nodes:

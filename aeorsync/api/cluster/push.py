@@ -9,7 +9,7 @@ import msgspec
 from starlette.requests import ClientDisconnect
 
 from aeorsync.api.cluster.members import admit_caller, require_not_away
-from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, answer
+from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.push import read_offer
 from aeorsync.errors import BadRequestError, ConflictError, StaleError, TooLargeError
 from aeorsync.wire.framing import Decoder, Frame
@@ -45,7 +45,7 @@ async def take_offer(call: Call) -> Json[OfferReply]:
     link = node.member.links.known(sender)
     if link is not None and reply.receipt is not None and not reply.problem_count:
         link.status.note_offer()
-    return answer(
+    return json_response(
         msgspec.structs.replace(reply, standing=await node.member.guarantees.vote.standing())
     )
 
@@ -56,7 +56,7 @@ async def take_offer(call: Call) -> Json[OfferReply]:
 async def take_chunks(call: Call) -> Json[OfferedChunksReply]:
     """Take chunks that an offer was answered with."""
     frames = _frames(call, _CHUNK_FRAME)
-    return answer(await call.node.offers.take_chunks(call.node.repository, frames))
+    return json_response(await call.node.offers.take_chunks(call.node.repository, frames))
 
 
 async def _frames(call: Call, max_frame: int) -> AsyncIterator[list[Frame]]:

@@ -5,7 +5,7 @@ from msgspec import UNSET, UnsetType
 
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import parse_id
-from aeorsync.api.web.endpoint import ID, Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import ID, Call, Json, Routes, json_response
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime import bridge
 
@@ -63,4 +63,4 @@ async def change_role(call: Call) -> Json[RoleState]:
     await bridge.await_result(member.roles.change(node_id, said, call.intent))
     role = await bridge.run(member.roles.of, node_id)
     state = RoleState(node_id, role.replica_only, role.reject_local_writes, given=list(role.given))
-    return answer(state)
+    return json_response(state)

@@ -35,7 +35,7 @@ from aeorsync.api.cluster.members import require_not_away
 from aeorsync.api.request import permissions
 from aeorsync.api.request.etag_headers import base
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, Access, Call, Json, Revisions, Routes, answer
+from aeorsync.api.web.endpoint import ID, Access, Call, Json, Revisions, Routes, json_response
 from aeorsync.cluster.feed import is_wanted
 from aeorsync.cluster.peers.behind import pending_paths
 from aeorsync.core import paths
@@ -109,7 +109,7 @@ async def seen(call: Call) -> Json[SeenReply]:
     older = await bridge.run(_older, node, request.contents, access)
     ended = {path: request.versions[path] for path in past}
     confirmed = await bridge.run(_confirmed, node, ended, access) if ended else []
-    return answer(SeenReply(stands, past, waits, hidden, diverged, older, confirmed))
+    return json_response(SeenReply(stands, past, waits, hidden, diverged, older, confirmed))
 
 
 @routes.add(
@@ -137,13 +137,13 @@ async def deletions(call: Call) -> Json[DeletionsReply]:
 
     reply, entries = await bridge.run(find)
     if not entries:
-        return answer(reply)
+        return json_response(reply)
 
     def operation(draft: Draft) -> None:
         confirm(draft, [key for key, entry in entries.items() if draft.entry(key) == entry])
 
     return await call.commit(
-        lambda by: node.repository.commit(operation, by), lambda _: answer(reply)
+        lambda by: node.repository.commit(operation, by), lambda _: json_response(reply)
     )
 
 

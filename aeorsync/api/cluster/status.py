@@ -5,7 +5,7 @@ import msgspec
 from aeorsync import __version__
 from aeorsync.api.cluster.peers import links_of
 from aeorsync.api.state.data_disk import disk_use, disk_warning
-from aeorsync.api.web.endpoint import Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.cluster.members.absence import Return
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.cluster.placement.keeper import Moves
@@ -81,7 +81,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
     peers = await links_of(node)
     names = await bridge.run(node.member.names)
     has_lost = node.repository.placement.has_lost
-    return answer(
+    return json_response(
         StatusReply(
             node_id=member.node_id,
             peer_count=len(peers),

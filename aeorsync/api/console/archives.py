@@ -18,7 +18,7 @@ from aeorsync.api.web.endpoint import (
     Json,
     Revisions,
     Routes,
-    answer,
+    json_response,
 )
 from aeorsync.errors import BadRequestError, NotFoundError, OverloadedError, TooLargeError
 
@@ -52,7 +52,7 @@ async def prepare_archive(call: Call) -> Json[ArchiveLink]:
         raise BadRequestError("paths must name something")
     chosen = await zip_download.checked(call, request.paths)
     name = call.node.chosen.keep(call.caller.owner, chosen, call.node.wall.monotonic())
-    return answer(ArchiveLink(f"/console/archives/{name}"), 201)
+    return json_response(ArchiveLink(f"/console/archives/{name}"), 201)
 
 
 @routes.add(

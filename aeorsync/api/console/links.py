@@ -12,7 +12,7 @@ from aeorsync.api.console.pages import HOME
 from aeorsync.api.request.credentials import base_url
 from aeorsync.api.state.node import Node
 from aeorsync.api.state.sign_in_links import LIFE_S
-from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, json_response
 from aeorsync.runtime import bridge
 
 routes = Routes()
@@ -36,7 +36,7 @@ async def make_link(call: Call) -> Json[SignInLink]:
     node = call.node
     url = _address(node, base_url(call.request.scope), call.caller.key_id)
     reply = SignInLink(url, node.wall.now_ms() + LIFE_S * 1000)
-    return answer(reply, 201, NO_STORE)
+    return json_response(reply, 201, NO_STORE)
 
 
 async def first_link(node: Node, url: str, root_key: str | None) -> str:

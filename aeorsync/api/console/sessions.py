@@ -16,7 +16,7 @@ from aeorsync.api.accounts.logins import check_key, require_usable
 from aeorsync.api.request.authenticator import NOBODY
 from aeorsync.api.request.credentials import base_url, print_cookie
 from aeorsync.api.state.node import Caller
-from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Parameter, Routes, answer
+from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Parameter, Routes, json_response
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.auth.codes import looks_like_code
 from aeorsync.core.auth.tokens import ROOT
@@ -116,7 +116,7 @@ async def _check_link(call: Call, code: str) -> KeyRecord:
 async def show_session(call: Call) -> Json[Session | None]:
     """Tell who is signed in; null if nobody is."""
     if call.caller is NOBODY:
-        return answer(None, headers=NO_STORE)
+        return json_response(None, headers=NO_STORE)
     reply = await _tell(call, call.caller)
     if call.caller.session is not None:
         # The browser counts the life of the cookie from now on.
@@ -146,7 +146,7 @@ async def _tell(call: Call, caller: Caller) -> Json[Session]:
         node_name=(await bridge.run(call.node.member.names)).get(call.node.member.node_id),
         version=__version__,
     )
-    return answer(reply, headers=NO_STORE)
+    return json_response(reply, headers=NO_STORE)
 
 
 def _username(accounts: Accounts, user_id: UUID) -> str | None:

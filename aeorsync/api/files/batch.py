@@ -15,7 +15,7 @@ from msgspec import UNSET, UnsetType
 
 from aeorsync.api.files import changes, trash
 from aeorsync.api.files.change_groups import Extent, in_groups, result_or_error
-from aeorsync.api.web.endpoint import ID, Access, Call, Json, Revisions, Routes, answer
+from aeorsync.api.web.endpoint import ID, Access, Call, Json, Revisions, Routes, json_response
 from aeorsync.api.web.steps import Steps
 from aeorsync.core import paths
 from aeorsync.errors import AeorError, BadRequestError, TooLargeError
@@ -100,7 +100,7 @@ async def batch(call: Call) -> Json[BatchResults]:
         results.extend([await _result(one) for one in begun])
 
     await in_groups(call, {label: _extent(one) for label, one in wanted.items()}, make)
-    return answer(BatchResults(results))
+    return json_response(BatchResults(results))
 
 
 def _extent(change: BatchChange) -> Extent:

@@ -28,7 +28,7 @@ from aeorsync.api.web.endpoint import (
     Parameter,
     Revisions,
     Routes,
-    answer,
+    json_response,
 )
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.api.web.replies import (
@@ -109,7 +109,7 @@ async def delete(call: Call) -> Json[DeletedReply]:
         shown = path.removeprefix("/")
         entry_type = UNSET if word == "file" else word
         reply = DeletedReply(deleted=True, path=shown, entry_type=entry_type, kept=kept or UNSET)
-        return answer(reply)
+        return json_response(reply)
 
     return await call.commit(lambda by: call.node.tree.commit(ready, by), make_reply)
 
@@ -177,7 +177,7 @@ async def rename(call: Call) -> Json[RenamedReply] | Json[FileReply]:
 
     def make_reply(done: tuple[Kind, int]) -> Json[RenamedReply]:
         kind, links = done
-        return answer(RenamedReply(path, to, _WORDS[kind], links or UNSET))
+        return json_response(RenamedReply(path, to, _WORDS[kind], links or UNSET))
 
     return await call.commit(lambda by: call.node.tree.commit(ready, by), make_reply)
 
@@ -232,7 +232,7 @@ async def make_folder(call: Call) -> Json[MadeReply]:
 
     return await call.commit(
         lambda by: call.node.tree.commit(operation, by),
-        lambda is_new: answer(MadeReply(path, Kind.DIRECTORY, is_new), 201),
+        lambda is_new: json_response(MadeReply(path, Kind.DIRECTORY, is_new), 201),
     )
 
 
@@ -276,7 +276,7 @@ async def copy(call: Call) -> Json[CopiedReply]:
         for label, text in sources.items()
     }
     await in_groups(call, extents, make)
-    return answer(CopiedReply(copied, errors))
+    return json_response(CopiedReply(copied, errors))
 
 
 async def _copy_to(call: Call, request: CopyRequest) -> Json[CopiedReply]:
@@ -295,7 +295,7 @@ async def _copy_to(call: Call, request: CopyRequest) -> Json[CopiedReply]:
         await keep_before(call, to)
     ready = await run_apart(call, path, operation)
     return await call.commit(
-        lambda by: call.node.tree.commit(ready, by), lambda copied: answer(CopiedReply(copied, []))
+        lambda by: call.node.tree.commit(ready, by), lambda copied: json_response(CopiedReply(copied, []))
     )
 
 

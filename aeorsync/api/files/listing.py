@@ -34,7 +34,7 @@ from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.state.files import MAX_SORTED
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Parameter, answer
+from aeorsync.api.web.endpoint import Parameter, json_response
 from aeorsync.api.web.replies import Item, Listing
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Access
@@ -284,7 +284,7 @@ def list_folder(
         rows.sort(key=sort_key(order.sort), reverse=order.is_descending)
         rows.sort(key=lambda row: row.kind != Kind.DIRECTORY)
         items = list(map(item, rows[order.offset : order.stop]))
-    return answer(Listing(items=items, total=len(rows), limit=order.limit, offset=order.offset))
+    return json_response(Listing(items=items, total=len(rows), limit=order.limit, offset=order.offset))
 
 
 def _start(folder: TreePath, after: str) -> bytes:

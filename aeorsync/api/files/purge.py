@@ -8,7 +8,7 @@ import msgspec
 
 from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import ID, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.peers.scope import PeerScope
 from aeorsync.core import paths
@@ -166,7 +166,7 @@ async def purge(call: Call) -> Json[PurgedReply]:
     found = await bridge.run(survey, repository, path, old_versions=request.old_versions)
     earlier = await bridge.run(_unpurged, call.node, path)
     if request.dry_run:
-        return answer(_purged(path, found, earlier, None))
+        return json_response(_purged(path, found, earlier, None))
     if request.seen not in {None, mark_of(found.seen)}:
         raise changed_since(path)
     name = randomness.token_hex(8)
@@ -181,7 +181,7 @@ async def purge(call: Call) -> Json[PurgedReply]:
     )
     return await call.commit(
         lambda by: repository.commit(operation, by, alone=True),
-        lambda _: answer(_purged(path, found, earlier, name)),
+        lambda _: json_response(_purged(path, found, earlier, name)),
     )
 
 

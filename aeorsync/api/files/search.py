@@ -28,7 +28,7 @@ from aeorsync.api.files.found import (
 from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer, walked
+from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response, walked
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
@@ -119,7 +119,7 @@ async def search(call: Call) -> Json[SearchReply]:
     if query.word("nodes", ("own", "all"), usual) == "all":
         if after:
             raise BadRequestError("nodes=all has one page: leave out after")
-        return answer(await _everywhere(call, index, asked))
+        return json_response(await _everywhere(call, index, asked))
     await index.prepare()
     return await walked(call, partial(answer_here, call.node, index, asked, after))
 

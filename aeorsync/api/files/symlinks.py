@@ -20,7 +20,7 @@ from aeorsync.api.web.endpoint import (
     Json,
     Revisions,
     Routes,
-    answer,
+    json_response,
 )
 from aeorsync.api.web.replies import DeletedReply, LinkReply, LinkRequest
 from aeorsync.core import paths
@@ -116,7 +116,7 @@ async def delete(call: Call) -> Json[DeletedReply]:
 
     gone = DeletedReply(deleted=True, path=path.removeprefix("/"), entry_type="symlink")
     return await call.commit(
-        lambda by: call.node.tree.commit(operation, by), lambda _: answer(gone)
+        lambda by: call.node.tree.commit(operation, by), lambda _: json_response(gone)
     )
 
 
@@ -161,4 +161,4 @@ def _reply(
     node: Node, path: TreePath, version: Version, entry: Entry, status: int
 ) -> Json[LinkReply]:
     tag = etag_headers.etag(node, path, entry)
-    return answer(link_reply(path, version, tag), status, {"ETag": tag})
+    return json_response(link_reply(path, version, tag), status, {"ETag": tag})

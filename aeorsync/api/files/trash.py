@@ -32,7 +32,7 @@ from aeorsync.api.web.endpoint import (
     Parameter,
     Revisions,
     Routes,
-    answer,
+    json_response,
     walked,
 )
 from aeorsync.api.web.replies import DeletedItem, DeletedListing, RestoredReply, RestoreRequest
@@ -118,7 +118,7 @@ async def restore(call: Call) -> Json[RestoredReply]:
     operation = await prepare_restore(call, path)
     return await call.commit(
         lambda by: call.node.repository.commit(operation, by),
-        lambda _: answer(RestoredReply(restored=True, path=path)),
+        lambda _: json_response(RestoredReply(restored=True, path=path)),
     )
 
 
@@ -265,7 +265,7 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
 
     def reply(result: tuple[list[str], list[str], list[str]]) -> Json[RestoredReply]:
         done, taken, private = result
-        return answer(
+        return json_response(
             RestoredReply(
                 restored=True,
                 path=path,

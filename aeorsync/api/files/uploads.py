@@ -33,7 +33,7 @@ from aeorsync.api.web.endpoint import (
     Reply,
     Revisions,
     Routes,
-    answer,
+    json_response,
 )
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.api.web.replies import FileReply
@@ -367,7 +367,7 @@ def reply(
         conflict=bool(call.node.repository.shown(path, visible_versions(entry)).losers),
         kept=list(kept) or UNSET,
     )
-    return answer(facts, status, {"ETag": tag})
+    return json_response(facts, status, {"ETag": tag})
 
 
 class _Sum(Protocol):

@@ -4,7 +4,7 @@ import msgspec
 
 from aeorsync.api.operations.jobs import GcArgs, collect, summary
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, answer
+from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, json_response
 from aeorsync.errors import BusyError, CorruptError
 from aeorsync.storage.store.base import BACKUP_DAYS
 
@@ -78,4 +78,4 @@ async def gc(call: Call) -> Json[GcReply]:
         packs=found.packs,
         held_back=found.held_back,
     )
-    return answer(reply)
+    return json_response(reply)

@@ -2,7 +2,7 @@
 
 from aeorsync import __version__
 from aeorsync.api.state.data_disk import disk_status, disk_use, is_there
-from aeorsync.api.web.endpoint import Access, Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import Access, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import HealthReply, ReadyReply
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime import bridge
@@ -15,11 +15,11 @@ routes = Routes()
 async def health(call: Call) -> Json[HealthReply]:
     """How the node is: by its disk, by exposed keys, and whether its cluster accepts it."""
     if call.node.member.shut_out.reason is not None:
-        return answer(HealthReply("unhealthy", __version__))
+        return json_response(HealthReply("unhealthy", __version__))
     status = disk_status(await bridge.run(disk_use, call.node.folder))
     if status == "healthy" and any(key.is_valid for key in call.node.files.exposed.found):
         status = "degraded"  # why, and where, only root learns: GET /sync/status
-    return answer(HealthReply(status, __version__))
+    return json_response(HealthReply(status, __version__))
 
 
 @routes.add("HEAD", "/system/ready", access=Access.OPEN)
@@ -38,4 +38,4 @@ async def ready(call: Call) -> Json[ReadyReply]:
         raise UnavailableError("not ready: its data folder is gone, or the disk fails")
     if call.node.repository.placement.has_lost:
         raise UnavailableError(f"not ready: {call.node.member.keeper.moves.told}")
-    return answer(ReadyReply())
+    return json_response(ReadyReply())

@@ -11,7 +11,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.counters import MEDIA_TYPE, Facts
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, answer
+from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.behind import SyncHealth, sync_health
@@ -95,7 +95,7 @@ def _render(node: Node, facts: Facts) -> bytes:
 async def show_health(call: Call) -> Json[SyncHealthReply]:
     """Whether this node is in step with its peers."""
     verdict = _verdict(call.node)
-    return answer(
+    return json_response(
         SyncHealthReply(verdict.is_healthy, verdict.unhealthy, verdict.laggy, verdict.mean_lag_ms)
     )
 
@@ -136,7 +136,7 @@ async def show_history(call: Call) -> Json[CyclesReply]:
         limit=limit + 1,
         before=_number(query, "before"),
     )
-    return answer(CyclesReply(rows[:limit], len(rows) > limit))
+    return json_response(CyclesReply(rows[:limit], len(rows) > limit))
 
 
 def _word(query: Query, name: str, words: Sequence[str]) -> str | None:

@@ -17,7 +17,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.state.data_disk import disk_status, disk_use
 from aeorsync.api.state.node import Node
 from aeorsync.api.state.task_queue import Control
-from aeorsync.api.web.endpoint import Access, Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import Access, Call, Json, Routes, json_response
 from aeorsync.cluster.peers.behind import sync_health
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.bus import Bus
@@ -153,7 +153,7 @@ _recent: "WeakKeyDictionary[Bus[Committed], tuple[float, asyncio.Task[StatsReply
 async def show(call: Call) -> Json[StatsReply]:
     """The node in figures."""
     permissions.require_insight(call)
-    return answer(await figures(call.node))
+    return json_response(await figures(call.node))
 
 
 async def figures(node: Node) -> StatsReply:
@@ -238,4 +238,4 @@ async def mend(call: Call) -> Json[MendReply]:
     root = node.repository.head.root.hex()
     peers = RepairReply(results=repaired.results, skipped=repaired.skipped, root_hash=root)
     duration_ms = round((node.wall.monotonic() - began) * 1000)
-    return answer(MendReply(**found, peers=peers, duration_ms=duration_ms))
+    return json_response(MendReply(**found, peers=peers, duration_ms=duration_ms))

@@ -8,7 +8,7 @@ from msgspec import UNSET, UnsetType
 from aeorsync.api.operations.jobs import Cleaned, GcArgs, ReindexArgs, check_job, clean_up
 from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import ID, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.core.schedule import next_ms
 from aeorsync.errors import ConflictError, NotFoundError
@@ -146,7 +146,7 @@ async def list_tasks(call: Call) -> Json[TasksReply]:
 @routes.add("GET", "/system/tasks/{id}", errors=(NotFoundError,))
 async def show_task(call: Call) -> Json[TaskReply]:
     """Show a task."""
-    return answer(_task(call.node, call.node.tasks.get(_id(call))))
+    return json_response(_task(call.node, call.node.tasks.get(_id(call))))
 
 
 @routes.add(
@@ -159,7 +159,7 @@ async def show_task(call: Call) -> Json[TaskReply]:
 async def cancel_task(call: Call) -> Json[TaskCancelled]:
     """Cancel a task that waits or runs."""
     task = await call.node.tasks.cancel(_id(call))
-    return answer(TaskCancelled(task.id, task.status))
+    return json_response(TaskCancelled(task.id, task.status))
 
 
 @routes.add(
@@ -202,7 +202,7 @@ async def clean(call: Call) -> Json[Cleaned]:
 
     That is snapshots, login sessions and keys that have expired. Answers when it is done.
     """
-    return answer(await clean_up(call.node))
+    return json_response(await clean_up(call.node))
 
 
 @routes.add("GET", "/system/cron", parameters=BY_NAME)
@@ -234,7 +234,7 @@ async def add_item(call: Call) -> Json[CronReply]:
     )
     check_job(item.task_type, item.args)
     await call.node.tasks.changing(lambda book: book.add(item))
-    return answer(_item(call.node, item), 201)
+    return json_response(_item(call.node, item), 201)
 
 
 @routes.add(
@@ -258,7 +258,7 @@ async def change_item(call: Call) -> Json[CronReply]:
         book.change(item)
         return item
 
-    return answer(_item(call.node, await call.node.tasks.changing(change)))
+    return json_response(_item(call.node, await call.node.tasks.changing(change)))
 
 
 @routes.add(
@@ -268,7 +268,7 @@ async def remove_item(call: Call) -> Json[CronRemoved]:
     """Stop doing something by the clock."""
     item_id = _id(call)
     await call.node.tasks.changing(lambda book: book.remove(item_id))
-    return answer(CronRemoved(item_id, deleted=True))
+    return json_response(CronRemoved(item_id, deleted=True))
 
 
 def _id(call: Call) -> str:
@@ -283,7 +283,7 @@ async def _args(call: Call, shape: type[msgspec.Struct]) -> dict[str, Any]:
 
 async def _begin(call: Call, task_type: str, args: dict[str, Any]) -> Json[TaskBegun]:
     task = await call.node.tasks.submit(task_type, args)
-    return answer(TaskBegun(task.id, task.task_type, task.status))
+    return json_response(TaskBegun(task.id, task.task_type, task.status))
 
 
 def _task(node: Node, task: Task) -> TaskReply:

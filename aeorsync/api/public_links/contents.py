@@ -26,7 +26,7 @@ from aeorsync.api.files.zip_download import archive
 from aeorsync.api.public_links.visits import Visit, count_download, nothing_here
 from aeorsync.api.request.paging import Paging, key_of
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.web.endpoint import Json, answer, walked
+from aeorsync.api.web.endpoint import Json, json_response, walked
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import visible_versions
@@ -324,4 +324,4 @@ async def begun(here: Visit) -> Json[DownloadAddress]:
         await _archived(here, found)
     await count_download(here)
     paid = here.make_pass(here.paid_for())
-    return answer(DownloadAddress(f"{here.address()}?download=1&pass={paid}"), 201)
+    return json_response(DownloadAddress(f"{here.address()}?download=1&pass={paid}"), 201)

@@ -23,7 +23,7 @@ from aeorsync.api.files.uploads import CHECKSUMS, MTIME_FIELD, Body, check_body,
 from aeorsync.api.public_links.visits import HOME, WHO, Visit, tell, visit
 from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.state.unfinished_uploads import UploadMeter
-from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core import paths
 from aeorsync.core.auth.access import missing
@@ -121,7 +121,7 @@ async def _store(call: Call, here: Visit, body: Body) -> Json[HandedIn]:
     try:
         reply = await replace(here.call, intent=intent).commit(
             lambda by: call.node.repository.commit(adding, by),
-            lambda size: answer(HandedIn(handed_in=True, size=size), 201),
+            lambda size: json_response(HandedIn(handed_in=True, size=size), 201),
         )
     except (NotFoundError, ConflictError, ReadOnlyError) as error:
         # These name paths that are nobody's business here.

@@ -19,7 +19,7 @@ from starlette.types import Receive, Scope, Send
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Call, Json, Parameter, answer
+from aeorsync.api.web.endpoint import Call, Json, Parameter, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.core.auth.access import Access
 from aeorsync.storage.tree.views import View
@@ -76,15 +76,15 @@ def listed(call: Call, reply: L, name: Callable[[Any], object]) -> Json[L]:
     """
     query = Query.of(call)
     if query.text("after") is None and query.text("limit") is None:
-        return answer(reply)
+        return json_response(reply)
     paging = Paging.read(query)
     items = reply if isinstance(reply, list) else reply.items  # type: ignore[attr-defined]
     rows = sorted((str(name(item)), at) for at, item in enumerate(items))
     page, last = paging.cut((row for row in rows if row[0] > paging.after), lambda row: row[0])
     chosen: Any = [items[at] for _, at in page]
     if isinstance(reply, list):
-        return answer(chosen)
-    return answer(msgspec.structs.replace(reply, items=chosen, next=last))
+        return json_response(chosen)
+    return json_response(msgspec.structs.replace(reply, items=chosen, next=last))
 
 
 class _LongWalkError(Exception):
@@ -119,7 +119,7 @@ def paged(
     share, access = asker
     try:
         with node.limits.walks.at_once(share.owner, access, most) as rows:
-            reply = answer(page(view, rows))
+            reply = json_response(page(view, rows))
     except _LongWalkError:
         return _DeferredPage(node, lambda view: page(view, None), share)
     share.take(len(reply.body))
@@ -143,4 +143,4 @@ class _DeferredPage(Response):
 
     def _answer(self) -> Response:
         with self._node.tree.view() as view:
-            return answer(self._make(view))
+            return json_response(self._make(view))

@@ -14,7 +14,7 @@ from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.snapshots.snapshots import commit_alone
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.core.paths import ROOT
 from aeorsync.errors import ConflictError, NotFoundError
@@ -102,7 +102,7 @@ async def make_fork(call: Call) -> Json[ForkReply]:
         fork = snapshots.make_fork(repository, draft, name, request.base or "")
         return _reply(call.node, fork, permissions.positions_of(call))
 
-    return await commit_alone(call, operation, lambda made: answer(made, 201))
+    return await commit_alone(call, operation, lambda made: json_response(made, 201))
 
 
 @routes.add("GET", "/versions/forks", access=Access.USER, parameters=BY_NAME)
@@ -136,7 +136,7 @@ async def promote(call: Call) -> Json[PromotedReply]:
             private=[*promoted.private],
         )
 
-    return await commit_alone(call, operation, answer)
+    return await commit_alone(call, operation, json_response)
 
 
 @routes.add(
@@ -147,7 +147,7 @@ async def abandon(call: Call) -> Json[AbandonedReply]:
     return await commit_alone(
         call,
         partial(snapshots.abandon_fork, text=call.request.path_params["name"]),
-        lambda fork: answer(AbandonedReply(abandoned=True, name=fork.name)),
+        lambda fork: json_response(AbandonedReply(abandoned=True, name=fork.name)),
     )
 
 

@@ -9,7 +9,7 @@ from aeorsync.api.request.paging import AFTER, Paging
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.state.chunk_access import identity_of
-from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Revisions, Routes, answer
+from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Revisions, Routes, json_response
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath
@@ -123,7 +123,7 @@ async def show(call: Call) -> Json[HistoryReply]:
     paging = Paging.read(Query.of(call), _DEFAULT, _MOST)
     path = call.path
     permissions.require(call, path, Op.READ, _unknown(path).message)
-    return answer(await bridge.run(_show, call, paging, permissions.positions_of(call)))
+    return json_response(await bridge.run(_show, call, paging, permissions.positions_of(call)))
 
 
 def _unknown(path: TreePath) -> NotFoundError:

@@ -24,7 +24,7 @@ from aeorsync.api.request import revision
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.snapshots.snapshots import commit_alone, find_whole
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ATTACHMENT, ID, Call, Json, Parameter, Routes, answer
+from aeorsync.api.web.endpoint import ATTACHMENT, ID, Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.links.link import active_nodes
 from aeorsync.core.paths import from_key
 from aeorsync.core.versions import Kind, decode_entry
@@ -225,7 +225,7 @@ async def import_(call: Call) -> Json[ImportReply]:
         head_promoted=found.changed > 0,
     )
     announce(call.node, "imports_completed", reply)
-    return answer(reply)
+    return json_response(reply)
 
 
 async def _receive(call: Call, path: Path) -> None:
@@ -281,12 +281,12 @@ async def promote(call: Call) -> Json[HeadReply]:
     if not root or not revision.is_root(root):
         raise BadRequestError("hash must be the root of a snapshot")
     if root == call.node.repository.head.root.hex():
-        return answer(HeadReply("promoted", root, None, 0))
+        return json_response(HeadReply("promoted", root, None, 0))
     snapshot = await find_whole(call.node, root)
 
     def make_reply(restored: Restored) -> Json[HeadReply]:
         private: list[str] = [*restored.private]
-        return answer(
+        return json_response(
             HeadReply("promoted", root, restored.before, restored.changed, private or UNSET)
         )
 

@@ -15,7 +15,7 @@ from msgspec import UNSET, UnsetType
 from aeorsync.api.given_up import bring_here, bytes_not_here, have_here, kept_now
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import key_of
-from aeorsync.api.web.endpoint import Call, Json, answer
+from aeorsync.api.web.endpoint import Call, Json, json_response
 from aeorsync.core import hlc
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath, is_inside, to_key
@@ -144,7 +144,7 @@ async def bring_back(
 
     return await call.commit(
         lambda by: node.repository.commit(operation, by),
-        lambda kept: answer(
+        lambda kept: json_response(
             RestoredPathReply(
                 restored=True,
                 path=path,
@@ -225,7 +225,7 @@ async def restore_at(
             unversioned = _unversioned(call, path) or UNSET
             return msgspec.structs.replace(reply, **facts, unversioned=unversioned)
 
-        return answer(await call.run_queued(preview))
+        return json_response(await call.run_queued(preview))
     if is_hopeless:
         raise bytes_not_here()
     require = unless_changed(call)
@@ -238,7 +238,7 @@ async def restore_at(
     def reply(done: tuple[list[Then], int]) -> Json[MomentReply]:
         restored, before = done
         all_of_it = _in_order([*restored, *unknown])
-        return answer(tell(all_of_it, all_of_it, before, _MOST))
+        return json_response(tell(all_of_it, all_of_it, before, _MOST))
 
     ready = await call.run_queued(partial(node.repository.run_apart, operation, call.intent))
     return await call.commit(lambda by: node.repository.commit(ready, by, alone=True), reply)

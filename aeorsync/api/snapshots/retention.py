@@ -5,7 +5,7 @@ from typing import TypeVar
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.api.web.endpoint import ID, Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import ID, Call, Json, Routes, json_response
 from aeorsync.runtime import bridge
 from aeorsync.storage.snapshots.retention import Lifecycle, Months, lifecycle, write_lifecycle
 
@@ -32,7 +32,7 @@ class LifecycleChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 @routes.add("GET", "/system/lifecycle")
 async def show(call: Call) -> Json[Lifecycle]:
     """How long snapshots are kept."""
-    return answer(await bridge.run(lifecycle, call.node.repository))
+    return json_response(await bridge.run(lifecycle, call.node.repository))
 
 
 @routes.add("PUT", "/system/lifecycle", request=LifecycleChange, parameters=(ID,))
@@ -44,7 +44,7 @@ async def change(call: Call) -> Json[Lifecycle]:
         kept = _changed(old.snapshot_retention, request.snapshot_retention)
         return _changed(old, request, snapshot_retention=kept)
 
-    return await call.commit(lambda by: write_lifecycle(call.node.repository, changed, by), answer)
+    return await call.commit(lambda by: write_lifecycle(call.node.repository, changed, by), json_response)
 
 
 def _changed(old: T, request: msgspec.Struct, **fields: object) -> T:

@@ -8,7 +8,7 @@ from aeorsync.api.request.paging import BY_NAME, Paging
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.revision import find_fork, find_snapshot
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Call, Json, Routes, answer
+from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.tree.diff import diff
@@ -50,7 +50,7 @@ async def show_changes(call: Call) -> Json[ChangesSinceReply]:
     """Tell what is different now from a snapshot."""
     paging = Paging.read(Query.of(call))
     name = call.request.path_params["id_or_name"]
-    return answer(await bridge.run(_show, call.node, name, paging))
+    return json_response(await bridge.run(_show, call.node, name, paging))
 
 
 @routes.add(
@@ -63,7 +63,7 @@ async def show_changes_of_fork(call: Call) -> Json[ChangesSinceReply]:
     """Tell what was changed in a fork."""
     paging = Paging.read(Query.of(call))
     name = call.request.path_params["name"]
-    return answer(await bridge.run(_show_fork, call.node, name, paging))
+    return json_response(await bridge.run(_show_fork, call.node, name, paging))
 
 
 def _show(node: Node, name: str, paging: Paging) -> ChangesSinceReply:

@@ -26,7 +26,7 @@ from aeorsync.api.snapshots.restores import (
     unless_changed,
 )
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, Access, Call, Json, Parameter, Revisions, Routes, answer
+from aeorsync.api.web.endpoint import ID, Access, Call, Json, Parameter, Revisions, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.errors import (
@@ -197,7 +197,7 @@ async def make_snapshot(call: Call) -> Json[SnapshotReply]:
     def make_reply(made: tuple[Snapshot, bool]) -> Json[SnapshotReply]:
         snapshot, is_known = made
         reply = _reply(snapshot, snapshot.root, is_here=True, is_duplicate=is_known)
-        return answer(reply, 200 if is_known else 201)
+        return json_response(reply, 200 if is_known else 201)
 
     making = partial(snapshots.make_snapshot, name=name, metadata=request.metadata)
     return await commit_alone(call, making, make_reply)
@@ -226,7 +226,7 @@ async def rename_snapshot(call: Call) -> Json[RenamedSnapshotReply]:
     return await commit_alone(
         call,
         partial(snapshots.rename_snapshot, text=call.request.path_params["id_or_name"], name=name),
-        lambda was: answer(
+        lambda was: json_response(
             RenamedSnapshotReply(renamed=True, source=was.name, to=name, id=was.id)
         ),
     )
@@ -243,7 +243,7 @@ async def delete_snapshot(call: Call) -> Json[DeletedSnapshotReply]:
     return await commit_alone(
         call,
         partial(snapshots.delete_snapshot, text=call.request.path_params["id_or_name"]),
-        lambda was: answer(DeletedSnapshotReply(deleted=True, id=was.id, name=was.name)),
+        lambda was: json_response(DeletedSnapshotReply(deleted=True, id=was.id, name=was.name)),
     )
 
 
@@ -262,7 +262,7 @@ async def restore_tree(call: Call) -> Json[RestoredTreeReply]:
     return await commit_alone(
         call,
         partial(restore.restore_tree, snapshot=snapshot),
-        lambda restored: answer(
+        lambda restored: json_response(
             RestoredTreeReply(
                 restored=True,
                 id=snapshot.id,
@@ -381,7 +381,7 @@ async def _restore(
             private=[*restored.private] or UNSET,
         )
 
-    return await commit_alone(call, operation, answer)
+    return await commit_alone(call, operation, json_response)
 
 
 def _list(node: Node, positions: FeedPositions) -> list[SnapshotReply]:

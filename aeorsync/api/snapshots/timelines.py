@@ -5,7 +5,7 @@ from itertools import islice
 from typing import Final
 
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Revisions, Routes, answer
+from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Revisions, Routes, json_response
 from aeorsync.core.paths import from_key
 from aeorsync.core.timeline.changes import Action
 from aeorsync.core.timeline.grouping import Group
@@ -44,7 +44,7 @@ async def show_timeline(call: Call) -> Json[Timeline]:
     query = Query.of(call)
     before = query.whole("before", 0)
     limit = min(query.whole("limit", 1) or _DEFAULT_LIMIT, _MAX_LIMIT)
-    return answer(await call.run_queued(lambda: _timeline(call, limit, before)))
+    return json_response(await call.run_queued(lambda: _timeline(call, limit, before)))
 
 
 def _timeline(call: Call, limit: int, before: int | None) -> Timeline:

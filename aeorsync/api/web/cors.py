@@ -20,7 +20,7 @@ from typing import Final, TypeAlias
 from starlette.responses import Response
 from starlette.types import Scope
 
-from aeorsync.api.web.endpoint import answer
+from aeorsync.api.web.endpoint import json_response
 from aeorsync.api.web.replies import Problem
 from aeorsync.errors import DeniedError
 from aeorsync.wire.headers import (
@@ -152,7 +152,7 @@ class Cors:
 
 
 def _refusal(text: str) -> Response:
-    return answer(Problem(text, DeniedError.code), DeniedError.status)
+    return json_response(Problem(text, DeniedError.code), DeniedError.status)
 
 
 NO_CORS: Final = Cors()

@@ -397,11 +397,11 @@ async def walked(call: Call, walk: Callable[[], T]) -> Json[T]:
     The number of concurrent walks is limited. The response counts toward the request's memory.
     """
     found = await call.run_queued(walk)
-    reply = answer(found)
+    reply = json_response(found)
     call.share.take(len(reply.body))
     return reply
 
 
-def answer(value: T, status: int = 200, headers: dict[str, str] | None = None) -> Json[T]:
+def json_response(value: T, status: int = 200, headers: dict[str, str] | None = None) -> Json[T]:
     """Return a JSON response."""
     return Json(_encode(value), status, headers, media_type="application/json")

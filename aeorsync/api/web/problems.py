@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from starlette.responses import Response
 
-from aeorsync.api.web.endpoint import answer
+from aeorsync.api.web.endpoint import json_response
 from aeorsync.api.web.replies import Problem
 from aeorsync.errors import (
     AeorError,
@@ -96,11 +96,11 @@ def let_go(error: BaseException | None) -> None:
 def refusal(error: Exception) -> Response:
     """Return the HTTP response for an error."""
     if not isinstance(error, AeorError):
-        return answer(_INTERNAL, AeorError.status)
+        return json_response(_INTERNAL, AeorError.status)
     problem: Problem | dict[str, object] = Problem(error.message, error.code)
     if error.details:
         problem = {**error.details, "error": error.message, "code": error.code}
-    return answer(problem, error.status, dict(_headers(error)))
+    return json_response(problem, error.status, dict(_headers(error)))
 
 
 def _headers(error: AeorError) -> Iterable[tuple[str, str]]:

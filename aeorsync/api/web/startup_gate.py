@@ -18,7 +18,7 @@ from starlette.responses import Response
 
 from aeorsync import __version__
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Endpoint, answer
+from aeorsync.api.web.endpoint import Endpoint, json_response
 from aeorsync.api.web.replies import StartingReply
 from aeorsync.api.web.sse import EMPTY, EventStream
 from aeorsync.errors import UnavailableError
@@ -84,7 +84,7 @@ class StartupGate:
             error=UNSET if is_health else self._message,
             code=UNSET if is_health else UnavailableError.code,
         )
-        return answer(reply, 200 if is_health else 503)
+        return json_response(reply, 200 if is_health else 503)
 
     async def _send_keepalives(self) -> AsyncGenerator[bytes, None]:
         while True:

@@ -9,7 +9,7 @@ from starlette.responses import Response
 
 from aeorsync.api.app import App
 from aeorsync.api.web import cors
-from aeorsync.api.web.endpoint import Access, Call, Endpoint, Parameter, answer
+from aeorsync.api.web.endpoint import Access, Call, Endpoint, Parameter, json_response
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.server.endpoints import ENDPOINTS
 from tests.api.conftest import Browser
@@ -40,7 +40,7 @@ def test_a_handler_gets_no_header_that_the_document_does_not_name(still: Browser
 
     async def listen(one: Call) -> Response:
         heard.extend(one.request.headers)
-        return answer({})
+        return json_response({})
 
     named = (Parameter("If-Match", {"type": "string"}, "An ETag.", "header"),)
     gate = StartupGate(still.here.node.wall)
