@@ -32,7 +32,7 @@ from aeorsync.api.web.endpoint import (
     Revisions,
     Routes,
     json_response,
-    walked,
+    walk_response,
 )
 from aeorsync.api.web.steps import Steps
 from aeorsync.core import paths
@@ -98,7 +98,7 @@ async def list_conflicts(call: Call) -> Json[ConflictsReply]:
     """List the conflicts."""
     permissions.require_login(call)
     paging = Paging.read(Query.of(call), limits.MAX_PAGE)
-    return await walked(call, partial(_list, call.node, call.caller.access, paging))
+    return await walk_response(call, partial(_list, call.node, call.caller.access, paging))
 
 
 @routes.add("GET", "/sync/conflicts/{path:path}", access=Access.USER, errors=(NotFoundError,))

@@ -28,7 +28,7 @@ from aeorsync.api.files.found import (
 from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response, walked
+from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response, walk_response
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
@@ -121,7 +121,7 @@ async def search(call: Call) -> Json[SearchReply]:
             raise BadRequestError("nodes=all has one page: leave out after")
         return json_response(await _everywhere(call, index, asked))
     await index.prepare()
-    return await walked(call, partial(answer_here, call.node, index, asked, after))
+    return await walk_response(call, partial(answer_here, call.node, index, asked, after))
 
 
 @routes.add("POST", "/sync/search", request=NodeSearch, errors=(NotFoundError,))
@@ -142,7 +142,7 @@ async def search_for_node(call: Call) -> Json[SearchReply]:
         access=rules.Access((*own.layers, *given.layers), given.is_nobody),
     )
     await index.prepare()
-    return await walked(call, partial(answer_here, call.node, index, asked, None))
+    return await walk_response(call, partial(answer_here, call.node, index, asked, None))
 
 
 def _index(node: Node) -> Search:

@@ -33,7 +33,7 @@ from aeorsync.api.web.endpoint import (
     Revisions,
     Routes,
     json_response,
-    walked,
+    walk_response,
 )
 from aeorsync.api.web.replies import DeletedItem, DeletedListing, RestoredReply, RestoreRequest
 from aeorsync.core import paths
@@ -93,8 +93,8 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
         return await downloads.get_named(call, _NAME)
     path = paths.parse(text or "/")
     if paging is not None:
-        return await walked(call, partial(_page, call.node, path, name, paging, access))
-    return await walked(call, partial(_deleted, call.node, path, name, limit or 0, access))
+        return await walk_response(call, partial(_page, call.node, path, name, paging, access))
+    return await walk_response(call, partial(_deleted, call.node, path, name, limit or 0, access))
 
 
 @routes.add(

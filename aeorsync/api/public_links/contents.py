@@ -26,7 +26,7 @@ from aeorsync.api.files.zip_download import archive
 from aeorsync.api.public_links.visits import Visit, count_download, nothing_here
 from aeorsync.api.request.paging import Paging, key_of
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.web.endpoint import Json, json_response, walked
+from aeorsync.api.web.endpoint import Json, json_response, walk_response
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import visible_versions
@@ -104,7 +104,7 @@ class SharedReply(msgspec.Struct, frozen=True, kw_only=True):
 
 async def listed(here: Visit) -> Json[SharedReply]:
     """List what is at the path."""
-    return await walked(here.call, partial(_list, here))
+    return await walk_response(here.call, partial(_list, here))
 
 
 def _list(here: Visit) -> SharedReply:

@@ -36,7 +36,7 @@ from aeorsync.api.web.endpoint import (
     Parameter,
     Revisions,
     Routes,
-    walked,
+    walk_response,
 )
 from aeorsync.api.web.replies import Item, Listing
 from aeorsync.api.web.sse import PULSES
@@ -95,7 +95,7 @@ async def query(call: Call) -> Json[Listing] | Response:
         return live.listen(call, question, last)
     page = _Page.read(request)
     if page.is_sorted:
-        return await walked(call, partial(_sorted_page, call.node, question, page, call.share))
+        return await walk_response(call, partial(_sorted_page, call.node, question, page, call.share))
     return await bridge.run(_page_by_name, call.node, question, page, call.share)
 
 

@@ -391,7 +391,7 @@ NO_STORE: Final = {"Cache-Control": "no-store"}
 _encode = msgspec.json.Encoder().encode
 
 
-async def walked(call: Call, walk: Callable[[], T]) -> Json[T]:
+async def walk_response(call: Call, walk: Callable[[], T]) -> Json[T]:
     """Run a slow tree walk and return its result as JSON.
 
     The number of concurrent walks is limited. The response counts toward the request's memory.
