@@ -313,14 +313,14 @@ class Routes(list[Endpoint]):
 
         def declared(handler: Answers) -> Answers:
             about = summary or (getdoc(handler) or "").partition("\n")[0]
-            kind = reply or _documented(get_annotations(handler).get("return"))
+            kind = reply or _response_types(get_annotations(handler).get("return"))
             self.append(Endpoint(method, path, handler, about, reply=kind, **options))
             return handler
 
         return declared
 
 
-def _documented(returned: object) -> object:
+def _response_types(returned: object) -> object:
     """Return the JSON body type, or types, named by a handler's return annotation."""
     kinds = tuple(
         get_args(one)[0] for one in (returned, *get_args(returned)) if get_origin(one) is Json
