@@ -341,7 +341,7 @@ ID = Parameter(
 Declaring it also enables the check that the node accepts writes, the recording of the author, and
 the wait for other nodes."""
 _LEVELS: Final = "`eventual`, `quorum`, `strong`, or a number of other nodes"
-_PATIENCE: Final = Parameter(
+_ACK_TIMEOUT_PARAMETER: Final = Parameter(
     ACK_TIMEOUT, {"type": "number"}, "Maximum time to wait for other nodes, in seconds.", "header"
 )
 WAITING: Final = (
@@ -352,7 +352,7 @@ WAITING: Final = (
         "header",
     ),
     Parameter("consistency", {"type": "string"}, f"The same as `{CONSISTENCY}`."),
-    _PATIENCE,
+    _ACK_TIMEOUT_PARAMETER,
 )
 """Parameters of each endpoint that changes replicated data; see `api.request.consistency`."""
 READING: Final = (
@@ -362,7 +362,7 @@ READING: Final = (
         "With `quorum`, the node catches up with a majority of the nodes before it reads.",
         "header",
     ),
-    _PATIENCE,
+    _ACK_TIMEOUT_PARAMETER,
 )
 """Parameters of each endpoint that reads the tree."""
 HOLDERS: Final = Parameter(
