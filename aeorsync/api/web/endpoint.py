@@ -50,7 +50,7 @@ from aeorsync.wire.headers import (
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 Reply = TypeVar("Reply", bound=Response)
-_LONG: Final = 256 * limits.KIB
+_MAX_INLINE_JSON: Final = 256 * limits.KIB
 """JSON bodies larger than this are parsed in a thread, to keep the event loop responsive."""
 
 
@@ -135,7 +135,7 @@ class Call:
         """Read a JSON body of at most ``limit`` bytes and decode it as ``shape``."""
         data = await self.bytes(limit)
         self.share.take_parsed(data)
-        if len(data) > _LONG:
+        if len(data) > _MAX_INLINE_JSON:
             return await bridge.run(self.parse, data, shape)
         return self.parse(data, shape)
 
