@@ -193,7 +193,7 @@ class Call:
         return reply(await bridge.await_result(future))
 
 
-_GENERAL = frozenset(
+_COMMON_HEADERS = frozenset(
     {
         b"accept",
         b"accept-encoding",
@@ -267,7 +267,7 @@ class Endpoint:
         elif ID not in self.parameters and self.sees is not Revisions.ANYTHING:
             object.__setattr__(self, "parameters", (*self.parameters, *READING))
         named = {one.name.lower().encode() for one in self.parameters if one.place == "header"}
-        object.__setattr__(self, "heard", _GENERAL | named)
+        object.__setattr__(self, "heard", _COMMON_HEADERS | named)
 
 
 class Options(TypedDict, total=False):
