@@ -217,7 +217,7 @@ class Json(Response, Generic[T_co]):
 
 
 Handler = Callable[[Call], Awaitable[Response]]
-Answers = TypeVar("Answers", bound=Handler)
+HandlerT = TypeVar("Answers", bound=Handler)
 
 
 @dataclass(frozen=True, slots=True)
@@ -304,14 +304,14 @@ class Routes(list[Endpoint]):
         summary: str = "",
         reply: object = None,
         **options: Unpack[Options],
-    ) -> Callable[[Answers], Answers]:
+    ) -> Callable[[HandlerT], HandlerT]:
         """Return a decorator that registers a function as the handler of an endpoint.
 
         ``summary`` defaults to the first line of the handler's docstring. ``reply`` is the type of
         the JSON response, for a handler that does not return `Json`.
         """
 
-        def declared(handler: Answers) -> Answers:
+        def declared(handler: HandlerT) -> HandlerT:
             about = summary or (getdoc(handler) or "").partition("\n")[0]
             kind = reply or _response_types(get_annotations(handler).get("return"))
             self.append(Endpoint(method, path, handler, about, reply=kind, **options))
