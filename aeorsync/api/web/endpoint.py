@@ -262,7 +262,7 @@ class Endpoint:
 
     def __post_init__(self) -> None:
         if ID in self.parameters and not self.is_local:
-            object.__setattr__(self, "parameters", (*self.parameters, *WAITING))
+            object.__setattr__(self, "parameters", (*self.parameters, *WRITE_CONSISTENCY_PARAMETERS))
             object.__setattr__(self, "tells", (*self.tells, HOLDERS))
         elif ID not in self.parameters and self.sees is not Revisions.ANYTHING:
             object.__setattr__(self, "parameters", (*self.parameters, *READING))
@@ -344,7 +344,7 @@ _LEVELS: Final = "`eventual`, `quorum`, `strong`, or a number of other nodes"
 _ACK_TIMEOUT_PARAMETER: Final = Parameter(
     ACK_TIMEOUT, {"type": "number"}, "Maximum time to wait for other nodes, in seconds.", "header"
 )
-WAITING: Final = (
+WRITE_CONSISTENCY_PARAMETERS: Final = (
     Parameter(
         CONSISTENCY,
         {"type": "string"},
