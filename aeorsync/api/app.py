@@ -87,7 +87,7 @@ from aeorsync.api.snapshots import (
 from aeorsync.api.state.node import Node
 from aeorsync.api.web import problems
 from aeorsync.api.web.cors import NO_CORS, Cors
-from aeorsync.api.web.endpoint import ID, READING, Call, Endpoint
+from aeorsync.api.web.endpoint import ID, READ_CONSISTENCY_PARAMETERS, Call, Endpoint
 from aeorsync.api.web.idempotency import AnsweredError, IdempotentRequest
 from aeorsync.api.web.problems import MethodError, RouteError
 from aeorsync.api.web.router import Match, Router
@@ -233,7 +233,7 @@ async def _answer(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
     """Return the answer of the handler, once what the client asked for is true of other nodes."""
     if ID in endpoint.parameters:
         return await _change(call, endpoint, scope)
-    if READING[0] in endpoint.parameters:
+    if READ_CONSISTENCY_PARAMETERS[0] in endpoint.parameters:
         async with consistency.reading(call):
             return await _handle(call, endpoint)
     return await _handle(call, endpoint)

@@ -265,7 +265,7 @@ class Endpoint:
             object.__setattr__(self, "parameters", (*self.parameters, *WRITE_CONSISTENCY_PARAMETERS))
             object.__setattr__(self, "tells", (*self.tells, HOLDERS))
         elif ID not in self.parameters and self.sees is not Revisions.ANYTHING:
-            object.__setattr__(self, "parameters", (*self.parameters, *READING))
+            object.__setattr__(self, "parameters", (*self.parameters, *READ_CONSISTENCY_PARAMETERS))
         named = {one.name.lower().encode() for one in self.parameters if one.place == "header"}
         object.__setattr__(self, "heard", _COMMON_HEADERS | named)
 
@@ -355,7 +355,7 @@ WRITE_CONSISTENCY_PARAMETERS: Final = (
     _ACK_TIMEOUT_PARAMETER,
 )
 """Parameters of each endpoint that changes replicated data; see `api.request.consistency`."""
-READING: Final = (
+READ_CONSISTENCY_PARAMETERS: Final = (
     Parameter(
         READ,
         {"type": "string", "enum": ["local", "quorum"]},
