@@ -88,7 +88,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web import problems
 from aeorsync.api.web.cors import NO_CORS, Cors
 from aeorsync.api.web.endpoint import ID, READ_CONSISTENCY_PARAMETERS, Call, Endpoint
-from aeorsync.api.web.idempotency import AnsweredError, IdempotentRequest
+from aeorsync.api.web.idempotency import AlreadyExecutedError, IdempotentRequest
 from aeorsync.api.web.problems import MethodError, RouteError
 from aeorsync.api.web.router import Match, Router
 from aeorsync.api.web.startup_gate import StartupGate
@@ -256,7 +256,7 @@ async def _change(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
         try:
             response = await _handle(replace(call, idempotency=asked, intent=intent), endpoint)
             await asked.store_response(response)
-        except AnsweredError as before:  # only the handler knows when it has the whole request
+        except AlreadyExecutedError as before:  # only the handler knows when it has the whole request
             response = await confirmation.repeated(before)
         finally:
             asked.leave()

@@ -16,7 +16,7 @@ from starlette.responses import Response
 
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Call, Endpoint, Revisions
-from aeorsync.api.web.idempotency import AnsweredError, IdempotentRequest
+from aeorsync.api.web.idempotency import AlreadyExecutedError, IdempotentRequest
 from aeorsync.cluster.acknowledgements.guarantees import Guarantees
 from aeorsync.cluster.acknowledgements.writers import WaitingWriter
 from aeorsync.core.replication.consistency import Level, parse_level
@@ -35,7 +35,7 @@ class Confirmation:
         self.writer = writer  # tracks the request's commits; None if no wait is needed
         self._timeout_s = timeout_s
 
-    async def repeated(self, before: AnsweredError) -> Response:
+    async def repeated(self, before: AlreadyExecutedError) -> Response:
         """Return the original response to a write that has already been executed.
 
         If another node executed the write, this node first pulls the change from it.

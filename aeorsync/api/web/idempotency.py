@@ -38,7 +38,7 @@ _PATIENCE: Final = {CONSISTENCY, ACK_TIMEOUT}
 _ASIDE: Final = (b"token=", b"consistency=")
 
 
-class AnsweredError(Exception):
+class AlreadyExecutedError(Exception):
     """Stops the handler because the request has already been executed."""
 
     def __init__(self, response: Response, address: str | None = None) -> None:
@@ -109,7 +109,7 @@ class IdempotentRequest:
                 f"the {ID_HEADER} of this request was already used for a different request; "
                 "nothing was changed: use a new key for each request"
             )
-        raise AnsweredError(response_of(first), address)
+        raise AlreadyExecutedError(response_of(first), address)
 
     async def may_be_done(self) -> bool:
         """Return whether the request may already have been executed."""
