@@ -38,7 +38,7 @@ from aeorsync.api.web.endpoint import (
     Routes,
     json_response,
 )
-from aeorsync.api.web.idempotency import find, response_of
+from aeorsync.api.web.idempotency import find_stored_response, response_of
 from aeorsync.api.web.json_body import fit
 from aeorsync.cluster.write_answers import ask_about
 from aeorsync.core import modes, paths
@@ -171,7 +171,7 @@ async def _find(node: Node, owner: bytes, name: str) -> Answer | None:
     """Return the stored answer of a caller's write; if the write is running, wait for it."""
     place = AnswerKey.of(owner, name)
     await node.underway.over(place.name)
-    return await bridge.run(find, node, place)
+    return await bridge.run(find_stored_response, node, place)
 
 
 # Reading the request

@@ -99,7 +99,7 @@ class IdempotentRequest:
         digest = self._hasher.digest(16)
         await self._node.underway.enter(self._key.name)
         self._digest = digest
-        first, address = await bridge.run(find, self._node, self._key), None
+        first, address = await bridge.run(find_stored_response, self._node, self._key), None
         if first is None and self._is_repeat:
             first, address = await ask_about(self._node.member.ways(), self._owner, self._id)
         if first is None:
@@ -115,7 +115,7 @@ class IdempotentRequest:
         """Return whether the request may already have been executed."""
         if not self._id:
             return False
-        return self._is_repeat or await bridge.run(find, self._node, self._key) is not None
+        return self._is_repeat or await bridge.run(find_stored_response, self._node, self._key) is not None
 
     def leave(self) -> None:
         """Mark the request as finished, so that a waiting retry can continue."""
@@ -170,7 +170,7 @@ class IdempotentRequest:
         return self._key.seal(answer, randomness.token_bytes(NONCE_SIZE))
 
 
-def find(node: Node, key: AnswerKey) -> Answer | None:
+def find_stored_response(node: Node, key: AnswerKey) -> Answer | None:
     """Return the response that this node stored under a key, or None. Blocking."""
     record = node.repository.store.answers([key.name]).get(key.name)
     return None if record is None else key.open(record, node.wall.now_ms())
