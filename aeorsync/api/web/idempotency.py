@@ -33,7 +33,7 @@ from aeorsync.wire.headers import ACK_TIMEOUT, CONSISTENCY, ID_HEADER, REPEAT_HE
 
 T = TypeVar("T")
 MAX_ID: Final = 255  # characters
-_PATIENCE: Final = {CONSISTENCY, ACK_TIMEOUT}
+_WAIT_HEADERS: Final = {CONSISTENCY, ACK_TIMEOUT}
 """Headers that only control waiting. A retry may change them, for example to wait less."""
 _ASIDE: Final = (b"token=", b"consistency=")
 
@@ -67,7 +67,7 @@ class IdempotentRequest:
         given = fields.get(ID_HEADER.lower().encode())
         if given is not None:
             self.name(_read_id(given))
-            digested = {"Content-Type", *header_names} - _PATIENCE
+            digested = {"Content-Type", *header_names} - _WAIT_HEADERS
             names = sorted(name.lower().encode() for name in digested)
             headers = [(name, fields[name]) for name in names if name in fields]
             parts = [
