@@ -35,7 +35,7 @@ T = TypeVar("T")
 MAX_ID: Final = 255  # characters
 _WAIT_HEADERS: Final = {CONSISTENCY, ACK_TIMEOUT}
 """Headers that only control waiting. A retry may change them, for example to wait less."""
-_ASIDE: Final = (b"token=", b"consistency=")
+_IGNORED_PARAMETERS: Final = (b"token=", b"consistency=")
 
 
 class AlreadyExecutedError(Exception):
@@ -71,7 +71,7 @@ class IdempotentRequest:
             names = sorted(name.lower().encode() for name in digested)
             headers = [(name, fields[name]) for name in names if name in fields]
             parts = [
-                part for part in scope["query_string"].split(b"&") if not part.startswith(_ASIDE)
+                part for part in scope["query_string"].split(b"&") if not part.startswith(_IGNORED_PARAMETERS)
             ]
             self.add_to_digest(repr((scope["raw_path"], parts, headers)).encode())
 
