@@ -21,7 +21,7 @@ from aeorsync.wire.limits import KIB
 
 T = TypeVar("T")
 
-BY_HAND: Final = 16 * KIB
+MAX_HANDWRITTEN_SIZE: Final = 16 * KIB
 """Maximum size in bytes of a body that is checked for duplicate field names. Larger bodies come
 from programs, which build them from mappings with unique keys."""
 
@@ -50,7 +50,7 @@ def parse_body(data: bytes, shape: type[T], *, is_lenient: bool = False) -> T:
         return _convert_again(_load(data), shape, error, is_lenient=is_lenient)
     except UNREADABLE as error:
         raise _not_json(data, error) from error
-    if len(data) <= BY_HAND:
+    if len(data) <= MAX_HANDWRITTEN_SIZE:
         _load(data, _unique_fields)
     return found
 

@@ -3,7 +3,7 @@
 import pytest
 
 from aeorsync.api.accounts.replies import KeyRequest
-from aeorsync.api.web.json_body import BY_HAND, parse_body
+from aeorsync.api.web.json_body import MAX_HANDWRITTEN_SIZE, parse_body
 from aeorsync.errors import InvalidFieldError
 
 
@@ -26,6 +26,6 @@ def test_a_body_that_is_no_object_is_told_to_be_one(body: bytes) -> None:
 
 
 def test_a_long_body_is_as_strict() -> None:
-    long = b'{"label": "%b", "rule": []}' % (b"x" * 2 * BY_HAND)
+    long = b'{"label": "%b", "rule": []}' % (b"x" * 2 * MAX_HANDWRITTEN_SIZE)
     with pytest.raises(InvalidFieldError, match="did you mean 'rules'"):
         parse_body(long, KeyRequest)
