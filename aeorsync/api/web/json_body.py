@@ -26,7 +26,7 @@ MAX_HANDWRITTEN_SIZE: Final = 16 * KIB
 from programs, which build them from mappings with unique keys."""
 
 
-class _Unknown(NamedTuple):
+class _UnknownField(NamedTuple):
     """A field in a JSON object that the expected type does not define."""
 
     fields: dict[str, Any]  # the object
@@ -87,7 +87,7 @@ def _convert_again(
     raise InvalidFieldError(f"the body does not fit: {error}") from error
 
 
-def _unknown(value: object, shape: inspect.Type, place: str) -> Iterator[_Unknown]:
+def _unknown(value: object, shape: inspect.Type, place: str) -> Iterator[_UnknownField]:
     """Find the fields that a type does not have, at any depth."""
     if isinstance(shape, inspect.StructType):
         yield from _unknown_in(value, shape, place)
@@ -102,7 +102,7 @@ def _unknown(value: object, shape: inspect.Type, place: str) -> Iterator[_Unknow
             yield from _unknown(one, shape.item_type, place)
 
 
-def _unknown_in(value: object, shape: inspect.StructType, place: str) -> Iterator[_Unknown]:
+def _unknown_in(value: object, shape: inspect.StructType, place: str) -> Iterator[_UnknownField]:
     fields: dict[str, Any] = value if isinstance(value, dict) else {}
     known = {field.encode_name: field.type for field in shape.fields}
     for name, inner in fields.items():
@@ -111,7 +111,7 @@ def _unknown_in(value: object, shape: inspect.StructType, place: str) -> Iterato
         if name in known:
             yield from _unknown(inner, known[name], f"{place}{name}.")
         else:
-            yield _Unknown(fields, name, place, list(known))
+            yield _UnknownField(fields, name, place, list(known))
 
 
 def _load(data: bytes, pairs: Callable[[list[tuple[str, Any]]], Any] | None = None) -> object:
