@@ -72,7 +72,7 @@ def _convert_again(
     is_lenient: bool,
 ) -> T:
     """Retry the conversion without unknown fields if allowed. Otherwise raise an error."""
-    found = _unknown(value, inspect.type_info(shape), place)
+    found = _find_unknown_fields(value, inspect.type_info(shape), place)
     unknown = list(found if is_lenient else islice(found, 1))
     if unknown and is_lenient:
         for one in unknown:
@@ -87,19 +87,19 @@ def _convert_again(
     raise InvalidFieldError(f"the body does not fit: {error}") from error
 
 
-def _unknown(value: object, shape: inspect.Type, place: str) -> Iterator[_UnknownField]:
+def _find_unknown_fields(value: object, shape: inspect.Type, place: str) -> Iterator[_UnknownField]:
     """Find the fields that a type does not have, at any depth."""
     if isinstance(shape, inspect.StructType):
         yield from _unknown_in(value, shape, place)
     elif isinstance(shape, inspect.UnionType):
         for one in shape.types:
-            yield from _unknown(value, one, place)
+            yield from _find_unknown_fields(value, one, place)
     elif isinstance(shape, inspect.DictType) and isinstance(value, dict):
         for one in value.values():
-            yield from _unknown(one, shape.value_type, place)
+            yield from _find_unknown_fields(one, shape.value_type, place)
     elif isinstance(shape, inspect.CollectionType) and isinstance(value, list):
         for one in value:
-            yield from _unknown(one, shape.item_type, place)
+            yield from _find_unknown_fields(one, shape.item_type, place)
 
 
 def _unknown_in(value: object, shape: inspect.StructType, place: str) -> Iterator[_UnknownField]:
@@ -109,7 +109,7 @@ def _unknown_in(value: object, shape: inspect.StructType, place: str) -> Iterato
         if name == shape.tag_field:
             continue
         if name in known:
-            yield from _unknown(inner, known[name], f"{place}{name}.")
+            yield from _find_unknown_fields(inner, known[name], f"{place}{name}.")
         else:
             yield _UnknownField(fields, name, place, list(known))
 
