@@ -90,7 +90,7 @@ def _convert_again(
 def _find_unknown_fields(value: object, shape: inspect.Type, place: str) -> Iterator[_UnknownField]:
     """Find the fields that a type does not have, at any depth."""
     if isinstance(shape, inspect.StructType):
-        yield from _unknown_in(value, shape, place)
+        yield from _find_unknown_in_struct(value, shape, place)
     elif isinstance(shape, inspect.UnionType):
         for one in shape.types:
             yield from _find_unknown_fields(value, one, place)
@@ -102,7 +102,7 @@ def _find_unknown_fields(value: object, shape: inspect.Type, place: str) -> Iter
             yield from _find_unknown_fields(one, shape.item_type, place)
 
 
-def _unknown_in(value: object, shape: inspect.StructType, place: str) -> Iterator[_UnknownField]:
+def _find_unknown_in_struct(value: object, shape: inspect.StructType, place: str) -> Iterator[_UnknownField]:
     fields: dict[str, Any] = value if isinstance(value, dict) else {}
     known = {field.encode_name: field.type for field in shape.fields}
     for name, inner in fields.items():
