@@ -39,7 +39,7 @@ from aeorsync.api.web.endpoint import (
     json_response,
 )
 from aeorsync.api.web.idempotency import find_stored_response, response_of
-from aeorsync.api.web.json_body import fit
+from aeorsync.api.web.json_body import convert_json
 from aeorsync.cluster.write_answers import ask_about
 from aeorsync.core import modes, paths
 from aeorsync.core.auth.access import Op, missing
@@ -291,7 +291,7 @@ def _parse_header(frame: Frame, chunks: CommitChunks) -> CommitRequest:
         request = _decode(frame.payload)
     except UNREADABLE:
         # This is slower, but its error says what is wrong.
-        request = fit(_plain(frame.payload), CommitRequest)
+        request = convert_json(_plain(frame.payload), CommitRequest)
     chunks.expect(request)
     return request
 

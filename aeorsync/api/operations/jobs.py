@@ -16,7 +16,7 @@ import msgspec
 
 from aeorsync.api.state.node import Node
 from aeorsync.api.state.task_queue import Control, Run
-from aeorsync.api.web.json_body import fit
+from aeorsync.api.web.json_body import convert_json
 from aeorsync.cluster.placement.keeper import Moves
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime import bridge
@@ -182,7 +182,7 @@ def check_job(task_type: str, args: dict[str, Any]) -> None:
     """Check the type and the arguments of a task."""
     if task_type not in JOBS:
         raise BadRequestError(f"task_type must be one of {', '.join(sorted(JOBS))}")
-    fit(args, JOBS[task_type][0], "args.")
+    convert_json(args, JOBS[task_type][0], "args.")
 
 
 def runner(node: Node) -> Run:
@@ -191,7 +191,7 @@ def runner(node: Node) -> Run:
     async def run(task: Task, control: Control) -> dict[str, Any]:
         shape, job = JOBS[task.task_type]
         # Older versions accepted items with unknown arguments, so these are ignored here.
-        return await job(node, fit(task.args, shape, is_lenient=True), control)
+        return await job(node, convert_json(task.args, shape, is_lenient=True), control)
 
     return run
 

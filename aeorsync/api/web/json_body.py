@@ -55,7 +55,7 @@ def parse_body(data: bytes, shape: type[T], *, is_lenient: bool = False) -> T:
     return found
 
 
-def fit(value: object, shape: type[T], place: str = "", *, is_lenient: bool = False) -> T:
+def convert_json(value: object, shape: type[T], place: str = "", *, is_lenient: bool = False) -> T:
     """Convert already parsed JSON to ``shape``. ``place`` names the enclosing fields."""
     try:
         return msgspec.convert(value, shape)
@@ -77,7 +77,7 @@ def _convert_again(
     if unknown and is_lenient:
         for one in unknown:
             del one.fields[one.name]
-        return fit(value, shape, place)
+        return convert_json(value, shape, place)
     for one in unknown:
         known = [one.place + name for name in one.known]
         name = f"{one.place}{one.name}"
