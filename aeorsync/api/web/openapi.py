@@ -128,9 +128,9 @@ def _operation(row: Endpoint, kinds: dict[Any, Json]) -> Json:
     content: Json = {}
     if row.request is not None:
         content[_JSON] = {"schema": kinds[row.request]}
-    elif row.takes_bytes and not _named(row, "Content-Type"):
+    elif row.takes_bytes and not _listed_media_types(row, "Content-Type"):
         content[_BYTES] = _RAW
-    for kind in _named(row, "Content-Type"):
+    for kind in _listed_media_types(row, "Content-Type"):
         content[kind] = _OBJECT if kind.endswith("+json") else _RAW
     if content:
         needs_body = row.request is not None and not row.may_be_empty
@@ -150,7 +150,7 @@ def _replies(row: Endpoint) -> tuple[Any, ...]:
     return row.reply if isinstance(row.reply, tuple) else (row.reply,)
 
 
-def _named(row: Endpoint, field: str) -> list[str]:
+def _listed_media_types(row: Endpoint, field: str) -> list[str]:
     """Return the media types that the description of a request header names."""
     about = " ".join(one.description for one in row.parameters if one.name == field)
     return _MEDIA_TYPE.findall(about)
@@ -174,7 +174,7 @@ def _success(row: Endpoint, kinds: dict[Any, Json]) -> Json:
     if _ANY in row.media:
         # Generated clients treat a response as binary only if it has this media type.
         content[_BYTES] = _RAW
-    content |= dict.fromkeys((*row.media, *_named(row, "Accept")), _RAW)
+    content |= dict.fromkeys((*row.media, *_listed_media_types(row, "Accept")), _RAW)
     if content and row.method != "HEAD":
         found["content"] = content
     return found
