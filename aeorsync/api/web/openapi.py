@@ -43,7 +43,7 @@ _NOT_MODIFIED = 304
 _RAW: Final[dict[str, Any]] = {"schema": {"type": "string", "format": "binary"}}
 _OBJECT: Final[dict[str, Any]] = {"schema": {"type": "object", "additionalProperties": True}}
 _ANY: Final = "*/*"
-_FIELDS: Final = {
+_ERROR_HEADERS: Final = {
     "401": "WWW-Authenticate",
     "413": "Connection",
     "416": "Content-Range",
@@ -191,8 +191,8 @@ def _responses(row: Endpoint, kinds: dict[Any, Json]) -> Json:
         responses[status] = {"description": about}
         if row.method != "HEAD":
             responses[status]["content"] = {_JSON: {"schema": kinds[Problem]}}
-        if status in _FIELDS:
-            responses[status]["headers"] = {_FIELDS[status]: {"schema": {"type": "string"}}}
+        if status in _ERROR_HEADERS:
+            responses[status]["headers"] = {_ERROR_HEADERS[status]: {"schema": {"type": "string"}}}
     return responses
 
 
