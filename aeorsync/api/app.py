@@ -158,7 +158,7 @@ class App:
         except Exception as raised:
             node = self._gate.node
             lacks_packs = node is not None and node.repository.placement.has_lost
-            error = problems.understood(raised, lacks_packs=lacks_packs)
+            error = problems.translate_error(raised, lacks_packs=lacks_packs)
             _report(error, scope, sender)
             if error is not raised:
                 _log.warning("request refused", reason=str(raised))

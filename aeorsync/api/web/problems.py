@@ -59,7 +59,7 @@ class RouteError(NotFoundError):
     """There is no such endpoint."""
 
 
-def understood(error: Exception, *, lacks_packs: bool = False) -> Exception:
+def translate_error(error: Exception, *, lacks_packs: bool = False) -> Exception:
     """Return the error to report, converting temporary failures to `UnavailableError`.
 
     Any code may reach the limit on open files, even the first import of a module. While the node
