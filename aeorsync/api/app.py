@@ -167,7 +167,7 @@ class App:
             if sender.is_started:
                 raise  # the server cuts the connection, so the client knows that bytes are missing
             refusal = problems.refusal(error)
-            problems.let_go(raised)
+            problems.clear_tracebacks(raised)
             await refusal(scope, receive, sender)
 
     async def _respond(self, scope: Scope, receive: Receive, stack: ExitStack) -> Response:

@@ -82,7 +82,7 @@ def is_expected(error: Exception) -> bool:
     return isinstance(error, AeorError) and error.status != AeorError.status
 
 
-def let_go(error: BaseException | None) -> None:
+def clear_tracebacks(error: BaseException | None) -> None:
     """Clear an error's tracebacks to free what their frames hold, such as body data.
 
     The frames also refer to the error, so this memory would otherwise stay allocated until the
