@@ -166,7 +166,7 @@ class App:
                 error = problems.SilenceError("the rest of the body did not arrive in time")
             if sender.is_started:
                 raise  # the server cuts the connection, so the client knows that bytes are missing
-            refusal = problems.refusal(error)
+            refusal = problems.error_response(error)
             problems.clear_tracebacks(raised)
             await refusal(scope, receive, sender)
 

@@ -93,7 +93,7 @@ def clear_tracebacks(error: BaseException | None) -> None:
         error = error.__cause__ or error.__context__
 
 
-def refusal(error: Exception) -> Response:
+def error_response(error: Exception) -> Response:
     """Return the HTTP response for an error."""
     if not isinstance(error, AeorError):
         return json_response(_INTERNAL, AeorError.status)

@@ -125,7 +125,7 @@ async def test_a_new_key_gets_in_though_the_old_one_was_revoked_under_a_clock_th
     revoked.add([int(Serial(1, ahead, ahead))])
     with pytest.raises(RevokedError) as refused:
         revoked.refuse(1, int(authority.issue(b"a" * 32, 1, ["nas"], now).serial))
-    told = problems.refusal(refused.value)
+    told = problems.error_response(refused.value)
     await after(ours, refusal("http://8", told.status_code, "", bytes(told.body)))
     fresh = authority.issue(b"b" * 32, 1, ["nas"], now, Revocations(ours).until(1))
     revoked.refuse(1, int(fresh.serial))
