@@ -163,7 +163,7 @@ class App:
             if error is not raised:
                 _log.warning("request refused", reason=str(raised))
             if scope.get(problems.SILENT) and isinstance(error, BadRequestError):
-                error = problems.SilenceError("the rest of the body did not arrive in time")
+                error = problems.RequestTimeoutError("the rest of the body did not arrive in time")
             if sender.is_started:
                 raise  # the server cuts the connection, so the client knows that bytes are missing
             refusal = problems.error_response(error)

@@ -36,7 +36,7 @@ from uvicorn.protocols.http.httptools_impl import (
 )
 
 from aeorsync.api.request.credentials import DAV
-from aeorsync.api.web.problems import SILENT, SilenceError
+from aeorsync.api.web.problems import SILENT, RequestTimeoutError
 from aeorsync.api.web.replies import Problem
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.runtime import long_body, socket_writer, sockets
@@ -93,7 +93,7 @@ _TOO_LARGE = Refusal(
 )
 _FRAGMENT = Refusal(400, BadRequestError.code, "write # in a name as %23; nothing was changed")
 _TOO_MANY = Refusal(429, "RATE_LIMITED", "too many requests wait on this connection")
-_SLOW = Refusal(SilenceError.status, SilenceError.code, "the request did not arrive in time")
+_SLOW = Refusal(RequestTimeoutError.status, RequestTimeoutError.code, "the request did not arrive in time")
 _FULL = Refusal(503, UnavailableError.code, "too many connections are open; try again later")
 
 

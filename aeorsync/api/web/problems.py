@@ -48,7 +48,7 @@ class MediaTypeError(BadRequestError):
     status = 415
 
 
-class SilenceError(BadRequestError):
+class RequestTimeoutError(BadRequestError):
     """The rest of the request did not arrive in time."""
 
     code = "REQUEST_TIMEOUT"
