@@ -64,7 +64,7 @@ class Router:
         short: Match | None = None
         for rows in self._matching_routes(raw):
             match = rows.get(method)
-            if match is not None and _fits(match.endpoint, query):
+            if match is not None and _has_required_parameter(match.endpoint, query):
                 return match
             allowed.update(rows)
             read = rows.get("GET")
@@ -112,7 +112,7 @@ class Router:
                 yield {key: Match(row, raw, segments) for key, row in rows.items()}
 
 
-def _fits(endpoint: Endpoint, query: bytes) -> bool:
+def _has_required_parameter(endpoint: Endpoint, query: bytes) -> bool:
     """Whether a query string has the parameter that an endpoint requires."""
     if not endpoint.needs:
         return True
