@@ -70,7 +70,7 @@ def print_mark(mark: str) -> bytes:
 
 
 @dataclass(frozen=True, slots=True)
-class Turn:
+class StreamWakeup:
     """The data that a stream must send after it wakes up."""
 
     batch: Batch[Committed]  # commits from the bus; empty if only a timer fired
@@ -115,7 +115,7 @@ class Watch:
         """Round a deadline to the nearest timer slot, in event loop time."""
         return round(when * self._slots) / self._slots
 
-    async def turn(self, *, waits: bool = True) -> Turn | None:
+    async def turn(self, *, waits: bool = True) -> StreamWakeup | None:
         """Wait until there is something to send. Return None if the stream must end.
 
         If ``waits`` is false, return immediately, because the caller already has data to send.
@@ -137,7 +137,7 @@ class Watch:
             beat, self._next_beat = self._beat(now - self._next_beat), self._slot(now + BEAT_S)
         if now >= self._next_pulse:
             pulse, self._next_pulse = EMPTY, self._slot(now + self._pulse_s)
-        return Turn(batch, beat, pulse)
+        return StreamWakeup(batch, beat, pulse)
 
     async def may_send(self) -> bool:
         """Whether data read since the last wakeup may be sent.
