@@ -45,7 +45,7 @@ from aeorsync.api.web.endpoint import Access, Call, Parameter, Routes
 from aeorsync.api.web.sse import (
     PULSES,
     EventStream,
-    Watch,
+    StreamWatcher,
     print_event,
     print_mark,
     pulse_of,
@@ -211,7 +211,7 @@ async def _stream(
 ) -> AsyncGenerator[bytes, None]:
     # Listen first, then read the head, so that no commit between the two is missed.
     with call.node.bus.listen(limit=1) as listener:
-        watch = Watch(call, listener)
+        watch = StreamWatcher(call, listener)
         reader = _Reader(call, wanted, position)
         yield reader.greeting()
         for event in [reader.reset()] if position == _LOST else await reader.past(past):

@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator
 from starlette.responses import Response
 
 from aeorsync.api.web.endpoint import Access, Call, Routes
-from aeorsync.api.web.sse import PULSES, EventStream, Watch, pulse_of, require_room
+from aeorsync.api.web.sse import PULSES, EventStream, StreamWatcher, pulse_of, require_room
 
 _PING = b": ping\n\n"
 
@@ -33,7 +33,7 @@ async def listen(call: Call) -> Response:
 
 async def _stream(call: Call) -> AsyncGenerator[bytes, None]:
     with call.node.bus.listen(limit=1) as listener:
-        watch = Watch(call, listener)
+        watch = StreamWatcher(call, listener)
         yield _PING
         while (turn := await watch.turn()) is not None:
             if turn.pulse is not None:

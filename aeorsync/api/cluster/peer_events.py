@@ -17,7 +17,7 @@ from aeorsync import __version__
 from aeorsync.api.cluster.members import scope_of_caller
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Call, Parameter, Routes
-from aeorsync.api.web.sse import PULSES, EventStream, Watch, print_event, pulse_of, require_room
+from aeorsync.api.web.sse import PULSES, EventStream, StreamWatcher, print_event, pulse_of, require_room
 from aeorsync.cluster.feed import is_news, senders
 from aeorsync.wire.brief import BriefHello
 from aeorsync.wire.peers import Hello, RootMoved
@@ -53,7 +53,7 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
     # is enough: a listener that lags knows that there is something to pull.
     positions, writers = node.member.guarantees.positions, node.member.guarantees.writers
     with node.bus.listen(limit=_MAX_WAITING) as listener, positions.listening(asker):
-        watch = Watch(call, listener)
+        watch = StreamWatcher(call, listener)
         head = node.repository.head
         hello = Hello(
             node_id=node.member.node_id,

@@ -40,7 +40,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call
 from aeorsync.api.web.sse import (
     EventStream,
-    Watch,
+    StreamWatcher,
     print_event,
     print_mark,
     pulse_of,
@@ -93,7 +93,7 @@ def listen(call: Call, question: Question, last: str | None) -> Response:
 async def _stream(call: Call, question: Question, last: str | None) -> AsyncGenerator[bytes, None]:
     # Listen first, then read the head, so that no commit between the two is missed.
     with call.node.bus.listen(limit=1) as listener:
-        watch = Watch(call, listener, follows=True)
+        watch = StreamWatcher(call, listener, follows=True)
         client = _Client(call.node, question, call.share.owner)
         for event in await bridge.run(client.begin, last):
             yield event

@@ -90,7 +90,7 @@ def pulse_of(call: Call) -> float:
     return read_pulse(call.request.headers.get(PULSE, ""))
 
 
-class Watch:
+class StreamWatcher:
     """Waits for commits and timers on behalf of one stream.
 
     With ``follows``, the stream continues when the caller's rules change.
