@@ -49,7 +49,7 @@ from aeorsync.api.web.sse import (
     print_event,
     print_mark,
     pulse_of,
-    require_room,
+    reserve_stream,
 )
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import ROOT, TreePath, from_key, is_inside, parse, to_key
@@ -167,7 +167,7 @@ class _Filter:
 )
 async def listen(call: Call) -> Response:
     """Stream what happens to files, as server-sent events."""
-    require_room(call)
+    reserve_stream(call)
     permissions.require_login(call)
     query = Query.of(call)
     wanted = _Filter.read(call)

@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator
 from starlette.responses import Response
 
 from aeorsync.api.web.endpoint import Access, Call, Routes
-from aeorsync.api.web.sse import PULSES, EventStream, StreamWatcher, pulse_of, require_room
+from aeorsync.api.web.sse import PULSES, EventStream, StreamWatcher, pulse_of, reserve_stream
 
 _PING = b": ping\n\n"
 
@@ -27,7 +27,7 @@ routes = Routes()
 )
 async def listen(call: Call) -> Response:
     """Stream what is addressed to the caller, as server-sent events."""
-    require_room(call)
+    reserve_stream(call)
     return EventStream(_stream(call), pulse_of(call))
 
 

@@ -44,7 +44,7 @@ from aeorsync.api.web.sse import (
     print_event,
     print_mark,
     pulse_of,
-    require_room,
+    reserve_stream,
 )
 from aeorsync.core.auth.access import Access
 from aeorsync.core.paths import TreePath, to_key
@@ -86,7 +86,7 @@ def listen(call: Call, question: Question, last: str | None) -> Response:
     """Open the stream of a query; ``last`` is the id of the client's last event, if any."""
     if not call.node.is_present:
         raise BadRequestError("only the present changes: leave out snapshot, version and fork")
-    require_room(call)
+    reserve_stream(call)
     return EventStream(_stream(call, question, last), pulse_of(call))
 
 

@@ -78,7 +78,7 @@ class StreamWakeup:
     pulse: bytes | None
 
 
-def require_room(call: Call) -> None:
+def reserve_stream(call: Call) -> None:
     """Reserve memory for a new stream, or reject it if the node is at capacity."""
     if not call.caller.is_peer and call.node.bus.listeners >= limits.MAX_STREAMS:
         raise OverloadedError("too many event streams are open on this node; try again later")
