@@ -48,7 +48,7 @@ from aeorsync.api.web.sse import (
     StreamWatcher,
     print_event,
     print_mark,
-    pulse_of,
+    keepalive_interval,
     reserve_stream,
 )
 from aeorsync.core.auth.access import Op
@@ -178,7 +178,7 @@ async def listen(call: Call) -> Response:
     since = call.request.headers.get("last-event-id") or next(filter(None, stated), None)
     position = None if since is None else await bridge.run(wanted.row, call.node.repository, since)
     past = min(query.whole("last", 0, 0) or 0, MAX_PAST) if position is None else 0
-    return EventStream(_stream(call, wanted, position, past), pulse_of(call))
+    return EventStream(_stream(call, wanted, position, past), keepalive_interval(call))
 
 
 def _kind(text: str) -> str:

@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator
 from starlette.responses import Response
 
 from aeorsync.api.web.endpoint import Access, Call, Routes
-from aeorsync.api.web.sse import PULSES, EventStream, StreamWatcher, pulse_of, reserve_stream
+from aeorsync.api.web.sse import PULSES, EventStream, StreamWatcher, keepalive_interval, reserve_stream
 
 _PING = b": ping\n\n"
 
@@ -28,7 +28,7 @@ routes = Routes()
 async def listen(call: Call) -> Response:
     """Stream what is addressed to the caller, as server-sent events."""
     reserve_stream(call)
-    return EventStream(_stream(call), pulse_of(call))
+    return EventStream(_stream(call), keepalive_interval(call))
 
 
 async def _stream(call: Call) -> AsyncGenerator[bytes, None]:

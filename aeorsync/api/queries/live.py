@@ -43,7 +43,7 @@ from aeorsync.api.web.sse import (
     StreamWatcher,
     print_event,
     print_mark,
-    pulse_of,
+    keepalive_interval,
     reserve_stream,
 )
 from aeorsync.core.auth.access import Access
@@ -87,7 +87,7 @@ def listen(call: Call, question: Question, last: str | None) -> Response:
     if not call.node.is_present:
         raise BadRequestError("only the present changes: leave out snapshot, version and fork")
     reserve_stream(call)
-    return EventStream(_stream(call, question, last), pulse_of(call))
+    return EventStream(_stream(call, question, last), keepalive_interval(call))
 
 
 async def _stream(call: Call, question: Question, last: str | None) -> AsyncGenerator[bytes, None]:

@@ -85,7 +85,7 @@ def reserve_stream(call: Call) -> None:
     call.share.take(STREAM_COST)
 
 
-def pulse_of(call: Call) -> float:
+def keepalive_interval(call: Call) -> float:
     """Return the keepalive interval that the client requested, in seconds, or 0."""
     return read_pulse(call.request.headers.get(PULSE, ""))
 
@@ -108,7 +108,7 @@ class StreamWatcher:
         now = self._clock()
         self._next_check = 0.0  # the key may have expired or been revoked before the stream began
         self._next_beat = self._slot(now + BEAT_S)
-        self._pulse_s = pulse_of(call)
+        self._pulse_s = keepalive_interval(call)
         self._next_pulse = self._slot(now + self._pulse_s) if self._pulse_s else inf
 
     def _slot(self, when: float) -> float:
