@@ -46,7 +46,7 @@ from aeorsync.api.web.sse import (
     PULSES,
     EventStream,
     StreamWatcher,
-    print_event,
+    format_event,
     print_mark,
     keepalive_interval,
     reserve_stream,
@@ -123,7 +123,7 @@ class _Filter:
         mark = self.mark(news.seq, news.epoch)
         root = "" if news.head is None else self.positions.at(news.head, news.epoch)
         data = news.chosen(self.has, self.positions.access.may_know, mark, root)
-        return None if data is None else print_event(news.kind, data, mark)
+        return None if data is None else format_event(news.kind, data, mark)
 
     def mark(self, seq: int, epoch: int) -> str:
         """Return the event id for a row of the feed."""
@@ -338,4 +338,4 @@ class _Reader:
         return self._print("heartbeat", beat.clock.construct_time, beat)
 
     def _print(self, kind: str, now_ms: int, payload: object) -> bytes:
-        return print_event(kind, wrap(kind, self._mark(), now_ms, payload), self._mark())
+        return format_event(kind, wrap(kind, self._mark(), now_ms, payload), self._mark())

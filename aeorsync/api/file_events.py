@@ -27,7 +27,7 @@ from itertools import groupby, islice
 
 import msgspec
 
-from aeorsync.api.web.sse import print_event
+from aeorsync.api.web.sse import format_event
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.versions import Kind, Version
@@ -177,7 +177,7 @@ class FileEvent:
         root = "" if self.head is None else self.head.root.hex()
         payload = Versions(self.versions) if self.versions else Entries(self.entries, root)
         data = wrap(self.kind, self.place, self.now_ms, payload)
-        return print_event(self.kind, data, self.place)
+        return format_event(self.kind, data, self.place)
 
     @property
     def place(self) -> str:

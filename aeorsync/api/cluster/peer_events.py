@@ -17,7 +17,7 @@ from aeorsync import __version__
 from aeorsync.api.cluster.members import scope_of_caller
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Call, Parameter, Routes
-from aeorsync.api.web.sse import PULSES, EventStream, StreamWatcher, print_event, keepalive_interval, reserve_stream
+from aeorsync.api.web.sse import PULSES, EventStream, StreamWatcher, format_event, keepalive_interval, reserve_stream
 from aeorsync.cluster.feed import is_news, senders
 from aeorsync.wire.brief import BriefHello
 from aeorsync.wire.peers import Hello, RootMoved
@@ -63,7 +63,7 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
             version=__version__,
         )
         greeting = BriefHello(head.seq) if is_brief else hello
-        yield print_event("hello", _encode(greeting), str(head.seq))
+        yield format_event("hello", _encode(greeting), str(head.seq))
         given, asked = scope_of_caller(call), writers.asked
         relayed: set[int] = set()
         while (turn := await watch.turn()) is not None:
@@ -81,9 +81,9 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
                 if via:
                     graves = head.graves.hex()
                 moved = RootMoved(head.root.hex(), head.seq, writers.is_awaited, via, graves)
-                yield print_event("root", _encode(moved), str(head.seq))
+                yield format_event("root", _encode(moved), str(head.seq))
                 relayed.clear()
             elif turn.pulse is not None:
                 yield turn.pulse
             if turn.beat is not None:
-                yield print_event("heartbeat", _encode(turn.beat), str(node.repository.head.seq))
+                yield format_event("heartbeat", _encode(turn.beat), str(node.repository.head.seq))

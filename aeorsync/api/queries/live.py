@@ -41,7 +41,7 @@ from aeorsync.api.web.endpoint import Call
 from aeorsync.api.web.sse import (
     EventStream,
     StreamWatcher,
-    print_event,
+    format_event,
     print_mark,
     keepalive_interval,
     reserve_stream,
@@ -278,7 +278,7 @@ class _Client:
 
     def _print(self, kind: str, payload: object) -> bytes:
         mark = self.mark
-        return print_event(kind, wrap(kind, mark, self._node.wall.now_ms(), payload), mark)
+        return format_event(kind, wrap(kind, mark, self._node.wall.now_ms(), payload), mark)
 
 
 def _root(head: Head | None) -> bytes:

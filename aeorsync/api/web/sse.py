@@ -59,7 +59,7 @@ class EventStream(EventSourceResponse):
         del self.headers["Connection"]  # the server decides whether the connection stays
 
 
-def print_event(kind: str, data: bytes, mark: str) -> bytes:
+def format_event(kind: str, data: bytes, mark: str) -> bytes:
     """Serialize an event: one line of JSON, and the feed position that follows it."""
     return ServerSentEvent(data.decode(), event=kind, id=mark, sep="\n").encode()
 
