@@ -47,7 +47,7 @@ from aeorsync.api.web.sse import (
     EventStream,
     StreamWatcher,
     format_event,
-    print_mark,
+    format_position,
     keepalive_interval,
     reserve_stream,
 )
@@ -248,7 +248,7 @@ class _Reader:
     def greeting(self) -> bytes:
         """Return the first event; if the client does not want it, a comment with the position."""
         if not self._wanted.takes_pathless("server_ready"):
-            return print_mark(self._mark())
+            return format_position(self._mark())
         now_ms, started_ms = self._node.wall.now_ms(), self._node.started_ms
         payload = {
             "status": "ready",
@@ -270,7 +270,7 @@ class _Reader:
                 return list(islice(found, count))
 
         events = await bridge.run(read)
-        return [*reversed(events), print_mark(self._mark())]
+        return [*reversed(events), format_position(self._mark())]
 
     @property
     def is_behind(self) -> bool:
@@ -334,7 +334,7 @@ class _Reader:
     def beat(self, beat: Heartbeat) -> bytes:
         """Return the heartbeat; if the client does not want it, a comment with the position."""
         if not self._wanted.takes_pathless("heartbeat"):
-            return print_mark(self._mark())
+            return format_position(self._mark())
         return self._print("heartbeat", beat.clock.construct_time, beat)
 
     def _print(self, kind: str, now_ms: int, payload: object) -> bytes:

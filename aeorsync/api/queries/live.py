@@ -42,7 +42,7 @@ from aeorsync.api.web.sse import (
     EventStream,
     StreamWatcher,
     format_event,
-    print_mark,
+    format_position,
     keepalive_interval,
     reserve_stream,
 )
@@ -108,7 +108,7 @@ async def _stream(call: Call, question: Question, last: str | None) -> AsyncGene
             if turn.pulse is not None:
                 yield turn.pulse
             if turn.beat is not None:
-                yield print_mark(client.mark)
+                yield format_position(client.mark)
 
 
 @dataclass(frozen=True)

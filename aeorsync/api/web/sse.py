@@ -64,7 +64,7 @@ def format_event(kind: str, data: bytes, mark: str) -> bytes:
     return ServerSentEvent(data.decode(), event=kind, id=mark, sep="\n").encode()
 
 
-def print_mark(mark: str) -> bytes:
+def format_position(mark: str) -> bytes:
     """Return a keepalive comment that advances the client's position in the feed."""
     return ServerSentEvent(comment="ping", id=mark, sep="\n").encode()
 
