@@ -128,7 +128,7 @@ class StreamWatcher:
             return None
         # Schedule checks by the clock, so that a steady flow of commits cannot delay them.
         now = self._clock()
-        if now >= self._next_check or _is_about_callers(batch):
+        if now >= self._next_check or _may_affect_permissions(batch):
             self._next_check = self._slot(now + CHECK_S)
             if not await self._is_still_authorized():
                 return None
@@ -161,7 +161,7 @@ class StreamWatcher:
         return Heartbeat(ClockTold(now_ms - int(late_s * 1000), now_ms, node.member.node_id))
 
 
-def _is_about_callers(batch: Batch[Committed]) -> bool:
+def _may_affect_permissions(batch: Batch[Committed]) -> bool:
     """Whether a batch may affect permissions. Revoking a key ends its streams immediately."""
     changes = (change for committed in batch.events for change in committed.changes)
     return batch.lagged or any(is_system_key(change.key) for change in changes)
