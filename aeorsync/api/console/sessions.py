@@ -13,7 +13,7 @@ from starlette.responses import Response
 from aeorsync import __version__
 from aeorsync.api.accounts.invitations import key_of_code
 from aeorsync.api.accounts.logins import check_key, require_usable
-from aeorsync.api.request.authenticator import NOBODY
+from aeorsync.api.request.authenticator import ANONYMOUS
 from aeorsync.api.request.credentials import base_url, print_cookie
 from aeorsync.api.state.node import Caller
 from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Parameter, Routes, json_response
@@ -115,7 +115,7 @@ async def _check_link(call: Call, code: str) -> KeyRecord:
 @routes.add("GET", "/console/session", access=Access.GUEST, tells=(_COOKIE,))
 async def show_session(call: Call) -> Json[Session | None]:
     """Tell who is signed in; null if nobody is."""
-    if call.caller is NOBODY:
+    if call.caller is ANONYMOUS:
         return json_response(None, headers=NO_STORE)
     reply = await _tell(call, call.caller)
     if call.caller.session is not None:

@@ -57,7 +57,7 @@ MAX_REMEMBERED = 1024
 _JOIN = b"/sync/join"
 _PLAIN = re.compile(r"(?:\[[0-9A-Fa-f:.]+\]|[^\[\]@:]+)(?::[0-9]*)?\Z")
 """Matches a host and optional port, with nothing else that a URL parser might skip."""
-NOBODY = Caller(UUID(int=(1 << 128) - 1), access=NOTHING)
+ANONYMOUS = Caller(UUID(int=(1 << 128) - 1), access=NOTHING)
 """The caller of an open endpoint."""
 
 T = TypeVar("T")
@@ -130,7 +130,7 @@ class Authenticator:
         if self.node.is_open:
             _check_local(scope)
         if access is Access.OPEN:
-            return NOBODY
+            return ANONYMOUS
         if access is Access.GUEST:
             return await self._guest(scope)
         is_sync = scope["raw_path"].startswith(b"/sync/")
@@ -154,7 +154,7 @@ class Authenticator:
         try:
             return await self._signed_in(scope)
         except UnauthorizedError:
-            return NOBODY
+            return ANONYMOUS
 
     async def _console(self, scope: Scope, access: Access) -> Caller:
         if access is Access.SYNC or scope["raw_path"] == _JOIN:

@@ -161,5 +161,5 @@ def test_without_auth_everybody_is_root_but_a_web_page_of_elsewhere(start: Start
 
 
 def test_nobody_is_not_root() -> None:
-    assert (auth.NOBODY.is_root, auth.NOBODY.is_peer) == (False, False)
-    assert auth.NOBODY.user != UUID(int=0)
+    assert (auth.ANONYMOUS.is_root, auth.ANONYMOUS.is_peer) == (False, False)
+    assert auth.ANONYMOUS.user != UUID(int=0)
