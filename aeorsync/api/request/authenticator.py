@@ -53,7 +53,7 @@ from aeorsync.errors import BadRequestError, DeniedError, UnauthorizedError
 from aeorsync.runtime import bridge
 from aeorsync.storage.store.base import Change
 
-MAX_REMEMBERED = 1024
+MAX_CACHED = 1024
 _JOIN = b"/sync/join"
 _PLAIN = re.compile(r"(?:\[[0-9A-Fa-f:.]+\]|[^\[\]@:]+)(?::[0-9]*)?\Z")
 """Matches a host and optional port, with nothing else that a URL parser might skip."""
@@ -329,5 +329,5 @@ def _is_loopback(url: str) -> bool:
 def _remember(memory: dict[Any, T], key: object, value: T) -> None:
     memory.pop(key, None)
     memory[key] = value
-    if len(memory) > MAX_REMEMBERED:
+    if len(memory) > MAX_CACHED:
         memory.pop(next(iter(memory)), None)

@@ -126,7 +126,7 @@ def test_a_key_with_rules_that_cannot_be_read_opens_nothing(call: Browser, bad: 
 
 
 def test_what_is_remembered_is_bounded(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(auth, "MAX_REMEMBERED", 3)
+    monkeypatch.setattr(auth, "MAX_CACHED", 3)
     for life in range(600, 610):
         assert status(call, call.here.mint(life=life)) == 200
     authenticator = call.here.app._authenticator
