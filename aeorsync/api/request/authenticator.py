@@ -66,7 +66,7 @@ _ROOT = Caller(ROOT)
 
 
 @dataclass(frozen=True, slots=True)
-class _Known:
+class _CachedKey:
     """The result of looking up one API key."""
 
     age: int  # the `Authenticator`'s count of changes to the system namespace at that time
@@ -80,7 +80,7 @@ class _Memory:
     """Cached authentication results. The oldest entries are evicted first."""
 
     claims: dict[str, Claims] = field(default_factory=dict)
-    keys: dict[UUID | bytes, _Known] = field(default_factory=dict)
+    keys: dict[UUID | bytes, _CachedKey] = field(default_factory=dict)
     login_sessions: dict[str, tuple[int, bool]] = field(default_factory=dict)
     cookies: dict[str, tuple[int, LoginSession | None]] = field(default_factory=dict)
 
@@ -244,15 +244,15 @@ class Authenticator:
             _remember(self._cache.login_sessions, session, (age, is_revoked))
         return is_revoked
 
-    def _look_up(self, age: int, find: Callable[[], KeyRecord | None]) -> _Known:
+    def _look_up(self, age: int, find: Callable[[], KeyRecord | None]) -> _CachedKey:
         record = find()
         try:
             access = None if record is None else self.node.accounts.access(record)
         except BadRequestError:
-            return _Known(age, record, None)
+            return _CachedKey(age, record, None)
         if record is None or access is None:
-            return _Known(age, None, None)  # a key whose user was deleted counts as revoked
-        return _Known(age, record, access, self.node.accounts.family(record))
+            return _CachedKey(age, None, None)  # a key whose user was deleted counts as revoked
+        return _CachedKey(age, record, access, self.node.accounts.family(record))
 
     def _claims(self, token: str) -> Claims:
         now = self.node.wall.now_ms() // 1000
