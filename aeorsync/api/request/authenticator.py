@@ -76,7 +76,7 @@ class _CachedKey:
 
 
 @dataclass(slots=True)
-class _Memory:
+class _AuthCache:
     """Cached authentication results. The oldest entries are evicted first."""
 
     claims: dict[str, Claims] = field(default_factory=dict)
@@ -95,7 +95,7 @@ class Authenticator:
     def __init__(self, node: Node, *, has_console: bool = True) -> None:
         self.node = node
         self._has_console = has_console
-        self._cache = _Memory()
+        self._cache = _AuthCache()
         self._age = 0
         node.repository.follow(self._invalidate_cache, SYSTEM)
         node.repository.follow_private_folders(self._invalidate_cache)  # rules also grant their stores
