@@ -246,7 +246,7 @@ async def _change(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
     asked = IdempotentRequest(call.node, call.caller.owner, scope, heard)
     if refusal is not None and endpoint.takes_bytes and not await asked.may_be_done():
         raise ReadOnlyError(refusal)  # before the file is sent
-    async with consistency.confirming(call, endpoint, asked) as confirmation:
+    async with consistency.write_consistency(call, endpoint, asked) as confirmation:
         intent = Intent(
             author=call.caller.mark,
             refusal=lambda path: refusal or call.node.member.refusal_at(path),

@@ -61,7 +61,7 @@ class Confirmation:
 
 
 @asynccontextmanager
-async def confirming(
+async def write_consistency(
     call: Call, endpoint: Endpoint, idempotency: IdempotentRequest
 ) -> AsyncIterator[Confirmation]:
     """Yield the `Confirmation` for the consistency level of a write.
