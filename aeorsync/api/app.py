@@ -234,7 +234,7 @@ async def _answer(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
     if ID in endpoint.parameters:
         return await _change(call, endpoint, scope)
     if READ_CONSISTENCY_PARAMETERS[0] in endpoint.parameters:
-        async with consistency.reading(call):
+        async with consistency.read_consistency(call):
             return await _handle(call, endpoint)
     return await _handle(call, endpoint)
 

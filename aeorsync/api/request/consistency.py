@@ -90,7 +90,7 @@ async def write_consistency(
 
 
 @asynccontextmanager
-async def reading(call: Call) -> AsyncIterator[None]:
+async def read_consistency(call: Call) -> AsyncIterator[None]:
     """Make the enclosed code a quorum read, if the client requested one.
 
     The node first catches up with a majority. After the read, it waits until a majority has its

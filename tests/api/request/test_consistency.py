@@ -10,7 +10,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from aeorsync.api.request.consistency import reading
+from aeorsync.api.request.consistency import read_consistency
 from aeorsync.api.web.endpoint import Call
 from aeorsync.cluster.acknowledgements.guarantees import Terms
 from aeorsync.core.replication.cursors import Cursor, print_cursor
@@ -117,7 +117,7 @@ async def test_a_reader_that_has_left_waits_for_no_other_node() -> None:
     request = SimpleNamespace(headers=READ, scope={"path_prefix": b""})
     node = SimpleNamespace(member=SimpleNamespace(guarantees=guarantees))
     with pytest.raises(asyncio.CancelledError):
-        async with reading(cast("Call", SimpleNamespace(request=request, node=node))):
+        async with read_consistency(cast("Call", SimpleNamespace(request=request, node=node))):
             raise asyncio.CancelledError
     assert (guarantees.catch_up.await_count, guarantees.spread.await_count) == (1, 0)
 
