@@ -14,7 +14,7 @@ from aeorsync import __version__
 from aeorsync.api.accounts.invitations import key_of_code
 from aeorsync.api.accounts.logins import check_key, require_usable
 from aeorsync.api.request.authenticator import ANONYMOUS
-from aeorsync.api.request.credentials import base_url, print_cookie
+from aeorsync.api.request.credentials import base_url, format_cookie
 from aeorsync.api.state.node import Caller
 from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Parameter, Routes, json_response
 from aeorsync.core.auth.api_keys import KeyRecord
@@ -94,7 +94,7 @@ async def sign_in(call: Call) -> Json[Session]:
         raise UnauthorizedError("The user of this API key was deactivated or deleted")
     caller = Caller(record.user_id, key_id=record.key_id, access=access)
     reply = await _tell(call, caller)
-    reply.headers["Set-Cookie"] = print_cookie(call.request.scope, token.text)
+    reply.headers["Set-Cookie"] = format_cookie(call.request.scope, token.text)
     return reply
 
 
@@ -120,7 +120,7 @@ async def show_session(call: Call) -> Json[Session | None]:
     reply = await _tell(call, call.caller)
     if call.caller.session is not None:
         # The browser counts the life of the cookie from now on.
-        reply.headers["Set-Cookie"] = print_cookie(call.request.scope, call.caller.session.text)
+        reply.headers["Set-Cookie"] = format_cookie(call.request.scope, call.caller.session.text)
     return reply
 
 
@@ -129,7 +129,7 @@ async def sign_out(call: Call) -> Response:
     """Sign out: all nodes refuse the cookie from then on."""
     if call.caller.session is not None:
         await bridge.await_result(call.node.accounts.chains.end(call.caller.session))
-    return Response(status_code=204, headers={"Set-Cookie": print_cookie(call.request.scope, "")})
+    return Response(status_code=204, headers={"Set-Cookie": format_cookie(call.request.scope, "")})
 
 
 async def _tell(call: Call, caller: Caller) -> Json[Session]:

@@ -63,7 +63,7 @@ _RUN_FORM = re.compile(r"[0-9a-f]{1,16}\Z")
 _MAX_ID = len(str(1 << 63))
 
 
-def print_cookie(scope: Scope, token: str) -> str:
+def format_cookie(scope: Scope, token: str) -> str:
     """Return the ``Set-Cookie`` value that stores a token. An empty token clears the cookie."""
     name, life = _cookie_name(scope), COOKIE_LIFE_S if token else 0
     secure = "; Secure" if _scheme(scope) == "https" else ""
