@@ -292,7 +292,7 @@ def _bearer(scope: Scope, *, in_query: bool) -> str | None:
             return text.strip().decode("latin-1")
         if kind.lower() == b"basic":
             if scope["raw_path"].startswith(credentials.DAV):
-                credentials.refuse_parts(scope)
+                credentials.reject_active_content(scope)
             else:
                 credentials.require_own_page(scope, or_program=True)
             return credentials.read_password(text)

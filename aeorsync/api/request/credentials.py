@@ -91,13 +91,13 @@ def require_own_page(scope: Scope, *, or_program: bool = False) -> None:
         if not is_own and not (or_program and is_own is None):
             raise _refusal()
         return
-    refuse_parts(scope)
+    reject_active_content(scope)
     use = dict(scope["headers"]).get(b"sec-fetch-dest", b"")
     if _is_own(scope) is False and use != _VISIT:
         raise _not_for_this()
 
 
-def refuse_parts(scope: Scope) -> None:
+def reject_active_content(scope: Scope) -> None:
     """Reject a request that loads a file as an active part of a page, such as a script."""
     if dict(scope["headers"]).get(b"sec-fetch-dest", b"") in _PARTS:
         raise _not_for_this()
