@@ -223,7 +223,7 @@ def caller_certificate(scope: Scope) -> int | None:
     return None
 
 
-def note_host(scope: Scope, called: set[str]) -> None:
+def record_host(scope: Scope, called: set[str]) -> None:
     """Record the host name or address that a request used, up to `MAX_HOSTS` hosts."""
     hosts = (value for name, value in scope["headers"] if name == b"host")
     host = _HOST.match(next(hosts, b"").decode("latin-1"))

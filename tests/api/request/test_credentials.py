@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.api.request.credentials import MAX_HOSTS, note_host
+from aeorsync.api.request.credentials import MAX_HOSTS, record_host
 from aeorsync.runtime.redact import redact
 from aeorsync.wire import limits
 from tests.api.asking import basic
@@ -60,12 +60,12 @@ def test_a_log_does_not_show_the_password() -> None:
 )
 def test_the_host_of_a_request_is_noted_without_its_port(host: str, noted: set[str]) -> None:
     called: set[str] = set()
-    note_host({"headers": [(b"host", host.encode())]}, called)
+    record_host({"headers": [(b"host", host.encode())]}, called)
     assert called == noted
 
 
 def test_no_caller_can_make_a_certificate_grow_without_end() -> None:
     called: set[str] = set()
     for number in range(2 * MAX_HOSTS):
-        note_host({"headers": [(b"host", b"host-%d" % number)]}, called)
+        record_host({"headers": [(b"host", b"host-%d" % number)]}, called)
     assert len(called) == MAX_HOSTS
