@@ -38,7 +38,7 @@ COOKIE_LIFE_S: Final = 400 * 86_400
 _SAFE: Final = ("GET", "HEAD")
 _VISIT: Final = b"document"
 """Fetch destination of a top-level navigation: a link, a bookmark or the address bar."""
-_PARTS: Final = frozenset(
+_ACTIVE_DESTINATIONS: Final = frozenset(
     {b"script", b"style", b"worker", b"sharedworker", b"serviceworker", b"audioworklet"}
 )
 """Fetch destinations that run with a page's privileges. Stored files must never be loaded this
@@ -99,7 +99,7 @@ def require_own_page(scope: Scope, *, or_program: bool = False) -> None:
 
 def reject_active_content(scope: Scope) -> None:
     """Reject a request that loads a file as an active part of a page, such as a script."""
-    if dict(scope["headers"]).get(b"sec-fetch-dest", b"") in _PARTS:
+    if dict(scope["headers"]).get(b"sec-fetch-dest", b"") in _ACTIVE_DESTINATIONS:
         raise _not_for_this()
 
 
