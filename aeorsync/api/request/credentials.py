@@ -87,13 +87,13 @@ def require_own_page(scope: Scope, *, or_program: bool = False) -> None:
     With ``or_program``, requests that come from no page at all are also allowed.
     """
     if scope["method"] not in _SAFE:
-        is_own = _is_own(scope)
+        is_own = _is_from_own_page(scope)
         if not is_own and not (or_program and is_own is None):
             raise _refusal()
         return
     reject_active_content(scope)
     use = dict(scope["headers"]).get(b"sec-fetch-dest", b"")
-    if _is_own(scope) is False and use != _VISIT:
+    if _is_from_own_page(scope) is False and use != _VISIT:
         raise _not_for_this()
 
 
@@ -105,7 +105,7 @@ def reject_active_content(scope: Scope) -> None:
 
 def refuse_other_pages(scope: Scope) -> None:
     """Reject a sign-in or sign-out triggered by another site. Programs are not restricted."""
-    if scope["method"] not in _SAFE and _is_own(scope) is False:
+    if scope["method"] not in _SAFE and _is_from_own_page(scope) is False:
         raise _refusal()
 
 
@@ -126,7 +126,7 @@ def base_url(scope: Scope) -> str:
     return f"{_scheme(scope)}://{host}"
 
 
-def _is_own(scope: Scope) -> bool | None:
+def _is_from_own_page(scope: Scope) -> bool | None:
     """Whether a page of this node sent the request; None if no page did, or the browser is old."""
     fields = dict(scope["headers"])
     site: bytes | None = fields.get(b"sec-fetch-site")
