@@ -319,7 +319,9 @@ async def list_nodes(call: Call) -> Json[ClusterNodes]:
     """The links by name."""
     sums = await bridge.run(call.node.sync_stats.history.sums)
     found = [_node(peer, sums) for peer in await links_of(call.node)]
-    return json_response(ClusterNodes(sorted(found, key=lambda one: (one.name.casefold(), one.id))))
+    return json_response(
+        ClusterNodes(sorted(found, key=lambda one: (one.name.casefold(), one.id)))
+    )
 
 
 def _node(peer: PeerState, sums: Mapping[tuple[int, str], CycleSums]) -> ClusterNode:

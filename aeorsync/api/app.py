@@ -256,7 +256,9 @@ async def _change(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
         try:
             response = await _handle(replace(call, idempotency=asked, intent=intent), endpoint)
             await asked.store_response(response)
-        except AlreadyExecutedError as before:  # only the handler knows when it has the whole request
+        except (
+            AlreadyExecutedError
+        ) as before:  # only the handler knows when it has the whole request
             response = await confirmation.repeated(before)
         finally:
             asked.leave()

@@ -143,7 +143,9 @@ async def check(call: Call) -> Json[CheckReply] | Response:
         names = await bridge.run(_names, call, body)
         held = await _hold(call, set(names.values()))
         have = [text for text, name in names.items() if name in held]
-        return json_response(CheckReply(have, [text for text, name in names.items() if name not in held]))
+        return json_response(
+            CheckReply(have, [text for text, name in names.items() if name not in held])
+        )
 
 
 def _names(call: Call, body: bytes) -> dict[str, bytes]:

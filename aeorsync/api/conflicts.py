@@ -424,7 +424,8 @@ async def _carry_out(call: Call, decision: Decision, reply: Callable[[Decided], 
         return decision(draft)
 
     return await call.commit(
-        lambda by: call.node.repository.commit(operation, by), lambda done: json_response(reply(done))
+        lambda by: call.node.repository.commit(operation, by),
+        lambda done: json_response(reply(done)),
     )
 
 

@@ -93,7 +93,9 @@ _TOO_LARGE = Refusal(
 )
 _FRAGMENT = Refusal(400, BadRequestError.code, "write # in a name as %23; nothing was changed")
 _TOO_MANY = Refusal(429, "RATE_LIMITED", "too many requests wait on this connection")
-_SLOW = Refusal(RequestTimeoutError.status, RequestTimeoutError.code, "the request did not arrive in time")
+_SLOW = Refusal(
+    RequestTimeoutError.status, RequestTimeoutError.code, "the request did not arrive in time"
+)
 _FULL = Refusal(503, UnavailableError.code, "too many connections are open; try again later")
 
 

@@ -9,7 +9,13 @@ from collections.abc import AsyncGenerator
 from starlette.responses import Response
 
 from aeorsync.api.web.endpoint import Access, Call, Routes
-from aeorsync.api.web.sse import PULSES, EventStream, StreamWatcher, keepalive_interval, reserve_stream
+from aeorsync.api.web.sse import (
+    PULSES,
+    EventStream,
+    StreamWatcher,
+    keepalive_interval,
+    reserve_stream,
+)
 
 _PING = b": ping\n\n"
 

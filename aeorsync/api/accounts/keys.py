@@ -43,7 +43,16 @@ from aeorsync.api.accounts.replies import (
 from aeorsync.api.request.paging import BY_NAME, listed
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Caller, Node
-from aeorsync.api.web.endpoint import ID, NO_STORE, Access, Call, Json, Parameter, Routes, json_response
+from aeorsync.api.web.endpoint import (
+    ID,
+    NO_STORE,
+    Access,
+    Call,
+    Json,
+    Parameter,
+    Routes,
+    json_response,
+)
 from aeorsync.core import paths
 from aeorsync.core.auth import delegation
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule, access_of, read_rules
@@ -169,7 +178,9 @@ async def make_any_key(call: Call) -> Json[AdminKeyMade] | Json[PublicLinkMade]:
     request = call.parse(data, KeyRequest) if data.strip() else KeyRequest()
     if request.public_link is not None:
         return await make_link(call, request)
-    return await mint(call, request, lambda *made: json_response(_made_by_admin(*made), 201, NO_STORE))
+    return await mint(
+        call, request, lambda *made: json_response(_made_by_admin(*made), 201, NO_STORE)
+    )
 
 
 def _made_by_admin(text: str, record: KeyRecord) -> AdminKeyMade:
@@ -234,7 +245,9 @@ async def make_link(call: Call, request: KeyRequest) -> Json[PublicLinkMade]:
         if record.public_link is None:
             raise BadRequestError("this key is no public link")
         made = link_made(base, seal, record, record.public_link)
-        return json_response(msgspec.structs.replace(made, warnings=warnings or UNSET), 201, NO_STORE)
+        return json_response(
+            msgspec.structs.replace(made, warnings=warnings or UNSET), 201, NO_STORE
+        )
 
     return await mint(call, request, reply)
 
@@ -302,7 +315,9 @@ async def revoke(call: Call, key_id: UUID, *, with_made: bool) -> Json[KeyRevoke
         raise no_key()
     return await call.commit(
         lambda by: accounts.revoke([key_id], by, with_made=with_made),
-        lambda ids: json_response(KeyRevoked(revoked=True, key_id=key_id, others=len(ids - {key_id}))),
+        lambda ids: json_response(
+            KeyRevoked(revoked=True, key_id=key_id, others=len(ids - {key_id}))
+        ),
     )
 
 

@@ -174,7 +174,9 @@ async def fetch_past_versions(call: Call) -> Json[FetchPastReply]:
     request = await call.body(FetchPastRequest, limits.MAX_BLOBS_JSON)
     if len(request.files) > MAX_ASKED:
         raise TooLargeError(f"one request names at most {MAX_ASKED} files")
-    return json_response(await fetch_past(call.node.repository, call.node.member.source, request.files))
+    return json_response(
+        await fetch_past(call.node.repository, call.node.member.source, request.files)
+    )
 
 
 @routes.add(
@@ -190,4 +192,6 @@ async def repair(call: Call) -> Json[RepairReply]:
     peer = Query.of(call).whole("peer", 1)
     repaired = await call.node.member.repair(peer)
     root = call.node.repository.head.root.hex()
-    return json_response(RepairReply(results=repaired.results, skipped=repaired.skipped, root_hash=root))
+    return json_response(
+        RepairReply(results=repaired.results, skipped=repaired.skipped, root_hash=root)
+    )

@@ -147,7 +147,9 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
     root = call.node.repository.head.root.hex()
     if since == root and reader_filter.rules.is_everything:
         reply = DiffReply(root_hash=root, changes=Changes(), cluster=call.node.cluster)
-        return json_response(msgspec.structs.replace(reply, policies=_policies(call.node, reader_filter)))
+        return json_response(
+            msgspec.structs.replace(reply, policies=_policies(call.node, reader_filter))
+        )
     page = partial(_page, call.node, since, reader_filter, request, is_peer=call.caller.is_peer)
     if call.caller.is_peer:
         body, named = await with_recovery(call.node, page)

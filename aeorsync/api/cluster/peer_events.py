@@ -17,7 +17,14 @@ from aeorsync import __version__
 from aeorsync.api.cluster.members import scope_of_caller
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Call, Parameter, Routes
-from aeorsync.api.web.sse import PULSES, EventStream, StreamWatcher, format_event, keepalive_interval, reserve_stream
+from aeorsync.api.web.sse import (
+    PULSES,
+    EventStream,
+    StreamWatcher,
+    format_event,
+    keepalive_interval,
+    reserve_stream,
+)
 from aeorsync.cluster.feed import is_news, senders
 from aeorsync.wire.brief import BriefHello
 from aeorsync.wire.peers import Hello, RootMoved
@@ -44,7 +51,9 @@ async def listen(call: Call) -> Response:
     reserve_stream(call)
     query = Query.of(call)
     asker = query.whole("node_id", 1) or 0
-    return EventStream(_stream(call, asker, is_brief=query.flag("brief")), keepalive_interval(call))
+    return EventStream(
+        _stream(call, asker, is_brief=query.flag("brief")), keepalive_interval(call)
+    )
 
 
 async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[bytes, None]:

@@ -16,7 +16,15 @@ from aeorsync.api.accounts.logins import check_key, require_usable
 from aeorsync.api.request.authenticator import ANONYMOUS
 from aeorsync.api.request.credentials import base_url, format_cookie
 from aeorsync.api.state.node import Caller
-from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Parameter, Routes, json_response
+from aeorsync.api.web.endpoint import (
+    NO_STORE,
+    Access,
+    Call,
+    Json,
+    Parameter,
+    Routes,
+    json_response,
+)
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.auth.codes import looks_like_code
 from aeorsync.core.auth.tokens import ROOT

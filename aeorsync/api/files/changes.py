@@ -295,7 +295,8 @@ async def _copy_to(call: Call, request: CopyRequest) -> Json[CopiedReply]:
         await keep_before(call, to)
     ready = await run_apart(call, path, operation)
     return await call.commit(
-        lambda by: call.node.tree.commit(ready, by), lambda copied: json_response(CopiedReply(copied, []))
+        lambda by: call.node.tree.commit(ready, by),
+        lambda copied: json_response(CopiedReply(copied, [])),
     )
 
 

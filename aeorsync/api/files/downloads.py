@@ -284,7 +284,9 @@ def respond_with(
     if known is not None:
         return known
     if version.kind == Kind.SYMLINK and not question.is_head:
-        return json_response(link_reply(found.path, version, marks.tag), headers={"ETag": marks.tag})
+        return json_response(
+            link_reply(found.path, version, marks.tag), headers={"ETag": marks.tag}
+        )
     fields = [*marks.fields(node.wall.now_ms()), *_entry_fields(node, found, version)]
     if version.kind == Kind.SYMLINK:
         fields.append((b"x-aeordb-link-target", print_path(version.target).encode()))

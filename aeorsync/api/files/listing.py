@@ -284,7 +284,9 @@ def list_folder(
         rows.sort(key=sort_key(order.sort), reverse=order.is_descending)
         rows.sort(key=lambda row: row.kind != Kind.DIRECTORY)
         items = list(map(item, rows[order.offset : order.stop]))
-    return json_response(Listing(items=items, total=len(rows), limit=order.limit, offset=order.offset))
+    return json_response(
+        Listing(items=items, total=len(rows), limit=order.limit, offset=order.offset)
+    )
 
 
 def _start(folder: TreePath, after: str) -> bytes:

@@ -28,7 +28,15 @@ from aeorsync.api.files.found import (
 from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response, walk_response
+from aeorsync.api.web.endpoint import (
+    Access,
+    Call,
+    Json,
+    Parameter,
+    Routes,
+    json_response,
+    walk_response,
+)
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules

@@ -95,7 +95,9 @@ async def query(call: Call) -> Json[Listing] | Response:
         return live.listen(call, question, last)
     page = _Page.read(request)
     if page.is_sorted:
-        return await walk_response(call, partial(_sorted_page, call.node, question, page, call.share))
+        return await walk_response(
+            call, partial(_sorted_page, call.node, question, page, call.share)
+        )
     return await bridge.run(_page_by_name, call.node, question, page, call.share)
 
 

@@ -98,7 +98,9 @@ class Authenticator:
         self._cache = _AuthCache()
         self._age = 0
         node.repository.follow(self._invalidate_cache, SYSTEM)
-        node.repository.follow_private_folders(self._invalidate_cache)  # rules also grant their stores
+        node.repository.follow_private_folders(
+            self._invalidate_cache
+        )  # rules also grant their stores
 
     async def caller(self, scope: Scope, access: Access) -> Caller:
         """Return the caller of a request, after checking that the caller may make it.

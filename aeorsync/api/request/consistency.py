@@ -79,7 +79,9 @@ async def write_consistency(
         with suppress(AeorError):  # the handler rejects an invalid path with a specific error
             path = call.path
     is_about_files = endpoint.sees is not Revisions.ANYTHING
-    writer = await guarantees.begin(level, path, idempotency.may_be_done, is_about_files=is_about_files)
+    writer = await guarantees.begin(
+        level, path, idempotency.may_be_done, is_about_files=is_about_files
+    )
     if writer is None:
         yield Confirmation(call)
         return

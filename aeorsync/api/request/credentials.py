@@ -94,13 +94,13 @@ def require_own_page(scope: Scope, *, or_program: bool = False) -> None:
     reject_active_content(scope)
     use = dict(scope["headers"]).get(b"sec-fetch-dest", b"")
     if _is_from_own_page(scope) is False and use != _VISIT:
-        raise _not_for_this()
+        raise _session_not_valid_error()
 
 
 def reject_active_content(scope: Scope) -> None:
     """Reject a request that loads a file as an active part of a page, such as a script."""
     if dict(scope["headers"]).get(b"sec-fetch-dest", b"") in _ACTIVE_DESTINATIONS:
-        raise _not_for_this()
+        raise _session_not_valid_error()
 
 
 def refuse_other_pages(scope: Scope) -> None:
@@ -109,7 +109,7 @@ def refuse_other_pages(scope: Scope) -> None:
         raise _refusal()
 
 
-def _not_for_this() -> UnauthorizedError:
+def _session_not_valid_error() -> UnauthorizedError:
     return UnauthorizedError("the console session is not valid for this request")
 
 

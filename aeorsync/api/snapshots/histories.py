@@ -9,7 +9,15 @@ from aeorsync.api.request.paging import AFTER, Paging
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.state.chunk_access import identity_of
-from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Revisions, Routes, json_response
+from aeorsync.api.web.endpoint import (
+    Access,
+    Call,
+    Json,
+    Parameter,
+    Revisions,
+    Routes,
+    json_response,
+)
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath

@@ -44,7 +44,9 @@ async def change(call: Call) -> Json[Lifecycle]:
         kept = _changed(old.snapshot_retention, request.snapshot_retention)
         return _changed(old, request, snapshot_retention=kept)
 
-    return await call.commit(lambda by: write_lifecycle(call.node.repository, changed, by), json_response)
+    return await call.commit(
+        lambda by: write_lifecycle(call.node.repository, changed, by), json_response
+    )
 
 
 def _changed(old: T, request: msgspec.Struct, **fields: object) -> T:

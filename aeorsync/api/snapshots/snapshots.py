@@ -26,7 +26,16 @@ from aeorsync.api.snapshots.restores import (
     unless_changed,
 )
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, Access, Call, Json, Parameter, Revisions, Routes, json_response
+from aeorsync.api.web.endpoint import (
+    ID,
+    Access,
+    Call,
+    Json,
+    Parameter,
+    Revisions,
+    Routes,
+    json_response,
+)
 from aeorsync.api.web.replies import ListReply
 from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.errors import (

@@ -5,7 +5,15 @@ from itertools import islice
 from typing import Final
 
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Revisions, Routes, json_response
+from aeorsync.api.web.endpoint import (
+    Access,
+    Call,
+    Json,
+    Parameter,
+    Revisions,
+    Routes,
+    json_response,
+)
 from aeorsync.core.paths import from_key
 from aeorsync.core.timeline.changes import Action
 from aeorsync.core.timeline.grouping import Group

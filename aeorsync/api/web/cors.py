@@ -143,7 +143,9 @@ class Cors:
             if name == b"origin" and self._allows(value.decode("latin-1")):
                 shown = ANY.encode() if ANY in self.origins else value
                 fields.append((b"access-control-allow-origin", shown))
-                fields.append((b"access-control-expose-headers", ", ".join(_EXPOSED_HEADERS).encode()))
+                fields.append(
+                    (b"access-control-expose-headers", ", ".join(_EXPOSED_HEADERS).encode())
+                )
                 break
         return fields
 

@@ -262,10 +262,14 @@ class Endpoint:
 
     def __post_init__(self) -> None:
         if ID in self.parameters and not self.is_local:
-            object.__setattr__(self, "parameters", (*self.parameters, *WRITE_CONSISTENCY_PARAMETERS))
+            object.__setattr__(
+                self, "parameters", (*self.parameters, *WRITE_CONSISTENCY_PARAMETERS)
+            )
             object.__setattr__(self, "tells", (*self.tells, HOLDERS))
         elif ID not in self.parameters and self.sees is not Revisions.ANYTHING:
-            object.__setattr__(self, "parameters", (*self.parameters, *READ_CONSISTENCY_PARAMETERS))
+            object.__setattr__(
+                self, "parameters", (*self.parameters, *READ_CONSISTENCY_PARAMETERS)
+            )
         named = {one.name.lower().encode() for one in self.parameters if one.place == "header"}
         object.__setattr__(self, "heard", _COMMON_HEADERS | named)
 

@@ -50,7 +50,9 @@ class AlreadyExecutedError(Exception):
 class IdempotentRequest:
     """A request that the client may retry. Used on the event loop unless noted."""
 
-    def __init__(self, node: Node, owner: bytes, scope: Scope, header_names: Iterable[str]) -> None:
+    def __init__(
+        self, node: Node, owner: bytes, scope: Scope, header_names: Iterable[str]
+    ) -> None:
         """Read the idempotency key from the headers.
 
         ``owner`` is `Caller.owner`. ``header_names`` lists the headers that the endpoint reads.
@@ -71,7 +73,9 @@ class IdempotentRequest:
             names = sorted(name.lower().encode() for name in digested)
             headers = [(name, fields[name]) for name in names if name in fields]
             parts = [
-                part for part in scope["query_string"].split(b"&") if not part.startswith(_IGNORED_PARAMETERS)
+                part
+                for part in scope["query_string"].split(b"&")
+                if not part.startswith(_IGNORED_PARAMETERS)
             ]
             self.add_to_digest(repr((scope["raw_path"], parts, headers)).encode())
 
@@ -115,7 +119,10 @@ class IdempotentRequest:
         """Return whether the request may already have been executed."""
         if not self._id:
             return False
-        return self._is_repeat or await bridge.run(find_stored_response, self._node, self._key) is not None
+        return (
+            self._is_repeat
+            or await bridge.run(find_stored_response, self._node, self._key) is not None
+        )
 
     def leave(self) -> None:
         """Mark the request as finished, so that a waiting retry can continue."""

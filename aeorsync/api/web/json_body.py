@@ -87,7 +87,9 @@ def _convert_again(
     raise InvalidFieldError(f"the body does not fit: {error}") from error
 
 
-def _find_unknown_fields(value: object, shape: inspect.Type, place: str) -> Iterator[_UnknownField]:
+def _find_unknown_fields(
+    value: object, shape: inspect.Type, place: str
+) -> Iterator[_UnknownField]:
     """Find the fields that a type does not have, at any depth."""
     if isinstance(shape, inspect.StructType):
         yield from _find_unknown_in_struct(value, shape, place)
@@ -102,7 +104,9 @@ def _find_unknown_fields(value: object, shape: inspect.Type, place: str) -> Iter
             yield from _find_unknown_fields(one, shape.item_type, place)
 
 
-def _find_unknown_in_struct(value: object, shape: inspect.StructType, place: str) -> Iterator[_UnknownField]:
+def _find_unknown_in_struct(
+    value: object, shape: inspect.StructType, place: str
+) -> Iterator[_UnknownField]:
     fields: dict[str, Any] = value if isinstance(value, dict) else {}
     known = {field.encode_name: field.type for field in shape.fields}
     for name, inner in fields.items():

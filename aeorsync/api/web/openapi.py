@@ -229,7 +229,9 @@ def _parameter(parameter: Parameter) -> Json:
     }
 
 
-def describe(requests: Collection[Any], response_types: Collection[Any]) -> tuple[dict[Any, Json], Json]:
+def describe(
+    requests: Collection[Any], response_types: Collection[Any]
+) -> tuple[dict[Any, Json], Json]:
     """Return the schema of each type, and the components that the schemas refer to by name."""
     kinds = sorted({*requests, *response_types}, key=str)
     found, components = msgspec.json.schema_components(kinds, ref_template=_REF)

@@ -55,7 +55,9 @@ class Steps(Generic[T]):
         """Return a finished step's result through a commit, so replication can be awaited."""
         return self._call.node.tree.commit(lambda _: self.done[label], self._call.intent)
 
-    def _load_results(self, key_of: Callable[[str], AnswerKey | None], labels: Iterable[str]) -> None:
+    def _load_results(
+        self, key_of: Callable[[str], AnswerKey | None], labels: Iterable[str]
+    ) -> None:
         node = self._call.node
         keys = self._keys = {label: key for label in labels if (key := key_of(label))}
         names = [key.name for key in keys.values()]
