@@ -1,1 +1,1 @@
-"""Keeping a folder of this machine equal to a path on a server."""
+"""Synchronization of a local folder with a path on a server."""

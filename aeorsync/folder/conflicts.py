@@ -1,23 +1,21 @@
-"""Keeps conflict copies: files beside a path that show its versions which readers do not see.
+"""Maintains conflict copies: local files that contain the losing versions of a path.
 
-    of the versions         a copy on the disk              then
-    ---------------         ------------------              ----
-    it is known             as it was written               nothing
-    it is known             edited, or deleted              `push_edits` tells the server
-    it is not known         a file of its form and content  that is its copy: the ledger was lost,
-                                                            or an edit gave the version a new id
-    it is not known         none                            the copy is written
-    it is another server's  the copy of another ledger      nothing: that one sees to it
-    it is a deletion        -                               it is counted; there is nothing to show
-    it is gone              as it was written               the copy is deleted: the conflict was
-                                                            resolved
-    it is gone              edited                          `push_edits` uploads it as a version
+    losing version          local copy                action
+    --------------          ----------                ------
+    recorded                unchanged                 none
+    recorded                edited or deleted         `push_copy_edits` updates the server
+    not recorded            name and content match    adopt the file: the ledger was lost,
+                                                      or an edit gave the version a new ID
+    not recorded            none                      write the copy
+    from another server     in another ledger         none: that ledger manages the copy
+    a deletion              -                         count it, since it has no content
+    no longer exists        unchanged                 delete the copy: the conflict is resolved
+    no longer exists        edited                    `push_copy_edits` uploads it as a version
 
-A copy is never a file of its own for the server, and there is at most one for each version.
+A conflict copy is never uploaded as a separate file, and each version has at most one copy.
 
-Editing a copy edits its version: the new version replaces that one and no other. The same commit
-then states the version that readers see again, so that they go on seeing it. Deleting a copy gives
-its version up.
+Editing a copy replaces its version and no other. The same commit resubmits the visible version, so
+that it stays visible. Deleting a copy discards its version.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -58,7 +56,7 @@ from aeorsync.runtime.disk.open_files import entries
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitLink, CommitRequest
 
 _ANY: Final = -1
-"""In the place of an inode."""
+"""A wildcard that matches any inode."""
 _REFUSALS: Final = (
     BadRequestError,
     ConflictError,
@@ -72,9 +70,9 @@ _REFUSALS: Final = (
 async def show(
     work: PassContext, placer: Placer, shown: Mapping[str, RemoteState | None], *, pushes: bool
 ) -> None:
-    """Bring the copies of some paths up to date with the server's changes.
+    """Update the conflict copies of the given paths to match the remote changes.
 
-    With ``pushes``, conflicts in which nobody disagrees are settled instead.
+    With ``pushes``, conflicts whose versions all have the same content are resolved instead.
     """
     for path, told_now in shown.items():
         agreed = await bridge.run(work.ledger.agreed, path)
@@ -87,14 +85,14 @@ async def show(
 
 
 async def _merge(work: PassContext, path: str, told: RemoteState) -> bool:
-    """Settle the conflict at a path if nobody disagrees: all its versions have the same content.
+    """Resolve the conflict at a path if all its versions have the same content.
 
-    Two people who bring the same photos at the same moment make two versions of each. These differ
-    if only one of the files may be run, as after a stay on a disk without permissions. Nobody
-    wants two files for that, so the version that may be run stays.
+    Two users who add the same photos at the same time create two versions of each. The versions
+    differ if only one is executable, for example after a stay on a disk without permissions. That
+    does not justify two files, so the executable version is kept.
 
     Returns:
-        Whether there is nothing to show beside the file. The next pass learns what stayed.
+        Whether no conflict copy is needed. The next pass learns which version was kept.
     """
     state = told.kind, told.content
     if told.kind == Kind.DIRECTORY or not all(
@@ -106,7 +104,7 @@ async def _merge(work: PassContext, path: str, told: RemoteState) -> bool:
     try:
         await work.server.resolve(work.scope.absolute(path), pick, told.etag or None)
     except (NotFoundError, PreconditionError):
-        pass  # somebody else was quicker, or has written since
+        pass  # another client resolved it first, or has written since
     except (BadRequestError, DeniedError):
         return False
     work.rest.has_news = True
@@ -116,9 +114,9 @@ async def _merge(work: PassContext, path: str, told: RemoteState) -> bool:
 def take_up(
     work: PassContext, founds: dict[str, Found], waiting: Iterable[tuple[str, bytes]]
 ) -> None:
-    """Know copies that the scan found as new files, before these are sent. Blocking.
+    """Recognize conflict copies among new local files, so they are not uploaded. Blocking.
 
-    The copies are taken out of ``founds``.
+    The copies are removed from ``local_changes``.
     """
     new = [one for one in founds.values() if one.was is None and one.copy is None]
     copies = [one.path for one in new if looks_like_copy(local.name(one.path))]
@@ -129,7 +127,7 @@ def take_up(
     for copy in copies:
         here = founds[copy].fingerprint
         if here is None or here.kind is Kind.DIRECTORY or changes.get(copy) is not None:
-            continue  # the server has it as a file of its own
+            continue  # the server has an ordinary file with this name
         names = {(local.name(copy), inode) for inode in (here.inode, _ANY)}
         if _shows_one(work, copy, here, changes) or not others().isdisjoint(names):
             del founds[copy]
@@ -138,7 +136,7 @@ def take_up(
 def _shows_one(
     work: PassContext, copy: str, here: Fingerprint, changes: Mapping[str, RemoteState | None]
 ) -> bool:
-    """Whether a file shows a version in conflict that has no copy yet; then note that."""
+    """Record a file as the copy of a losing version that has none. Return whether it matched."""
     folder, name = local.parent(copy), local.name(copy)
     for path, told in changes.items():
         if told is None or not told.losers or local.parent(path) != folder:
@@ -157,16 +155,16 @@ def _shows_one(
 
 
 def _of_other_pairs(work: PassContext) -> set[tuple[str, int]]:
-    """Return names and inodes of the conflict copies that other pairs write.
+    """Return the names and inodes of the conflict copies that other synced folders manage.
 
-    One folder may be kept equal to places on several servers; there the inode counts as `_ANY`,
-    since disks may change it. The other pair may also be about a folder in ours, or around it.
+    The same folder may be synced with several servers. In that case the inode is `_ANY`, because
+    disks may change it. The other synced folder may also be inside this one, or contain it.
     """
     ours, found = work.ledger.path, set[tuple[str, int]]()
     for ledger in ours.parent.parent.glob(f"*/{ours.name}"):
         if ledger == ours:
             continue
-        # One that is damaged or of another version says nothing.
+        # Skip ledgers that are damaged or have another format version.
         with suppress(AeorError), Ledger(ledger, only_reads=True) as other:
             is_same = other.journal.root == str(work.root.id)
             found.update(
@@ -205,7 +203,7 @@ class _Showing:
             self._work.report(Settled(self._path))
 
     def _note(self, *, is_done: bool) -> bool:
-        """Note whether the path is in conflict; return whether it was before."""
+        """Record whether the path is in conflict. Return whether it was in conflict before."""
         conflicts = self._work.ledger.journal.conflicts
         was_noted = self._path in conflicts
         deletions = sum(loser.deleted for loser in self._losers)
@@ -215,7 +213,7 @@ class _Showing:
         return was_noted
 
     def _adopt(self, loser: Loser, spare: dict[str, Copy]) -> str | None:
-        """Return a file that shows this version already."""
+        """Return the path of an existing file that contains this version, and record it."""
         ledger = self._work.ledger
         for path, copy in spare.items():
             if copy.content == loser.content:
@@ -230,7 +228,7 @@ class _Showing:
                 if path in taken or here is None or not _may_be(here, loser):
                     continue
                 if ledger.agreed(path) is not None and ledger.change_of(path) != b"":
-                    continue  # the server has it as a file of its own
+                    continue  # the server has an ordinary file with this name
                 if content_of(folder, name, here.kind) == loser.content:
                     ledger.add_copy(path, loser.copy(self._path, here))
                     ledger.forget([path])
@@ -286,16 +284,16 @@ class _Showing:
                 here = set(_entries(folder.handle, original))
         except LostError:
             return None
-        # The name of a copy that was just deleted still stands for its version.
+        # The name of a copy that was just deleted stays reserved for its version.
         written = _written(self._work.ledger.copies_in(self._folder))
         return here | {local.name(path) for path in written}
 
     def _drop(self, spare: dict[str, Copy]) -> bool:
-        """Delete the copies of versions that are gone; an edited one is a new version.
+        """Delete the copies of versions that no longer exist, unless they were edited.
 
         Returns:
-            Whether all are done. One that looks different is looked at again: only a scan tells
-            whether the user has edited it, or merely touched it.
+            Whether all copies were deleted. A copy whose fingerprint changed is scanned again,
+            because only a scan can determine whether the user edited it or only touched it.
         """
         changed, refused = [], False
         for path, copy in spare.items():
@@ -322,13 +320,13 @@ class _Showing:
     def _require_as_written(
         self, folder: Directory, path: str, copy: Copy, here: Fingerprint
     ) -> None:
-        """Raise `StaleError` if somebody has edited a copy; it is read where dates do not tell."""
+        """Raise `StaleError` if a copy was edited. Read it if timestamps are unreliable."""
         if here == copy.fingerprint:
             if self._work.root.has_sure_dates:
                 return
             if content_of(folder, local.name(path), here.kind) == copy.content:
                 return
-            # The next scan finds that it looks different, and reads it.
+            # Reset the ctime, so that the next scan sees a change and reads the file.
             self._work.ledger.add_copy(path, replace(copy, fingerprint=here._replace(ctime_ns=0)))
         raise StaleError("it was edited")
 
@@ -353,7 +351,7 @@ def _may_be(here: Fingerprint, loser: Loser) -> bool:
 async def push_edits(
     work: PassContext, edits: Iterable[EditCopy], *, pushes: bool, deletes: bool
 ) -> None:
-    """Tell the server which copies were edited or deleted, as far as that may travel."""
+    """Send edits and deletions of conflict copies to the server, if the options allow it."""
     for edit in edits:
         if not (deletes if edit.found.fingerprint is None else pushes):
             text = "this conflict copy was changed here, and changes here do not travel"
@@ -374,13 +372,13 @@ async def _give_up(work: PassContext, edit: EditCopy) -> None:
     agreed = await bridge.run(work.ledger.agreed, edit.path)
     path = work.scope.absolute(edit.path)
     if agreed is None:
-        # No version is visible here, so delete this one directly. To give it up would commit the
-        # visible version again, under a new id, and that may be the next one to be deleted.
+        # No version is visible locally, so delete this one directly. Discarding it would commit
+        # the visible version again under a new ID, and that version may be deleted next.
         await _delete(work, path, edit.copy)
         work.stats.deleted_remote += 1
     elif agreed.version != edit.copy.version:
-        # If both are equal, the user has moved the copy over the file, and so has chosen this
-        # version: the server may have recognised it by its content.
+        # If the IDs are equal, the user chose this version by moving the copy over the file, and
+        # the server may have recognized it by its content.
         await _drop(work, path, edit)
         work.stats.deleted_remote += 1
     await bridge.run(work.ledger.drop_copy, edit.found.path)
@@ -394,11 +392,11 @@ async def _drop(work: PassContext, path: str, edit: EditCopy) -> None:
     try:
         await work.server.give_up(path, edit.copy.version)
     except NotFoundError:
-        # Another client has given it up, or this key may not: then the copy has to come again.
+        # Another client discarded it, or this key may not. In that case, download the copy again.
         if edit.path not in work.shows and not edit.copy.is_announced:
             await bridge.run(setattr, work.ledger.journal, "cursor", None)
     except ConflictError:
-        # The version that readers saw is gone, so they see this one by now.
+        # The previously visible version is gone, so this version is the visible one now.
         await _delete(work, path, edit.copy)
 
 

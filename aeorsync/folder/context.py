@@ -1,4 +1,4 @@
-"""What the parts of a pass share: the two sides, the ledger, and the counts of what was done."""
+"""State shared by the stages of a sync pass: both sides, the ledger and the statistics."""
 
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final
@@ -19,44 +19,44 @@ from aeorsync.folder.transfers import Line, Traffic
 from aeorsync.wire.blobs import CommitReply
 
 MAX_TRIES: Final = 5
-"""A path that changed during so many passes in a row is reported as changing."""
+"""A path that changes during this many consecutive passes is reported as changing."""
 _MAX_PROBLEMS: Final = 10_000
 _UNREAD: Final = frozenset((Why.UNREADABLE, Why.DISK))
-"""With such a problem, a folder may contain changes that nobody knows of."""
+"""A directory with one of these problems may contain undetected changes."""
 
 
 class Urgency(msgspec.Struct):
-    """Whether something came up that need not wait until a pass has carried all its files.
+    """Tracks new changes that should not wait until the pass has transferred all its files.
 
     Attributes:
-        is_set: Whether somebody else has changed something since the pass began.
-        touched: Paths that the pass changes on either side: news of these is not urgent.
+        is_set: Whether someone else has changed something since the pass began.
+        touched: Paths that the pass itself changes on either side. Their events are not urgent.
     """
 
     is_set: bool = False
     touched: set[str] = msgspec.field(default_factory=set)
 
     def begin(self) -> None:
-        """Begin anew, with the next pass."""
+        """Reset the state for the next pass."""
         self.is_set = False
         self.touched.clear()
 
     def hear(self, paths: Iterable[str] | None) -> None:
-        """Take changed paths; None if they are not known."""
+        """Register changed paths. None means that the paths are unknown."""
         if paths is None or any(path not in self.touched for path in paths):
             self.is_set = True
 
 
 class Rest(msgspec.Struct):
-    """What a pass leaves to the next one.
+    """The work that a pass leaves for the next pass.
 
     Attributes:
-        again: Paths that changed while the pass worked on them.
-        left: Paths that it put off for something more urgent, in the order of the plan.
+        retry_paths: Paths that changed while the pass was processing them.
+        deferred: Paths that were postponed for more urgent changes, in plan order.
         settling: New directories that are still growing, with the seconds to wait for each.
-        has_news: Whether the server has more to report about what the pass committed.
-        is_all: Whether everything has to be looked at.
-        root_hash: The server's state up to which all changes were read; empty if there is none.
+        has_remote_changes: Whether the server has more to report about the pass's commits.
+        needs_full_pass: Whether the next pass must cover the whole folder.
+        root_hash: The server state up to which all changes were read. Empty if there is none.
     """
 
     again: set[str] = msgspec.field(default_factory=set)
@@ -68,12 +68,12 @@ class Rest(msgspec.Struct):
 
 
 class PassStats(msgspec.Struct):
-    """What a pass did so far; see `events.Outcome`.
+    """Running statistics of a pass. See `events.Outcome`.
 
     Attributes:
-        commits: Commits that were begun.
-        retried: Paths that the server refused once.
-        solved: Paths at which both sides are equal now.
+        commits: Number of commits that were started.
+        retried: Paths that the server rejected once.
+        synced_paths: Paths that are now in sync.
         unscanned: Paths that a scan could not read (`Scan.unread`).
     """
 
@@ -118,7 +118,7 @@ class ProgressCount(msgspec.Struct):
     bytes: int = 0
 
     def leave_out(self, size: int) -> None:
-        """Take a large file out of the totals: it travels beside the pass and is counted there."""
+        """Remove a large file from the totals. Background transfers are counted separately."""
         self.files_total -= 1
         self.bytes_total -= size
 
@@ -132,20 +132,20 @@ class ProgressCount(msgspec.Struct):
 
 
 class PassContext(msgspec.Struct):
-    """One pass.
+    """The state of one sync pass.
 
     Attributes:
-        began_ns: When the pass began to look at the disk, by the wall clock.
-        tries: In how many passes in a row each path changed while it was worked on.
-        shows: Paths whose conflict copies are written at the end of the pass; until then the
-            server's change of the path stays in the ledger.
-        reborn: Paths that were gone on both sides, and that the server shows again.
-        sent: Changes that were committed without an answer, by path (`observe.interrupted`).
-        recognised: Paths at which the server shows such a change after all; they may have been
+        began_ns: Wall-clock time at which the pass began to scan the disk.
+        tries: For each path, the number of consecutive passes during which it changed.
+        conflict_updates: Paths whose conflict copies are written at the end of the pass. Until
+            then their remote changes stay pending in the ledger.
+        recreated: Paths that were deleted on both sides and exist on the server again.
+        sent: Changes whose commit got no response, by path (`observe.interrupted`).
+        recognised: Paths where such a commit turned out to have succeeded. They may have been
             scanned before that was known.
-        placed: What an earlier run downloaded and did not record; the scan records it.
-        undone: Paths that were edited here, and that the server does not report as changed, though
-            it should.
+        placed: Downloads that an earlier run installed but did not record. The scan records them.
+        unreported_edits: Paths that were edited locally and that the server should report as
+            changed, but does not.
     """
 
     root: SafeRoot
@@ -172,7 +172,7 @@ class PassContext(msgspec.Struct):
         return self.traffic.line
 
     def apart(self) -> "PassContext":
-        """Return a context for a transfer that outlives the pass; it has counts of its own."""
+        """Return a context with its own statistics, for a transfer that outlives the pass."""
         return PassContext(
             self.root,
             self.ledger,
@@ -189,7 +189,7 @@ class PassContext(msgspec.Struct):
         return self.tries.get(path, 0) >= MAX_TRIES
 
     def trouble(self, path: str, why: Why, message: str) -> None:
-        """Report a path that could not be made equal."""
+        """Report a path that could not be synced."""
         problem, before = Problem(path, why, message), self.stats.problems.get(path)
         if why is Why.NOT_EMPTY and before is not None and before.why in _UNREAD:
             return
@@ -198,12 +198,12 @@ class PassContext(msgspec.Struct):
             self.report(problem)
 
     def troubles(self, problems: Iterable[Problem]) -> None:
-        """Report several of them."""
+        """Report several problems."""
         for problem in problems:
             self.trouble(problem.path, problem.why, problem.message)
 
     def seen(self, agreed: Agreed) -> Agreed:
-        """Return the agreed state, marked racy if the file changed too shortly before the scan.
+        """Return the synced state, marked racy if the file changed just before the scan.
 
         The next scan reads a racy file again.
         """
@@ -224,13 +224,14 @@ class PassContext(msgspec.Struct):
         *,
         is_racy: bool = True,
     ) -> None:
-        """Record what a commit has done, and that it was answered. Blocking.
+        """Record the result of a commit, and that its response was received. Blocking.
 
-        ``cursor`` is how far the server's changes are known now. None if that is not certain: then
-        the server will report this commit as well. For ``is_racy`` see `Sent.agreed`.
+        ``cursor`` is the position up to which remote changes are now known. It is None if that is
+        uncertain, and the server will then report this commit too. For ``is_racy`` see
+        `SentChange.to_synced_state`.
         """
         journal, settled = self.ledger.journal, agreed_by(sent, reply, self.scope, is_racy=is_racy)
-        # If a power cut undoes this, the next pass asks the server what became of the commit.
+        # If a power failure undoes this, the next pass queries the result of the commit.
         with self.ledger.transaction(lasts=False):
             made = self._made(sent, reply, settled) if cursor is None else {}
             journal.made.update({path: made.get(path) for path in settled})
@@ -248,23 +249,23 @@ class PassContext(msgspec.Struct):
         for row in sent:
             now = settled[row.path]
             if row.look is None or now is None:
-                # It does not report what came and went since the cursor.
+                # The server does not report a path that was created and deleted since the cursor.
                 if row.path in deleted and noted.get(row.path) is not ChangeKind.NEW:
                     made[row.path] = ChangeKind.DELETED
             elif row.is_new:
                 made[row.path] = ChangeKind.NEW
             else:
                 was = self.ledger.agreed(row.path)
-                # Nor does it report a version that it had already.
+                # The server does not report a version that it already had.
                 if now.version not in {"", was and was.version}:
                     made[row.path] = ChangeKind.EDITED
         return made
 
     def record_agreed(self, settled: Mapping[str, Agreed | None]) -> None:
-        """Record what both sides have now, in one transaction. Blocking.
+        """Record new synced states in one transaction. Blocking.
 
-        The record becomes durable with the next one that has to be. If a power cut undoes it, the
-        next pass finds equal contents to be equal.
+        The transaction becomes durable with the next durable one. If a power failure undoes it,
+        the next pass compares the contents and finds them equal.
         """
         if not settled:
             return
@@ -273,7 +274,7 @@ class PassContext(msgspec.Struct):
         with self.ledger.transaction(lasts=False):
             self.stats.solved.update(settled)
             for path in self.stats.problems.keys() & settled.keys():
-                # Both sides may have a folder now, and the problem is with what is in it here.
+                # The directory may be in sync while the problem concerns its local contents.
                 is_inside = self.stats.problems[path].why in {Why.UNREADABLE, Why.WITHHELD}
                 is_inside |= path in self.stats.unscanned
                 if not (is_inside and is_folder(settled[path])):
@@ -290,8 +291,8 @@ class PassContext(msgspec.Struct):
 def agreed_by(
     sent: Iterable[Sent], reply: CommitReply, scope: Scope, *, is_racy: bool
 ) -> dict[str, Agreed | None]:
-    """Return what both sides have after a commit; for ``is_racy`` see `Sent.agreed`."""
-    # Where two versions were sent, that of the folder comes first, or is of another kind.
+    """Return the synced states after a commit. See `SentChange.to_synced_state`."""
+    # If two versions were sent, the folder's own version is first or has another kind.
     files, links = (
         {scope.relative(one.path): one for one in reversed(some)}
         for some in (reply.files, reply.links)

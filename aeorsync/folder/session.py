@@ -1,15 +1,15 @@
-"""Keeps a folder and a path on a server equal: once, or until the caller stops watching.
+"""Syncs a folder with a path on a server, once or continuously.
 
     async with FolderSync(root, client, "/notes", options, ledger) as sync:
         outcome = await sync.run_once(report)
         await sync.watch(report)                       # until it is cancelled
 
-A single run makes passes (`sync_pass`) until nothing is left to be done. While watching,
-`watch.reasons` says when a pass starts, and what it looks at.
+A single run repeats passes (`sync_pass`) until no work is left. While watching, `watch.reasons`
+decides when a pass starts and which paths it scans.
 
-After a pass that changed much, new local edits are uploaded before the client reads the server's
-report of that pass. When the server cannot be reached, the client tries again (`watch.retry`); the
-paths that changed meanwhile are kept.
+After a pass with many changes, new local edits are uploaded before the client reads the server's
+report of that pass. If the server is unreachable, the client retries (`watch.retry`) and remembers
+the paths that change in the meantime.
 """
 
 import asyncio
@@ -66,10 +66,10 @@ if TYPE_CHECKING:
 
 RELEASE_S: Final = 1.0
 MANY: Final = 500
-"""When a pass changed so many paths, reading the server's report of them takes a while."""
+"""After a pass changes this many paths, reading the server's report of them is slow."""
 _PATIENCE_S: Final = 0.05
 _GROWS_S: Final = 60.0
-"""The folder's generation grows at most so often, and at the end."""
+"""The minimum interval between increments of the generation, except on closing."""
 _MAX_STORED_PROBLEMS: Final = 1000
 _UNFINISHED: Final = Problem(
     "", Why.CHANGING, "the folder kept changing, so not all of it was compared; sync again"
@@ -77,14 +77,13 @@ _UNFINISHED: Final = Problem(
 
 
 class Status(msgspec.Struct, frozen=True):
-    """The state of a folder, read from its ledger alone: neither the disk nor the server is asked.
+    """The status of a folder, read from its ledger without accessing the folder or server.
 
     Attributes:
-        problems: Those of the last full pass, brought up to date by later passes over some paths.
-        waiting: Changes of the server that were not applied to the folder; ignored paths do not
-            count.
-        last_pass: When the last full pass ended that reached the server, in milliseconds since the
-            Unix epoch; 0 for never.
+        problems: The problems of the last full pass, updated by later partial passes.
+        waiting: Number of remote changes that are not applied yet, excluding ignored paths.
+        last_pass: End of the last full pass that reached the server, in milliseconds since the
+            Unix epoch, or 0 if there was none.
     """
 
     conflicts: tuple[Conflicted, ...] = ()
@@ -94,7 +93,7 @@ class Status(msgspec.Struct, frozen=True):
 
 
 class FolderSync:
-    """Keeps one folder equal to one path on a server. Belongs to one event loop."""
+    """Syncs one folder with one path on a server. Use it from a single event loop."""
 
     def __init__(
         self,
@@ -125,15 +124,15 @@ class FolderSync:
         self._clock = SystemClock() if clock is None else clock
         self._pair: Pair | None = None
         self._grew_at = -_GROWS_S
-        """When the folder's generation grew, by the monotonic clock."""
+        """Monotonic time of the last increment of the folder's generation."""
         self._held = ExitStack()
 
     async def __aenter__(self) -> Self:
         """Open the folder and its ledger.
 
         Raises:
-            RootGoneError: The folder does not exist, or is another one than before.
-            BusyError: Another process keeps this folder.
+            RootGoneError: The folder does not exist or was replaced by another one.
+            BusyError: Another process is syncing this folder.
             CorruptError: The ledger is damaged.
         """
         await bridge.run(self._open)
@@ -159,23 +158,23 @@ class FolderSync:
             return await self._run(LookScope(), metered)
 
     async def watch(self, report: Report = silent, retry: Retry | None = None) -> None:
-        """Keep both sides equal until cancelled; while the server cannot be reached, try again.
+        """Sync continuously until cancelled, retrying while the server is unreachable.
 
-        Deletions beyond `Options.max_delete` wait until the user releases them
+        Deletions beyond `Options.max_delete` are held until the user releases them
         (`plan.deletion_limit`).
 
-        It raises only what needs a new client, or the folder to be opened again. A caller that
-        does so passes its ``retry``, and waits with that too.
+        An error is raised only if recovery needs a new client or reopening the folder. A caller
+        that recovers this way passes its own ``retry`` and uses it for its own delays too.
 
         Raises:
-            RootGoneError: The folder is gone, or another folder is in its place.
-            RecordsLostError: The ledger was deleted; who opens the folder again begins anew.
-            AeorError: The server does not accept the key (any more), or refuses for good.
+            RootGoneError: The folder is gone or was replaced by another one.
+            RecordsLostError: The ledger was deleted. Reopening the folder starts a fresh sync.
+            AeorError: The server rejects the key, or reports another permanent error.
         """
         pair = self._opened
         pair.is_watching = True
         reasons = Reasons(pair.traffic.rung)
-        # A pass before the folder is watched could miss what changes behind it.
+        # Start watching first, or changes made during the first pass could be missed.
         async with watch_over(pair.root, pair.ledger, self.options, report) as watch:
             meter = ProgressMeter(pair.traffic, report, reasons, watch.written)
             await task_group(
@@ -193,7 +192,7 @@ class FolderSync:
             for path, copy in sorted(ledger.copies().items()):
                 copies.setdefault(copy.path, []).append(path)
             withheld = ledger.journal.withheld
-            waiting = ledger.journal.waiting  # a released client does not note it
+            waiting = ledger.journal.waiting  # older releases do not record it
             return Status(
                 tuple(Conflicted(path, tuple(beside)) for path, beside in sorted(copies.items())),
                 tuple(
@@ -207,7 +206,7 @@ class FolderSync:
     # A single run
 
     async def _run(self, look: LookScope, report: Report) -> Outcome:
-        """Make passes until nothing is left; they are reported as one."""
+        """Run passes until no work is left, and report them as one pass."""
         traffic, run = self._opened.traffic, _Run(self._clock.monotonic())
         report(PassStarted(look.reason, look.paths is None))
         following: LookScope | None = look
@@ -230,11 +229,11 @@ class FolderSync:
         return await self._end(run, report)
 
     async def _following(self, look: LookScope, rest: Rest, passes: int) -> LookScope | None:
-        """Return what the next pass looks at; None when only large transfers are left."""
+        """Return the scope of the next pass, or None if only large transfers are left."""
         tries, has_news = self._opened.tries, rest.has_news
         again = frozenset(path for path in rest.again if tries[path] < MAX_TRIES)
         if self.options.dry_run:
-            # It reports all that it finds in one pass; only changed paths get another.
+            # A dry run reports everything in one pass. Only paths that changed get a second.
             again, has_news = again if passes == 1 else frozenset(), False
         if again and passes > 1:
             await asyncio.sleep(_PATIENCE_S * min(passes - 1, MAX_TRIES))
@@ -273,7 +272,7 @@ class FolderSync:
                 look = await self._next(reasons)
 
     async def _pass_for(self, reasons: Reasons, look: LookScope, report: Report) -> None:
-        """Make one pass, and leave the rest to later ones."""
+        """Run one pass and schedule its remaining work for later passes."""
         run = _Run(self._clock.monotonic(), reasons.urgency)
         report(PassStarted(look.reason, look.paths is None))
         rest = await self._pass(look, report, run)
@@ -284,7 +283,7 @@ class FolderSync:
         reasons.refused(look, outcome.problems, _now())
 
     async def _next(self, reasons: Reasons) -> LookScope:
-        """Wait for a reason, and return what to look at."""
+        """Wait for a trigger and return the scope of the next pass."""
         traffic = self._opened.traffic
         while (look := reasons.next(_now(), has_arrived=traffic.has_arrived)) is None:
             reasons.rung.clear()
@@ -294,7 +293,7 @@ class FolderSync:
         return look
 
     async def _hear_release(self, reasons: Reasons) -> None:
-        """Have everything looked at whenever the user has released something."""
+        """Request a full scan whenever the user releases held deletions or withheld paths."""
         while True:
             await self._released()
             reasons.local(None)
@@ -324,7 +323,7 @@ class FolderSync:
         return await Pass(self._opened, look, report, run.stats, run.urgency).run()
 
     async def _end(self, run: "_Run", report: Report) -> Outcome:
-        """Record and report what came of a run."""
+        """Record and report the outcome of a run."""
         for path in run.mended(self._opened.troubled):
             report(Mended(path))
         outcome = await bridge.run(self._record_end, run)
@@ -359,7 +358,7 @@ class FolderSync:
             for one in outcome.problems
         ]
         if run.paths is not None:
-            # Keep the earlier problems of paths that were not looked at.
+            # Keep the earlier problems of paths that were not scanned.
             was_rechecked = run.rechecked()
             listed = {path for path, _, _ in problems}
             before = journal.problems or []
@@ -372,9 +371,10 @@ class FolderSync:
                 journal.ended = self._clock.now_ms()
 
     def _grow(self) -> None:
-        """Give the folder and its records their next generation, if anything was agreed. Blocking.
+        """Increment the generation of the folder and its ledger if anything was synced. Blocking.
 
-        Without it, the next run may take an older state of one of them for the present one.
+        Without this, the next run could mistake an older state of either one for the current
+        state.
         """
         pair = self._opened
         if pair.has_grown or self.options.dry_run:
@@ -408,13 +408,14 @@ class FolderSync:
         name = f"{self.root.resolve()}\0{self.remote_path}\0{self.ledger.name}"
         tag = ledger.journal.tag
         if tag is None:
-            # It stays, so that what a crash left is known after the folder was renamed.
+            # The tag is stored, so temporary files are still recognized after the folder is
+            # renamed.
             tag = ledger.journal.tag = content_hash(name.encode()).hex()[:8]
         chunking = PLAIN if self._private is None else self._private.key
         root = SafeRoot(self.root, tag, identity.known(ledger), chunking)
         scope = Scope.of(self.remote_path)
         traffic = Traffic(self._clock)
-        # A dry run writes nothing, not even to ask the disk for the time.
+        # A dry run writes nothing, not even the file that is used to read the disk's clock.
         clock = self._clock if self.options.dry_run else DiskClock(root, self._clock)
         return Pair(
             root,
@@ -439,8 +440,8 @@ class _Run(msgspec.Struct):
     """One or more passes that are reported as one.
 
     Attributes:
-        began: When, by the monotonic clock.
-        paths: The local paths that were looked at; None for all.
+        began: Monotonic start time.
+        paths: The local paths that were scanned, or None for all.
     """
 
     began: float
@@ -462,7 +463,7 @@ class _Run(msgspec.Struct):
         return was_rechecked
 
     def mended(self, troubled: set[str]) -> list[str]:
-        """Return the paths of problems that are none any more, and keep the others as troubled."""
+        """Return the paths whose problems are gone, and update the set of problem paths."""
         absent = sorted(troubled - self.stats.problems.keys())
         mended = list(filter(self.rechecked(), absent)) if absent else []
         troubled.difference_update(mended)
@@ -471,7 +472,7 @@ class _Run(msgspec.Struct):
 
 
 async def _until_news(reasons: Reasons) -> None:
-    """Wait until the server reports something."""
+    """Wait until the server reports a change."""
     while not (reasons.has_news and reasons.urgency.is_set):
         reasons.rung.clear()
         await reasons.rung.wait()

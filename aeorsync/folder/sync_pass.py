@@ -1,17 +1,18 @@
-"""One pass: looks at both sides, makes them equal, and returns what is left to be done.
+"""One sync pass: compares both sides, syncs them and returns the remaining work.
 
-    observe    stores the server's changes since the cursor in the ledger, then the new cursor
-    scan       finds what differs on the disk from the agreed state, at the same time
-    plan       decides for each path (`folder.plan`, by `core.reconcile`)
-    limit      holds mass deletions until a person decides (`plan.deletion_limit`)
-    pull       changes the folder; then come push, edited conflict copies, and new copies
+    observe    stores the remote changes since the cursor in the ledger, then the new cursor
+    scan       concurrently finds the local paths that differ from their synced state
+    verify     asks the server about versions that may be stale, lost or hidden from this user
+    plan       chooses the steps for each path (`folder.plan`, using `core.reconcile`)
+    guard      holds mass deletions until the user decides (`plan.deletion_limit`)
+    execute    downloads, uploads, sends edited conflict copies, then writes new copies
 
-Left to the next pass are paths that changed meanwhile, the server's report of what was committed,
-and large files that travel beside the passes (`transfers`). An interrupted pass can be repeated:
-the ledger knows what the server reported and what both sides agreed on.
+The next pass handles paths that changed during this one, the server's report of this pass's
+commits, and large files that are transferred in the background (`transfers`). An interrupted pass
+can be repeated, because the ledger holds the remote changes and the synced state.
 
-The scan leaves files unread that certainly changed. The pass reads those whose content the plan
-has to know, and keeps only the hashes: the upload reads the files again.
+The scan does not read files that have certainly changed. The pass reads those whose content the
+plan needs and keeps only their hashes. The upload reads the files again.
 """
 
 import asyncio
@@ -75,14 +76,14 @@ if TYPE_CHECKING:
 
 
 class LookScope(msgspec.Struct, frozen=True):
-    """What a pass looks at.
+    """The paths and sides that a pass examines.
 
     Attributes:
-        reason: Why the pass runs; see `events.PassStarted`.
-        paths: Local paths to scan; None for all of them.
-        remote: Whether the server is asked for changes.
-        waiting: Whether the pass also takes up every change of the server that still waits in the
-            ledger, as after a pass that was interrupted.
+        reason: Why the pass runs. See `events.PassStarted`.
+        paths: Local paths to scan, or None for all paths.
+        remote: Whether to request changes from the server.
+        all_pending: Whether to also process every remote change that is pending in the ledger, as
+            after an interrupted pass.
     """
 
     reason: str = "start"
@@ -92,23 +93,24 @@ class LookScope(msgspec.Struct, frozen=True):
 
 
 class Pair(msgspec.Struct):
-    """A folder, a path on a server, and what all passes over them share.
+    """A local folder, its path on a server, and the state that all their passes share.
 
     Attributes:
-        private: The server once more, if the folder is private.
-        private_folders: Recognizes the private folders of this machine on disk.
-        is_watching: Whether the folder is watched: then too many deletions wait, and everything
-            else goes on. They stop a single run.
-        swept: Whether the temporary files of earlier runs were cleaned up.
-        renewed: Whether this run has forgotten what cannot be relied on since the last one.
-        is_behind: Whether the folder or its records were put back, and the server was not asked
-            yet what is older than its own.
-        has_grown: Whether nothing was agreed since the folder's generation grew, and it is that of
-            the records.
-        tries: In how many passes in a row each path changed while it was worked on.
-        troubled: Paths that were reported as problems.
-        waiting: Paths that are not ignored, and at which a change of the server may still wait.
-        settling: The new directories that are not uploaded until they have stopped growing.
+        private: The same object as ``server`` if the folder is private, otherwise None.
+        private_folders: Recognizes this machine's private folders on disk.
+        is_watching: Whether the folder is watched. If so, a mass deletion is held while other
+            changes continue to sync. In a single run it stops the run.
+        temps_cleaned: Whether the temporary files of earlier runs were cleaned up.
+        ledger_checked: Whether this run has discarded the synced state that became unreliable
+            since the last run.
+        is_rolled_back: Whether the folder or its ledger was restored to an older state, and the
+            server has not yet been asked which files are outdated.
+        is_generation_current: Whether nothing was synced since the folder's generation was
+            incremented, and that generation matches the ledger's.
+        tries: For each path, the number of consecutive passes during which it changed.
+        problem_paths: Paths that were reported as problems.
+        waiting: Paths that are not ignored and may still have a pending remote change.
+        settling: New directories that are not uploaded until they stop growing.
     """
 
     root: SafeRoot
@@ -132,7 +134,7 @@ class Pair(msgspec.Struct):
 
 
 class Pass:
-    """One look at both sides, and all that follows from it."""
+    """One comparison of both sides, and the changes that result from it."""
 
     _last_scan: Scan
 
@@ -147,7 +149,7 @@ class Pass:
             pair.server,
             pair.scope,
             report,
-            0,  # `_prepare` asks the clock, which may have to ask the disk
+            0,  # set by `_prepare`, since reading the clock may access the disk
             pair.traffic,
             stats,
             urgency,
@@ -170,9 +172,9 @@ class Pass:
         )
 
     async def run(self) -> Rest:
-        """Look at both sides and make them equal; return what is left.
+        """Sync both sides and return the remaining work.
 
-        Raises as `FolderSync.run_once` does.
+        Raises the same errors as `FolderSync.run_once`.
         """
         traffic, rest = self._pair.traffic, self._work.rest
         arrived = traffic.take()
@@ -183,7 +185,7 @@ class Pass:
         except BaseException:
             traffic.put_back(arrived)
             raise
-        # A pass that asks for a full one has planned nothing: all that arrived waits for that.
+        # A pass that requests a full pass has planned nothing, so finished transfers must wait.
         left = arrived if rest.is_all else arrived.intersection(rest.left)
         traffic.put_back(left)
         traffic.forget(arrived - left)
@@ -243,10 +245,10 @@ class Pass:
             await bridge.run(directory_ids.store_missing_ids, self._pair.root, self._ledger)
 
     async def _look_at_both(self) -> tuple[dict[str, Found], set[str]]:
-        """Return what is not as agreed here, and the paths that the server reports as changed."""
+        """Return the local changes and the paths that the server reports as changed."""
         if not self._look.remote:
             return await bridge.run(self._scan), set()
-        # Before the scan, which compares the disk with the agreed state.
+        # This must precede the scan, which compares the disk with the synced state.
         await interrupted.ask_about_commits(self._work)
         if self._look.paths is None:
             await look_at_hidden(self._work)
@@ -268,10 +270,10 @@ class Pass:
     async def _ask_about(
         self, founds: dict[str, Found], newly: set[str]
     ) -> tuple[dict[str, Found], list[tuple[str, bytes]], SeenAnswer]:
-        """Ask the server about versions that may be older, lost, or out of this user's sight.
+        """Ask the server about versions that may be stale, lost or hidden from this user.
 
         Returns:
-            What is not as agreed here by then, the server's changes that wait, and its answer.
+            The updated local changes, the pending remote changes and the server's response.
         """
         waiting, pair = await bridge.run(self._pending, founds, newly), self._pair
         await bridge.run(take_up, self._work, founds, waiting)
@@ -288,7 +290,7 @@ class Pass:
         if pair.is_behind:
             pair.is_behind = pair.has_grown = False
         answer = await judge(self._work, waiting)
-        if answer.hidden:  # nothing is agreed about these any more
+        if answer.hidden:  # these paths no longer have a synced state
             founds = await bridge.run(self._scan)
             await bridge.run(take_up, self._work, founds, waiting)
         if pair.private is not None:
@@ -301,7 +303,7 @@ class Pass:
         return founds, waiting, answer
 
     async def _tell_troubles(self) -> None:
-        """Report what was left out; if a pass over everything follows, that does it."""
+        """Report the skipped paths, unless a full pass follows that will report them."""
         if not self._work.rest.is_all:
             self._work.troubles(self._troubles)
         if self._look.paths is None:
@@ -310,7 +312,7 @@ class Pass:
             self._work.troubles(here + places.problems_there(self._own_there))
 
     def _plan_deleted_directories(self, plan: Plan) -> None:
-        """Add what becomes of the ignored files in deleted directories."""
+        """Add steps for the ignored files in deleted directories."""
         selection = Selection(self._pair.root, self._rules)
         deleted_directories.plan_remote(self._ledger, selection, plan)
         deleted_directories.plan_local(self._pair.root, self._ledger, selection, plan)
@@ -360,16 +362,16 @@ class Pass:
 
     def _record_equal(self, plan: Plan) -> None:
         """Record paths at which both sides are equal."""
-        # Before anything is agreed: no other folder may pass for this one.
+        # Mark the folder before recording any state, so no other folder is mistaken for it.
         identity.remember(self._ledger, self._pair.root.mark())
         self._work.record_seen(plan.settle)
 
-    # Looking
+    # Scanning
 
     def _prepare(self) -> None:
-        """Read what is in conflict; forget the cursor when the options' patterns have changed.
+        """Load the conflicts and ignore rules, and reset the cursor if the patterns changed.
 
-        Then other paths take part than before, and the server has to list everything.
+        With different patterns other paths are synced, so the server must list everything again.
         """
         self._work.began_ns = self._pair.clock.now_ns()
         self._ledger.hear_others()
@@ -404,7 +406,7 @@ class Pass:
             founds = list(scan.all())
             told: list[Problem] = []
             if scan.temps and not self._options.dry_run:
-                # By what is agreed, the sweep knows whose the files are that were set aside.
+                # The cleanup needs the synced state to identify files that were moved aside.
                 self._sweep(scan)
                 told = list(self._troubles)
                 founds = list(self._new_scan().all())
@@ -418,9 +420,9 @@ class Pass:
             self._work.report(Noted("", text))
 
     def _takes_other_part(self, founds: dict[str, Found]) -> bool:
-        """Whether other paths take part than this pass began with, so that it begins anew.
+        """Whether the set of synced paths changed during this pass, so that it must restart.
 
-        Places that are not the folder's own are noted: everything is compared without them.
+        Newly found excluded subtrees are recorded, and the next pass compares without them.
         """
         found = self._apart | places.recognise(self._pair.root, self._ledger, founds.values())
         places.note(self._ledger, found)
@@ -429,14 +431,14 @@ class Pass:
         files, paths, is_anew = self._rules.files, self._look.paths, self._is_anew
         if ignore_files_first.has_new_rules(self._ledger, files, paths, is_anew=is_anew):
             return True
-        # What takes part again is listed anew, and a scan of some paths may miss it.
+        # Paths that are synced again are listed again, and a partial scan may miss them.
         needs_all = is_anew or self._has_listed or bool(self._ledger.journal.remote_gone)
         return bool(found) or self._has_lost or (needs_all and paths is not None)
 
     def _scan(self) -> dict[str, Found]:
         pair = self._pair
         if self._look.paths and not pair.root.has_sure_dates:
-            # Somebody may have written to these files, which their dates may not tell.
+            # These files may have been written without a change to their timestamps.
             self._ledger.doubt(self._look.paths)
         scan, found = self._run_scan()
         is_swept = False
@@ -445,7 +447,7 @@ class Pass:
             if scan.temps and not self._options.dry_run:
                 self._sweep(scan)
                 is_swept = True
-        # After `_sweep`, which finds out by the agreed state whose the temporary files are.
+        # This must follow the cleanup, which identifies temporary files by the synced state.
         placed = self._work.placed
         if placed:
             self._ledger.record(placed.items())
@@ -465,7 +467,7 @@ class Pass:
 
     def _sweep(self, scan: Scan) -> None:
         self._end_needless()
-        # Another scan follows, so only the sweep's troubles count.
+        # Another scan follows, so only the problems of the cleanup are kept.
         self._troubles[:] = sweep(self._pair.root, self._ledger, scan.temps, self._pair.clock)
 
     def _end_needless(self) -> None:
@@ -507,8 +509,8 @@ class Pass:
         if is_all:
             self._pair.waiting.clear()
         self._pair.waiting.update(path for path, _ in waiting)
-        # While it is in doubt which server answers, the user decides first: versions that the
-        # server has never seen are not sent again.
+        # While the server's identity is in doubt, the user must decide first. Until then, versions
+        # that the server has never seen are not uploaded again.
         if self._ledger.journal.doubt:
             answer = SeenAnswer(answer.stands, late=answer.late, hidden=answer.hidden)
         aside = answer.late | answer.hidden
@@ -563,9 +565,9 @@ class Pass:
     def _add_gone_copies(
         self, planner: Planner, waiting: list[tuple[str, bytes]], known: Container[str]
     ) -> None:
-        """Plan the copies that were deleted, of versions that the server shows now.
+        """Add the deleted conflict copies whose versions are now the visible ones.
 
-        A pass over some paths may not have looked for these copies.
+        A partial pass may not have scanned these copies.
         """
         copies = {at: copy for at, copy in self._ledger.copies().items() if at not in known}
         rows = dict(waiting) if copies else {}
@@ -576,7 +578,7 @@ class Pass:
                 planner.add_copy(Found(at, None, copy=copy), copy)
 
     def _postpone_recognised(self, founds: dict[str, Found]) -> frozenset[str]:
-        """Leave paths to the next pass that were agreed on after the scan; return these."""
+        """Defer paths whose synced state was recorded after the scan, and return them."""
         recognised = frozenset(self._work.recognised)
         self._work.rest.again |= recognised
         for path in recognised:
@@ -600,10 +602,10 @@ class Pass:
         if self._look.paths is None or self._look.waiting:
             return self._ledger.pending()
         looked = self._look.paths
-        # A folder that the server deleted may have waited for the last entry in it to go.
+        # A remote directory deletion may have been waiting for its last local entry to go.
         paths = newly | founds.keys() | looked | local.folders_above(looked)
         if self._ledger.has_pending():
-            # A change inside a folder may have waited for the file in the folder's place to go.
+            # A change inside a directory may have been blocked by a file with the same name.
             paths = paths.union(*map(self._ledger.waiting_inside, looked))
         rows = ((path, self._ledger.change_of(path)) for path in sorted(paths))
         return [(path, row) for path, row in rows if row is not None]
@@ -612,10 +614,10 @@ class Pass:
 def read_told(
     work: PassContext, founds: dict[str, Found], waiting: list[tuple[str, bytes]]
 ) -> frozenset[str]:
-    """Read those files at whose paths the server reports a change. Blocking.
+    """Read the changed local files that also have a remote change. Blocking.
 
     Returns:
-        Paths of the files that changed meanwhile, or could not be read.
+        The paths of files that changed again or could not be read.
     """
     some = {
         path: found.fingerprint

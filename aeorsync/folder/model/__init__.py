@@ -1,1 +1,1 @@
-"""The values that the steps of a pass hand to each other."""
+"""Value types that the stages of a sync pass exchange."""

@@ -35,9 +35,9 @@ class Phase(Enum):
 
 
 class Why(Enum):
-    """Why a path is not equal on both sides after a pass; the value is its word for programs.
+    """The reason a path is not in sync after a pass. The value appears in JSON output.
 
-    The last three follow from the options; the others need the user's attention.
+    The last three reasons follow from the options. The others need the user's attention.
     """
 
     UNREADABLE = "unreadable"
@@ -73,7 +73,7 @@ class PassStarted(msgspec.Struct, frozen=True):
 
 
 class Progress(msgspec.Struct, frozen=True):
-    """How far a phase is; totals grow as more is found, and are 0 while unknown."""
+    """Progress of a phase. Totals grow as more is found, and are 0 while unknown."""
 
     phase: Phase
     files_done: int
@@ -106,7 +106,7 @@ class Deleted(msgspec.Struct, frozen=True):
 
 
 class Moved(msgspec.Struct, frozen=True):
-    """The entry at ``source`` is at ``path`` on ``side`` now; its content did not travel."""
+    """The entry at ``source`` was moved to ``path`` on ``side`` without a transfer."""
 
     source: str
     path: str
@@ -131,18 +131,18 @@ class Settled(msgspec.Struct, frozen=True):
 
 
 class Noted(msgspec.Struct, frozen=True):
-    """A remark about a path that was made equal all the same; reported once."""
+    """An informational message about a path that was still synced. It is reported once."""
 
     path: str
     message: str
 
 
 class Problem(msgspec.Struct, frozen=True):
-    """A path that could not be made equal; everything else went on.
+    """A path could not be synced. The pass continued with the other paths.
 
     Attributes:
-        path: The path; empty for the folder as a whole.
-        message: What happened, what was kept, what to do.
+        path: The path, or an empty string for the whole folder.
+        message: Says what happened, what was kept and what to do.
     """
 
     path: str
@@ -151,13 +151,13 @@ class Problem(msgspec.Struct, frozen=True):
 
 
 class Mended(msgspec.Struct, frozen=True):
-    """A path that was a `Problem` is equal again, or no longer one."""
+    """A `Problem` that was reported earlier for this path no longer exists."""
 
     path: str
 
 
 class Act(Enum):
-    """What a pass would do to a path; the value is its word for programs."""
+    """The action that a dry run plans for a path. The value appears in JSON output."""
 
     UPLOAD = "upload"
     DOWNLOAD = "download"
@@ -211,13 +211,13 @@ class Outcome(msgspec.Struct, frozen=True):
 
 
 class PassEnded(msgspec.Struct, frozen=True):
-    """A pass is over; everything that could be made equal is."""
+    """A pass has ended. Every path that could be synced is in sync."""
 
     outcome: Outcome
 
 
 class Delay(Enum):
-    """Why a path is not equal on both sides yet; the value is its word for programs."""
+    """The reason a path is not in sync yet. The value appears in JSON output."""
 
     SENDING = "sending"
     FETCHING = "fetching"
@@ -225,11 +225,11 @@ class Delay(Enum):
 
 
 class Late(msgspec.Struct, frozen=True):
-    """A path that is not equal on both sides yet.
+    """A path that is not in sync yet.
 
     Attributes:
-        done: Bytes that have travelled.
-        size: Bytes of the file; 0 while that is not known.
+        done: Bytes transferred so far.
+        size: Size of the file in bytes, or 0 while unknown.
     """
 
     path: str
@@ -239,12 +239,12 @@ class Late(msgspec.Struct, frozen=True):
 
 
 class Waiting(msgspec.Struct, frozen=True):
-    """How much is not equal yet; reported when that changes, also when nothing is left.
+    """The amount of work left. It is reported on every change, including to zero.
 
     Attributes:
-        paths: How many paths, as far as known.
-        bytes_left: Bytes left of large files on their way.
-        late: Some of the paths, with the reason.
+        paths: Number of paths known to be out of sync.
+        bytes_left: Bytes left in the running transfers of large files.
+        late: Some of the paths, each with its reason.
     """
 
     paths: int = 0
@@ -253,7 +253,7 @@ class Waiting(msgspec.Struct, frozen=True):
 
 
 class Cause(Enum):
-    """Why a watched folder is not being synced; the value is its word for programs."""
+    """The reason a watched folder is not being synced. The value appears in JSON output."""
 
     SERVER = "server"
     UNTRUSTED = "untrusted"
@@ -276,7 +276,7 @@ class Offline(msgspec.Struct, frozen=True):
 
 
 class Online(msgspec.Struct, frozen=True):
-    """The server answers again."""
+    """The server is responding again."""
 
 
 class Blocked(msgspec.Struct, frozen=True):
@@ -316,4 +316,4 @@ Report: TypeAlias = Callable[[Event], None]
 
 
 def silent(_event: Event) -> None:
-    """Take an event and do nothing."""
+    """Discard an event."""

@@ -1,11 +1,12 @@
-"""What the client knows about paths on the disk, as values.
+"""Value types that describe paths on the local disk.
 
-A *path* is relative to the folder, ``a/b``, without a slash at either end; the folder itself is
-the empty string. It has passed `names.flaw`.
+A *path* is relative to the synced folder, such as ``a/b``, with no slash at either end. The folder
+itself is the empty string. Every path has been validated by `disk.names`.
 
-A *fingerprint* is what `stat` says of an entry. While it stays the same, the entry has not changed
-and need not be read again (`is_racy` says when that is not certain yet). All folders have the same
-fingerprint: a change inside a folder is not a change of the folder.
+A *fingerprint* is the result of `stat` for an entry. While the fingerprint stays the same, the
+entry is unchanged and need not be read again (`is_racy` says when that is not certain yet). All
+directories have the same fingerprint, because a change inside a directory is not a change of the
+directory.
 """
 
 import os
@@ -27,7 +28,7 @@ REFERENCE: Final = struct.Struct(f">{HASH_SIZE}sI")
 """One entry of a packed chunk list: chunk id, size in bytes."""
 
 SURE_NS: Final = 20_000_000
-"""The clock of no file system is coarser, unless it counts in whole seconds."""
+"""The coarsest timestamp resolution of file systems that do not count whole seconds."""
 _COARSE_NS: Final = 2_100_000_000
 _SECOND_NS: Final = 1_000_000_000
 _DAY_NS: Final = 86_400 * _SECOND_NS
@@ -41,15 +42,14 @@ _KINDS: Final = {
 
 
 class Fingerprint(NamedTuple):
-    """How an entry looks from outside.
+    """The `stat` metadata that is used to detect changes of an entry.
 
     Attributes:
-        size: Bytes of a file, or of a symlink's target.
-        mtime_ns: When its content changed, in nanoseconds since the Unix epoch; see
-            `nearest_time`.
-        ctime_ns: When anything about it changed; programs cannot set it.
-        inode: Inode number, its lower 63 bits.
-        executable: Whether its owner may run it; only for files.
+        size: Size in bytes of a file or of a symlink's target.
+        mtime_ns: Modification time in nanoseconds since the Unix epoch. See `nearest_time`.
+        ctime_ns: Time of the last change to content or metadata. Programs cannot set it.
+        inode: The lower 63 bits of the inode number.
+        executable: Whether the owner may execute the entry. Only set for files.
     """
 
     kind: Kind
@@ -76,14 +76,14 @@ class Fingerprint(NamedTuple):
             return None
         if kind is Kind.DIRECTORY:
             return FOLDER
-        # A time that a server or a ledger cannot hold becomes the nearest one that they can.
+        # Clamp times to the range that the server and the ledger can store.
         mtime_ns = nearest_time(mtime_ns)
         ctime_ns = min(_LARGEST, ctime_ns)
         executable = kind is Kind.FILE and mode & stat.S_IXUSR != 0
         return cls(kind, size, mtime_ns, ctime_ns, inode & _LARGEST, executable)
 
     def is_like(self, other: "Fingerprint") -> bool:
-        """Whether both are the same but for the ctime, which our own renames change."""
+        """Whether both are equal except for the ctime, which the client's own renames change."""
         return self[:3] == other[:3] and self[4:] == other[4:]
 
     def numbered(self, inode: int) -> "Fingerprint":
@@ -100,10 +100,10 @@ class Fingerprint(NamedTuple):
 
 
 def is_young(time_ns: int, since_ns: int) -> bool:
-    """Whether something that happened later than ``since_ns`` may get this time.
+    """Whether a change made after ``since_ns`` could get the timestamp ``time_ns``.
 
-    A time a day ahead does not count: the clock was set back, and what happens now gets another
-    one.
+    A timestamp a day or more in the future does not count. In that case the clock was set back,
+    and new changes get different timestamps.
     """
     grain = SURE_NS if time_ns % _SECOND_NS else _COARSE_NS
     return since_ns - grain < time_ns < since_ns + _DAY_NS
@@ -111,7 +111,7 @@ def is_young(time_ns: int, since_ns: int) -> bool:
 
 FOLDER: Final = Fingerprint(Kind.DIRECTORY)
 NOWHERE: Final = Fingerprint(Kind.FILE)
-"""Fingerprint of a file that was never seen: no file has this inode."""
+"""Placeholder fingerprint for a file that was never scanned. No file has this inode."""
 
 
 class Content(NamedTuple):
@@ -154,25 +154,25 @@ def places(chunks: bytes) -> Iterator[ChunkRange]:
 
 
 def state(kind: int, content: bytes, mtime_ns: int, *, executable: bool) -> State:
-    """Return what of an entry counts when both sides are compared."""
+    """Return the attributes of an entry that are compared between the two sides."""
     if kind == Kind.FILE:
         return State(Kind.FILE, content, executable, mtime_ns)
     return State(Kind.SYMLINK, content) if kind == Kind.SYMLINK else FOLDER_STATE
 
 
 class Agreed(msgspec.Struct, frozen=True):
-    """What both sides last had at a path.
+    """The state of a path when it was last in sync on both sides.
 
     Attributes:
-        fingerprint: How it looked on the disk.
-        mtime_ns: When its content changed, as both sides say; a disk may store it less exactly,
-            and so does the fingerprint.
-        content: Hash of a file, target of a symlink in UTF-8; empty for a folder.
-        chunks: A file's packed chunk list; empty when it is not known.
-        base: ETag of just the version, with its quotes; empty for a folder.
-        version: Id of the version on the server; empty for a folder.
-        is_racy: Whether the next scan has to read it again (`Fingerprint.is_racy`).
-        permissions: Who may read it; None if that is not known, or the disk has no modes.
+        fingerprint: The fingerprint of the local entry.
+        mtime_ns: The synced modification time. The disk, and therefore the fingerprint, may store
+            it with less precision.
+        content: Hash of a file, or target of a symlink in UTF-8. Empty for a directory.
+        chunks: The packed chunk list of a file. Empty if unknown.
+        base: The quoted ETag of this version alone. Empty for a directory.
+        version: ID of the version on the server. Empty for a directory.
+        is_racy: Whether the next scan must read the entry again (`Fingerprint.is_racy`).
+        permissions: The read permissions. None if unknown, or if the disk has no modes.
     """
 
     fingerprint: Fingerprint
@@ -198,7 +198,7 @@ class Agreed(msgspec.Struct, frozen=True):
 
     @property
     def state(self) -> State:
-        """For `core.reconcile`."""
+        """The state that `core.reconcile` compares."""
         look = self.fingerprint
         return state(look.kind, self.content, self.mtime_ns, executable=look.executable)
 
@@ -224,21 +224,21 @@ class Copy(msgspec.Struct, frozen=True):
 
     @property
     def is_announced(self) -> bool:
-        """Whether it was about to be written, and it is not known whether it was."""
+        """Whether the copy was recorded before being written, and may not exist yet."""
         return self.fingerprint == NOWHERE
 
 
 class Found(msgspec.Struct, frozen=True):
-    """A path that is not as agreed.
+    """A local path that differs from its synced state.
 
     Attributes:
-        fingerprint: How it looks now; None when it is gone.
-        was: What was agreed; None for a new path.
-        copy: The conflict copy that was at the path, if it was one.
-        is_racy: Whether the state recorded of it has to be `Agreed.is_racy`.
-        is_unread: Whether the file certainly has another content than agreed, and is read only
-            when it is sent.
-        was_asked_for: Of a path that is gone: whether the disk was asked for its very name.
+        fingerprint: The current fingerprint, or None if the path was deleted.
+        synced: The synced state, or None for a new path.
+        copy: The conflict copy that was recorded at this path, if any.
+        is_racy: Whether the synced state must be recorded with `SyncedState.is_racy`.
+        is_unread: Whether the content certainly differs from the synced state, so that the file is
+            not read until it is uploaded.
+        was_looked_up: For a deleted path, whether its exact name was looked up on disk.
         has_new_mode: Whether the read permissions of a file were changed.
     """
 
@@ -255,17 +255,17 @@ class Found(msgspec.Struct, frozen=True):
 
     @property
     def mtime_ns(self) -> int:
-        """When the content changed; the agreed time, unless the disk shows another one."""
+        """The modification time: the synced one, unless the time on disk has changed."""
         if self.fingerprint is None or self.fingerprint.kind is Kind.DIRECTORY:
             return 0
         if self.was and self.was.fingerprint.mtime_ns == self.fingerprint.mtime_ns:
-            # The disk may store times less exactly than both sides agreed on.
+            # The disk may store times with less precision than the synced state.
             return self.was.mtime_ns
         return self.fingerprint.mtime_ns
 
     @property
     def state(self) -> State | None:
-        """For `core.reconcile`."""
+        """The state that `core.reconcile` compares."""
         look = self.fingerprint
         content = self.target.encode() if self.content is None else self.content.hash
         return look and state(look.kind, content, self.mtime_ns, executable=look.executable)
@@ -299,7 +299,7 @@ def join(folder: str, name: str) -> str:
 
 
 def ways(path: str) -> Iterator[str]:
-    """Yield a path and the folders above it, nearest first, without the top folder."""
+    """Yield a path and its parent directories, nearest first, excluding the root."""
     while path:
         yield path
         path = parent(path)

@@ -1,12 +1,12 @@
 """The options of a folder sync.
 
-`DeleteLimit` protects against mass deletion: it is what a pass may delete on either side. A pass
-that would delete more stops before it has changed anything.
+`DeleteLimit` protects against mass deletion by limiting how much a pass may delete on either side.
+A pass that would delete more stops before it changes anything.
 
-    text     means
-    ----     -----
-    50%      half of what both sides last agreed on; the default
-    100      a hundred paths
+    text     meaning
+    ----     -------
+    50%      half of the synced paths (the default)
+    100      100 paths
     100%     no limit
 """
 
@@ -20,14 +20,14 @@ from aeorsync.core.reconcile import Direction
 from aeorsync.errors import BadRequestError
 
 FEW: Final = 10
-"""Every limit in percent but 0% allows so many deletions: small folders change all the time."""
+"""Deletions that every percentage limit except 0% allows, since small folders change often."""
 _LIMIT: Final = re.compile(r"(\d{1,9})(%?)\Z", re.ASCII)
 _ALL: Final = 100
 _HALF: Final = 50
 
 
 class DeleteLimit(msgspec.Struct, frozen=True):
-    """How much a pass may delete on one side: so many paths, or percent of the agreed ones."""
+    """The maximum that a pass may delete on one side, as a count or a percentage of paths."""
 
     number: int = _HALF
     is_percent: bool = True
@@ -85,19 +85,19 @@ class RestorePass(msgspec.Struct, frozen=True):
 
 
 class Options(msgspec.Struct, frozen=True, kw_only=True):
-    """What the user chose.
+    """The user's options for a synced folder.
 
     Attributes:
-        include: Patterns in gitignore syntax; if there are any, only what matches takes part.
-        exclude: Patterns in gitignore syntax of what takes no part, besides `.aeorsyncignore`.
-        delete_local: Whether a path that is deleted on the server is deleted here.
-        delete_remote: Whether a path that is deleted here is deleted on the server.
-        agreed: Files that a single run may delete or replace beyond `max_delete`; if there is one
-            more, all of them count again.
-        dry_run: Whether to report what would be done, and change nothing.
-        rescan_s: While watching, seconds between scans of the whole folder.
-        debounce_s: While watching, seconds for which a burst of local changes is collected.
-        restore: Restricts the passes to a step of a restore; None for an ordinary sync.
+        include: Patterns in gitignore syntax. If any are given, only matching paths are synced.
+        exclude: Patterns in gitignore syntax for paths to ignore, besides `.aeorsyncignore`.
+        delete_local: Whether remote deletions are applied to the local folder.
+        delete_remote: Whether local deletions are applied to the server.
+        confirmed_paths: Files that a single run may delete or replace beyond `max_delete`. If any
+            other file is affected, all of them count toward the limit again.
+        dry_run: Whether to report what would be done without changing anything.
+        rescan_s: While watching, the seconds between full scans.
+        debounce_s: While watching, the seconds for which a burst of local changes is collected.
+        restore: Restricts the passes to one step of a restore. None for an ordinary sync.
     """
 
     direction: Direction = Direction.BOTH

@@ -1,8 +1,8 @@
-"""Tells a change of read permissions from a copy that differs only because of a local umask.
+"""Distinguishes a change of read permissions from a difference caused by the local umask.
 
-For each agreed file and directory the client records two sets of closed bits (`core.modes`): those
-that all clients *share*, and those that the *local* copy had at that time. Only what has changed
-in the local bits since then is applied to the shared ones:
+For each synced file and directory the client records two sets of restricted mode bits
+(`core.modes`): the bits that all clients *share*, and the bits that the *local* copy had at that
+time. Only later changes to the local bits are applied to the shared bits:
 
     shared   local then   local now   uploaded
     ------   ----------   ---------   --------
@@ -11,11 +11,11 @@ in the local bits since then is applied to the shared ones:
     600      600          644         644        chmod 644
     nothing is recorded   600         600        a new file
 
-Only a chmod opens a file. If a program has replaced the file by a new one, as git does, the mode
-of that one can close the shared file but not open it.
+Only a chmod grants access. If a program replaces a file with a new one, as git does, the new
+file's mode can restrict the shared permissions but cannot widen them.
 
-A download closes the local copy as far as the server says. It opens the copy only if someone has
-opened the shared file, and no further than the umask allows.
+A download restricts the local copy as much as the server's version is restricted. It widens access
+only if someone has widened the shared permissions, and never beyond the umask.
 """
 
 import msgspec
@@ -24,33 +24,34 @@ from aeorsync.core.modes import closed_by
 
 
 class Permissions(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The closed bits of an agreed file or directory.
+    """The restricted mode bits of a synced file or directory.
 
     Attributes:
-        shared: Those on the server.
-        local: Those on the disk. Until `confirmed`, None stands for those of a new copy.
+        shared: The restricted bits on the server.
+        local: The restricted bits on disk. Until `confirmed`, None means those of a new copy.
     """
 
     shared: int
     local: int | None = None
 
     def is_changed(self, mode: int) -> bool:
-        """Whether the local copy, which has ``mode`` now, was opened or closed since."""
+        """Whether the current ``mode`` of the local copy differs from the recorded permissions."""
         return self.local is not None and closed_by(mode) != self.local
 
     def confirmed(self, mode: int, allowed: int) -> "Permissions":
-        """Return them as they are recorded for a copy that has ``mode`` on the disk.
+        """Return the permissions to record for a local copy that has ``mode``.
 
-        ``allowed`` are the bits that the umask lets new files have. A bit that the disk did not
-        close is not recorded, or it would later seem opened. Nor is one that only the user has
-        closed, so that this change is still uploaded.
+        ``allowed`` are the bits that the umask permits for new files. A restriction that the disk
+        did not apply is not recorded, because it would later appear to have been lifted. A
+        restriction that only the user applied is not recorded either, so that it is still
+        uploaded.
         """
         expected = self.shared | (closed_by(allowed) if self.local is None else self.local)
         return Permissions(self.shared, expected & closed_by(mode))
 
 
 def after_upload(was: Permissions | None, mode: int) -> Permissions:
-    """Return the permissions that are agreed once a copy with ``mode`` is uploaded."""
+    """Return the synced permissions after a copy with ``mode`` is uploaded."""
     now = closed_by(mode)
     if was is None or was.local is None:
         return Permissions(now, now)
@@ -59,7 +60,7 @@ def after_upload(was: Permissions | None, mode: int) -> Permissions:
 
 
 def after_download(was: Permissions | None, closed: int, *, is_exact: bool) -> Permissions:
-    """Return the permissions that are agreed once a version with these bits is downloaded."""
+    """Return the synced permissions after a version with these bits is downloaded."""
     if was is None:
         return Permissions(closed)
     return Permissions(closed if is_exact else closed | was.shared, was.local)

@@ -1,12 +1,12 @@
-"""The server as a folder client knows it: the calls that it needs, and what these report.
+"""The server interface that a folder client needs, and the remote state that it reports.
 
-The ledger stores a report until it is applied:
+The ledger stores each remote change until it is applied:
 
-    page of /sync/diff  ->  {path: RemoteState, or None for deleted}  ->  pending rows  ->  agreed
+    page of /sync/diff  ->  {path: RemoteState, or None if deleted}  ->  pending  ->  synced
 
-Every page is stored before its cursor is, so a pass that breaks off never has to ask again. What
-cannot be applied now (a name that the disk cannot hold, an excluded direction, a full disk) waits
-and is not forgotten. Paths are relative to the folder (`folder.model.local`).
+Every page is stored before its cursor, so an interrupted pass never has to request it again. A
+change that cannot be applied now (an invalid name, an excluded direction, a full disk) stays
+pending. Paths are relative to the synced folder (`folder.model.local`).
 """
 
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Mapping, Sequence
@@ -40,7 +40,7 @@ _KINDS: Final = {"file": Kind.FILE, "symlink": Kind.SYMLINK, "directory": Kind.D
 
 
 class Server(Protocol):
-    """The calls to the server; all raise `AeorError`."""
+    """The server API that a sync uses. Every method can raise `AeorError`."""
 
     async def diff(
         self,
@@ -55,7 +55,7 @@ class Server(Protocol):
         """Return the names of the cluster, and how chunks are named."""
 
     async def seen(self, versions: Mapping[str, Held]) -> SeenReply:
-        """Return what became of some versions, by their paths on the server."""
+        """Return the current status of the given versions, by server path."""
 
     async def deletions(
         self, versions: Mapping[str, Held], *, confirm: bool = False
@@ -78,16 +78,16 @@ class Server(Protocol):
         volatile: bool = False,
         coming: int = 0,
     ) -> None:
-        """Store chunks, durably at once or when they are committed."""
+        """Store chunks, either durably now or when they are committed."""
 
     async def knows_deltas(self) -> bool:
-        """Return whether the server can make chunks from others."""
+        """Return whether the server can build chunks from deltas."""
 
     async def parts(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
         """Return the parts of some chunks, by id, without those that the server cannot give."""
 
     async def send_recipes(self, recipes: Sequence[Delta]) -> set[bytes]:
-        """Have the server make chunks from others; return those that have to be sent whole."""
+        """Have the server build chunks from deltas. Return the IDs that must be sent whole."""
 
     async def commit(
         self,
@@ -103,17 +103,17 @@ class Server(Protocol):
     def chunks(
         self, ids: Sequence[bytes], bases: Bases | None = None, *, checked: bool = False
     ) -> AsyncIterator[Chunk | Delta]:
-        """Yield chunks; those that the server cannot give are left out.
+        """Yield chunks, omitting those that the server cannot provide.
 
-        For a chunk that ``bases`` names similar chunks for, which are here, a delta may come.
-        With ``checked``, the server replaces damaged ones from other nodes before.
+        If ``bases`` lists similar local chunks for a chunk, the server may send a delta instead.
+        With ``checked``, the server first replaces damaged chunks from other nodes.
         """
 
     async def resolve(self, path: str, pick: str, if_match: str | None = None) -> object:
-        """Settle a conflict, if it still has the ETag given: the version with this id stays."""
+        """Resolve a conflict in favor of version ``pick``, if the path still has this ETag."""
 
-    async def give_up(self, path: str, version: str) -> Any:  # noqa: ANN401  # not looked at
-        """Give up one version of a path in conflict."""
+    async def give_up(self, path: str, version: str) -> Any:  # noqa: ANN401  # unused
+        """Discard one version of a conflicted path."""
 
     def events(
         self, kinds: Iterable[str] = (), prefix: str | None = None, last_id: str | None = None
@@ -122,7 +122,7 @@ class Server(Protocol):
 
 
 class Loser(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A version in conflict with the one that readers see; see `wire.sync.Loser`."""
+    """A version that conflicts with the visible version. See `wire.sync.Loser`."""
 
     version: str
     etag: str
@@ -143,17 +143,17 @@ class Loser(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """What the server shows at a path.
+    """The state of a path on the server.
 
     Attributes:
         kind: A `Kind`, as an int.
-        content: Hash of a file; target of a symlink in UTF-8; empty for a folder.
-        base: ETag that covers just this version; empty for a folder.
-        version: Id of this version; empty for a folder.
-        losers: The versions in conflict with it.
-        closed: Which users may not use it (`core.modes`).
-        etag: ETag that covers all versions; only in a conflict.
-        is_reopened: Whether someone changed its mode to let all users read it.
+        content: Hash of a file, or target of a symlink in UTF-8. Empty for a directory.
+        base: The ETag of this version alone. Empty for a directory.
+        version: ID of this version. Empty for a directory.
+        losers: The versions that conflict with this one.
+        closed: The restricted mode bits (`core.modes`).
+        etag: The ETag of all versions together. Only set in a conflict.
+        is_reopened: Whether someone changed the mode to let all users read the file.
     """
 
     kind: int
@@ -171,21 +171,21 @@ class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def state(self) -> State:
-        """For `core.reconcile`."""
+        """The state that `core.reconcile` compares."""
         return local.state(self.kind, self.content, self.mtime_ns, executable=self.executable)
 
     def agreed(self, here: Fingerprint, content: Content | None) -> Agreed:
-        """Return the agreed state, given how the disk has it, and the content if it was read."""
+        """Return the synced state, given the local fingerprint and the content if it was read."""
         chunks = b"" if content is None else content.chunks
         agreed = Agreed(here, self.mtime_ns, self.content, chunks, self.base, self.version)
         return replace(agreed, permissions=self.permissions(None))
 
     def permissions(self, was: Agreed | None) -> Permissions | None:
-        """Return the permissions that are agreed once it replaces ``was``; None for a symlink."""
+        """Return the synced permissions once this replaces ``synced``. None for a symlink."""
         if self.kind == Kind.SYMLINK:
             return None
         before = was.permissions if was is not None and was.kind == self.kind else None
-        # The writer of one side of a conflict may not have seen that the file was closed.
+        # The writer of one side of a conflict may not have known that the file was restricted.
         is_exact = (self.is_reopened or self.closed != 0) and not self.losers
         return after_download(before, self.closed, is_exact=is_exact)
 
@@ -214,7 +214,7 @@ class Scope(NamedTuple):
 
     @property
     def globs(self) -> list[str] | None:
-        """The patterns to ask the server for; None for everything."""
+        """The glob patterns to request from the server, or None for all paths."""
         if not self.prefix:
             return None
         escaped = literal(self.prefix)
@@ -236,10 +236,10 @@ def decode(row: bytes) -> RemoteState | None:
 
 
 def read_page(page: sync.DiffReply, scope: Scope) -> dict[str, RemoteState | None]:
-    """Return what a page reports about paths in the scope.
+    """Return the remote changes in a diff page that lie within the scope.
 
     Raises:
-        BadRequestError: No server of ours reports that, or the scope is not a folder.
+        BadRequestError: The page is invalid, or the scope is not a directory.
     """
     found: dict[str, RemoteState | None] = {}
     changes = page.changes
@@ -313,7 +313,7 @@ def _mtime(change: sync.FileAdded | sync.LinkAdded) -> int:
 
 
 def _whole(number: int, least: int = 0) -> int:
-    """Return a number of the server, if a disk and a database can hold it."""
+    """Return a number from the server after checking that it fits on disk and in the ledger."""
     if not least <= number < MAX_SIZE:
         raise BadRequestError("the server tells of a size or a time that cannot be")
     return number

@@ -1,11 +1,6 @@
-"""The steps of a plan, as values.
+"""The steps of a sync plan.
 
-    take     download                                give     upload
-    remove   delete in the folder                    drop     delete on the server
-    settle   both sides are equal: record that       show     bring conflict copies up to date
-    edits    a copy was edited, which makes a new version, or deleted, which gives its version up
-
-`folder.plan` decides the steps; `download`, `upload` and `conflicts` carry them out.
+`folder.plan` chooses the steps. `download`, `upload` and `conflicts` execute them.
 """
 
 from collections.abc import Container, Mapping
@@ -22,12 +17,12 @@ from aeorsync.folder.model.remote import Loser, RemoteState
 
 
 class Download(NamedTuple):
-    """Download what the server has.
+    """Download the remote version of a path.
 
     Attributes:
-        here: What is there now, and is replaced.
-        was: What was agreed.
-        held: Content of the file that is there now.
+        fingerprint: The local entry that will be replaced.
+        synced: The synced state.
+        local_content: The content of the local file that will be replaced.
     """
 
     path: str
@@ -38,32 +33,32 @@ class Download(NamedTuple):
 
     @property
     def is_held(self) -> bool:
-        """Whether the file here has the right bytes already."""
+        """Whether the local file already has the content of the remote version."""
         return self.held is not None and self.held.hash == self.told.content
 
     @property
     def opened(self) -> int:
-        """The read permission bits that someone has added since the agreed state."""
+        """The read permission bits that were granted since the path was last synced."""
         return opened_bits(
             self.was.permissions if self.was else None, self.told.permissions(self.was)
         )
 
 
 class Upload(NamedTuple):
-    """Upload what the folder has.
+    """Upload the local version of a path.
 
     Attributes:
         base: ETag of the version that the change is based on, as in `wire.blobs`.
-        was: What was agreed.
+        synced: The synced state.
         is_conflict: Whether the server will have two versions.
-        is_unread: Whether ``content`` is not known yet, and has to be read.
-        is_shy: Whether the server refuses the commit, rather than keep both versions, if it has
-            one that the change is not based on.
-        media_type: Media type of a file; None to let the server guess.
-        shown: Of something that was never agreed on: what readers see on the server, and go on
-            seeing. Who has not seen a version does not replace it, not even in sight.
+        is_unread: Whether ``content`` is unknown and still has to be read.
+        fails_on_conflict: Whether the server rejects the commit, instead of keeping both versions,
+            if it has a version that the change is not based on.
+        media_type: Media type of a file, or None to let the server guess.
+        visible_version: For a path that was never synced, the remote version that stays visible. A
+            client that has not seen a version must not replace or hide it.
         has_new_mode: Whether the read permissions of a file were changed.
-        permissions: The permissions that are agreed after the upload; see `with_mode`.
+        permissions: The synced permissions after the upload. See `with_mode`.
     """
 
     path: str
@@ -83,10 +78,10 @@ class Upload(NamedTuple):
     def with_mode(
         self, mode: int | None, source: Agreed | None = None, *, is_replaced: bool = False
     ) -> "Upload":
-        """Return it with the mode on the disk, if that has modes.
+        """Return this step with permissions derived from the local mode, if the disk has modes.
 
-        ``source`` is what was agreed about the entry under another name. A file that
-        ``is_replaced`` by another one has its mode from a program, so it opens nothing.
+        ``source`` is the synced state of the entry under its previous name. A file that
+        ``is_replaced`` got its mode from a program, so that mode never widens access.
         """
         if mode is None or self.here.kind is Kind.SYMLINK:
             return self
@@ -99,21 +94,21 @@ class Upload(NamedTuple):
 
     @property
     def was_closed(self) -> bool:
-        """Whether it replaces a file that was closed to some users."""
+        """Whether the upload replaces a file that some users were not allowed to read."""
         was = self.was
         return bool(was and was.kind is Kind.FILE and was.permissions and was.permissions.shared)
 
     def closed(self, mode: int) -> int:
-        """Return the closed bits for the server, given the mode on the disk."""
+        """Return the restricted mode bits to send to the server, given the local mode."""
         return closed_by(mode) if self.permissions is None else self.permissions.shared
 
     @property
     def opens(self) -> bool:
-        """Whether it lets users read the file who could not before."""
+        """Whether the upload lets additional users read the file."""
         return opened_bits(self.was.permissions if self.was else None, self.permissions) != 0
 
     def having(self, content: Content | None) -> "Upload":
-        """Return it with the content that was read meanwhile, if any was."""
+        """Return this step with the content that has been read, if any."""
         return self if content is None else self._replace(content=content, is_unread=False)
 
 
@@ -150,7 +145,7 @@ class EditCopy(NamedTuple):
 
 
 class Sent(msgspec.Struct, frozen=True, array_like=True):
-    """What is agreed about a path if a commit is done; see `local.Agreed`."""
+    """The state to record for a path if its commit succeeds. See `local.SyncedState`."""
 
     path: str
     look: tuple[int, int, int, int, int, bool] | None
@@ -161,9 +156,9 @@ class Sent(msgspec.Struct, frozen=True, array_like=True):
     permissions: Permissions | None = None
 
     def agreed(self, base: str, version: str, *, is_racy: bool = True) -> Agreed | None:
-        """Return the agreed state with the server's ETag and version; None for a deletion.
+        """Return the synced state with the server's ETag and version, or None for a deletion.
 
-        With ``is_racy`` the file may have changed since, and is read again.
+        With ``is_racy`` the file may have changed since, so the next scan reads it again.
         """
         if self.look is None:
             return None
@@ -180,7 +175,7 @@ class Sent(msgspec.Struct, frozen=True, array_like=True):
         )
 
     def is_shown_as(self, told: RemoteState | Loser) -> bool:
-        """Whether a version of the server is the one that was sent."""
+        """Whether a remote version is the version that was uploaded."""
         if self.look is None or self.look[0] != told.kind or told.kind == Kind.DIRECTORY:
             return False
         ours = self.content, self.mtime_ns, self.look[5]
@@ -188,10 +183,14 @@ class Sent(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Plan(msgspec.Struct):
-    """All steps of a pass; see the top of this module.
+    """All steps of a sync pass.
 
     Attributes:
-        settle: What is agreed at some paths from now on; None for nothing.
+        state_updates: New synced states of paths that are already equal on both sides. None
+            removes the synced state.
+        conflict_updates: Paths whose conflict copies must be brought up to date.
+        copy_edits: Conflict copies that were edited, which creates a new version, or deleted,
+            which discards their version.
     """
 
     take: list[Download] = msgspec.field(default_factory=list)
@@ -207,7 +206,7 @@ class Plan(msgspec.Struct):
         """Return the deletions whose content is uploaded at another path, by that path."""
         gone: dict[bytes, list[DeleteRemote]] = {}
         for drop in reversed(self.drop):
-            # Empty files all have the same content, so they tell nothing.
+            # All empty files have the same content, so they do not identify a move.
             if drop.kind is Kind.FILE and drop.was.fingerprint.size:
                 gone.setdefault(drop.was.content, []).append(drop)
         found: dict[str, DeleteRemote] = {}
@@ -218,7 +217,7 @@ class Plan(msgspec.Struct):
         return found
 
     def move_sources(self, moves: Mapping[str, DeleteRemote]) -> dict[str, Agreed]:
-        """Return what was agreed about moved files and their directories, by the new paths."""
+        """Return the synced states of moved files and their directories, by new path."""
         dropped = {drop.path: drop.was for drop in self.drop} if moves else {}
         sources: dict[str, Agreed] = {}
         for path, drop in moves.items():
