@@ -354,7 +354,7 @@ async def push_edits(
     """Send edits and deletions of conflict copies to the server, if the options allow it."""
     for edit in edits:
         if not (deletes if edit.found.fingerprint is None else pushes):
-            text = "this conflict copy was changed here, and changes here do not travel"
+            text = "this conflict copy was changed locally, but local changes are not uploaded"
             work.trouble(edit.found.path, Why.LOCAL_CHANGE, text)
             continue
         try:
@@ -409,7 +409,7 @@ async def _edit(work: PassContext, edit: EditCopy) -> None:
     found = edit.found
     here = found.fingerprint
     if here is None or here.kind is not Kind.FILE or found.content is None:
-        text = "a conflict copy has to be a file; make it one again, or delete it"
+        text = "a conflict copy has to be a regular file; replace it with a file, or delete it"
         work.trouble(found.path, Why.CLASH, text)
         return
     give = Upload(found.path, here, found.content, "", edit.copy.etag, None)

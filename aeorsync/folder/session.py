@@ -402,7 +402,9 @@ class FolderSync:
 
     def _make_pair(self, ledger: Ledger) -> Pair:
         if self._private is None and ledger.is_private:
-            raise OtherFolderError("this folder is private, and its key is lost. Nothing was sent")
+            raise OtherFolderError(
+                "this folder is private, but its key is missing. Nothing was sent"
+            )
         if self._private is not None and not ledger.is_private:
             ledger.make_private()
         name = f"{self.root.resolve()}\0{self.remote_path}\0{self.ledger.name}"

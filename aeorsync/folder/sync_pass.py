@@ -201,7 +201,7 @@ class Pass:
         for path in again:
             tries[path] = tries.get(path, 0) + 1
             if self._work.is_restless(path):
-                text = "it is being changed or used by a program; it is looked at again"
+                text = "it is being changed or used by a program; it will be checked again"
                 self._work.trouble(path, Why.CHANGING, text)
 
     async def _run(self) -> None:
@@ -416,7 +416,7 @@ class Pass:
             ledger.journal.deletions = renewal.deletions(self._options)
         pair.is_behind = age is not Age.SAME
         if pair.is_behind:
-            text = f"{age.value}: both sides are compared anew"
+            text = f"{age.value}: both sides will be compared again"
             self._work.report(Noted("", text))
 
     def _takes_other_part(self, founds: dict[str, Found]) -> bool:

@@ -37,7 +37,7 @@ class DeleteLimit(msgspec.Struct, frozen=True):
         """Read a limit that the user wrote."""
         found = _LIMIT.match(text.strip())
         if found is None or (found[2] and int(found[1]) > _ALL):
-            raise BadRequestError(f"{text!r} is no limit: write a number, or a percentage")
+            raise BadRequestError(f"{text!r} is not a valid limit: use a number or a percentage")
         return cls(int(found[1]), bool(found[2]))
 
     @property

@@ -277,7 +277,7 @@ def state_of(entry: sync.FileAdded | sync.LinkAdded) -> RemoteState:
 
 def _file(file: sync.FileAdded) -> RemoteState:
     if file.content_hash is None or file.version is None:
-        raise BadRequestError("the server tells of files without their hashes: it is too old")
+        raise BadRequestError("the server is too old: it lists files without their hashes")
     return RemoteState(
         Kind.FILE,
         _hash(file.content_hash),
@@ -315,14 +315,14 @@ def _mtime(change: sync.FileAdded | sync.LinkAdded) -> int:
 def _whole(number: int, least: int = 0) -> int:
     """Return a number from the server after checking that it fits on disk and in the ledger."""
     if not least <= number < MAX_SIZE:
-        raise BadRequestError("the server tells of a size or a time that cannot be")
+        raise BadRequestError("the server reported a size or time that is out of range")
     return number
 
 
 def _loser(loser: sync.Loser) -> Loser:
     kind = _KINDS.get(loser.kind)
     if kind is None:
-        raise BadRequestError(f"the server tells of a {loser.kind}, which is nothing we know")
+        raise BadRequestError(f"the server reported an unknown kind of entry: {loser.kind}")
     is_link = kind is Kind.SYMLINK
     return Loser(
         loser.version,
@@ -349,9 +349,9 @@ def _join(hashes: list[str]) -> bytes:
     try:
         joined = bytes.fromhex("".join(hashes))
     except ValueError as error:
-        raise BadRequestError("the server tells of chunks by no hashes") from error
+        raise BadRequestError("the server reported invalid chunk hashes") from error
     if len(joined) != HASH_SIZE * len(hashes):
-        raise BadRequestError("the server tells of chunks by hashes of a wrong length")
+        raise BadRequestError("the server reported chunk hashes of the wrong length")
     return joined
 
 
