@@ -60,10 +60,10 @@ class Fingerprint(NamedTuple):
     executable: bool = False
 
     @classmethod
-    def of(cls, found: os.stat_result) -> "Fingerprint | None":
+    def of(cls, stat_result: os.stat_result) -> "Fingerprint | None":
         """Return the fingerprint for the result of a `stat`; None for a pipe, socket or device."""
         return cls.of_look(
-            found.st_mode, found.st_size, found.st_mtime_ns, found.st_ctime_ns, found.st_ino
+            stat_result.st_mode, stat_result.st_size, stat_result.st_mtime_ns, stat_result.st_ctime_ns, stat_result.st_ino
         )
 
     @classmethod
@@ -199,8 +199,8 @@ class Agreed(msgspec.Struct, frozen=True):
     @property
     def state(self) -> State:
         """The state that `core.reconcile` compares."""
-        look = self.fingerprint
-        return state(look.kind, self.content, self.mtime_ns, executable=look.executable)
+        fingerprint = self.fingerprint
+        return state(fingerprint.kind, self.content, self.mtime_ns, executable=fingerprint.executable)
 
 
 class Copy(msgspec.Struct, frozen=True):
@@ -266,14 +266,14 @@ class Found(msgspec.Struct, frozen=True):
     @property
     def state(self) -> State | None:
         """The state that `core.reconcile` compares."""
-        look = self.fingerprint
+        fingerprint = self.fingerprint
         content = self.target.encode() if self.content is None else self.content.hash
-        return look and state(look.kind, content, self.mtime_ns, executable=look.executable)
+        return fingerprint and state(fingerprint.kind, content, self.mtime_ns, executable=fingerprint.executable)
 
 
-def inode(found: os.stat_result) -> int:
+def inode(stat_result: os.stat_result) -> int:
     """Return the inode number as the ledger can hold it."""
-    return found.st_ino & _LARGEST
+    return stat_result.st_ino & _LARGEST
 
 
 def printable(path: str) -> str:
