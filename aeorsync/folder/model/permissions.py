@@ -50,22 +50,22 @@ class Permissions(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return Permissions(self.shared, expected & closed_by(mode))
 
 
-def after_upload(was: Permissions | None, mode: int) -> Permissions:
+def after_upload(previous: Permissions | None, mode: int) -> Permissions:
     """Return the synced permissions after a copy with ``mode`` is uploaded."""
     now = closed_by(mode)
-    if was is None or was.local is None:
+    if previous is None or previous.local is None:
         return Permissions(now, now)
-    closed, opened = now & ~was.local, was.local & ~now
-    return Permissions((was.shared | closed) & ~opened, now)
+    closed, opened = now & ~previous.local, previous.local & ~now
+    return Permissions((previous.shared | closed) & ~opened, now)
 
 
-def after_download(was: Permissions | None, closed: int, *, is_exact: bool) -> Permissions:
+def after_download(previous: Permissions | None, closed: int, *, is_exact: bool) -> Permissions:
     """Return the synced permissions after a version with these bits is downloaded."""
-    if was is None:
+    if previous is None:
         return Permissions(closed)
-    return Permissions(closed if is_exact else closed | was.shared, was.local)
+    return Permissions(closed if is_exact else closed | previous.shared, previous.local)
 
 
-def opened_bits(was: Permissions | None, now: Permissions | None) -> int:
+def opened_bits(previous: Permissions | None, now: Permissions | None) -> int:
     """Return the read bits that the shared file has gained."""
-    return 0 if was is None or now is None else was.shared & ~now.shared
+    return 0 if previous is None or now is None else previous.shared & ~now.shared
