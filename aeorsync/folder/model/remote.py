@@ -137,9 +137,9 @@ class Loser(msgspec.Struct, frozen=True, array_like=True, gc=False):
     updated: int
     closed: int = 0
 
-    def copy(self, path: str, look: Fingerprint) -> Copy:
+    def copy(self, path: str, fingerprint: Fingerprint) -> Copy:
         """Return it as a conflict copy of a path."""
-        return Copy(path, self.version, self.etag, self.content, look)
+        return Copy(path, self.version, self.etag, self.content, fingerprint)
 
 
 class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -174,17 +174,17 @@ class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
         """The state that `core.reconcile` compares."""
         return local.state(self.kind, self.content, self.mtime_ns, executable=self.executable)
 
-    def agreed(self, here: Fingerprint, content: Content | None) -> Agreed:
+    def agreed(self, fingerprint: Fingerprint, content: Content | None) -> Agreed:
         """Return the synced state, given the local fingerprint and the content if it was read."""
         chunks = b"" if content is None else content.chunks
-        agreed = Agreed(here, self.mtime_ns, self.content, chunks, self.base, self.version)
+        agreed = Agreed(fingerprint, self.mtime_ns, self.content, chunks, self.base, self.version)
         return replace(agreed, permissions=self.permissions(None))
 
-    def permissions(self, was: Agreed | None) -> Permissions | None:
+    def permissions(self, synced: Agreed | None) -> Permissions | None:
         """Return the synced permissions once this replaces ``synced``. None for a symlink."""
         if self.kind == Kind.SYMLINK:
             return None
-        before = was.permissions if was is not None and was.kind == self.kind else None
+        before = synced.permissions if synced is not None and synced.kind == self.kind else None
         # The writer of one side of a conflict may not have known that the file was restricted.
         is_exact = (self.is_reopened or self.closed != 0) and not self.losers
         return after_download(before, self.closed, is_exact=is_exact)
@@ -225,9 +225,9 @@ _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(RemoteState)
 
 
-def encode(told: RemoteState | None) -> bytes:
+def encode(remote_state: RemoteState | None) -> bytes:
     """Return the bytes of a row; empty for a deleted path."""
-    return b"" if told is None else _encoder.encode(told)
+    return b"" if remote_state is None else _encoder.encode(remote_state)
 
 
 def decode(row: bytes) -> RemoteState | None:
@@ -312,9 +312,9 @@ def _mtime(change: sync.FileAdded | sync.LinkAdded) -> int:
     return _whole(ms * NS_PER_MS if change.mtime_ns is None else change.mtime_ns, -MAX_SIZE)
 
 
-def _whole(number: int, least: int = 0) -> int:
+def _whole(number: int, minimum: int = 0) -> int:
     """Return a number from the server after checking that it fits on disk and in the ledger."""
-    if not least <= number < MAX_SIZE:
+    if not minimum <= number < MAX_SIZE:
         raise BadRequestError("the server reported a size or time that is out of range")
     return number
 
@@ -340,9 +340,9 @@ def _loser(loser: sync.Loser) -> Loser:
     )
 
 
-def _ids(some: sync.FileAdded | sync.Loser) -> bytes:
+def _ids(entry: sync.FileAdded | sync.Loser) -> bytes:
     """Return the chunk ids of a file, joined."""
-    return b"".join(parse_ids(some.chunk_ids)) or _join(some.chunk_hashes)
+    return b"".join(parse_ids(entry.chunk_ids)) or _join(entry.chunk_hashes)
 
 
 def _join(hashes: list[str]) -> bytes:
