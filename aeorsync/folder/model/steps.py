@@ -85,8 +85,8 @@ class Upload(NamedTuple):
         """
         if mode is None or self.here.kind is Kind.SYMLINK:
             return self
-        was = source or self.was
-        before = was.permissions if was is not None and was.kind is self.here.kind else None
+        synced = source or self.was
+        before = synced.permissions if synced is not None and synced.kind is self.here.kind else None
         after = after_upload(before, mode)
         if is_replaced and self.was is not None and self.was.permissions is not None:
             after = Permissions(after.shared | self.was.permissions.shared, after.local)
@@ -95,8 +95,8 @@ class Upload(NamedTuple):
     @property
     def was_closed(self) -> bool:
         """Whether the upload replaces a file that some users were not allowed to read."""
-        was = self.was
-        return bool(was and was.kind is Kind.FILE and was.permissions and was.permissions.shared)
+        synced = self.was
+        return bool(synced and synced.kind is Kind.FILE and synced.permissions and synced.permissions.shared)
 
     def closed(self, mode: int) -> int:
         """Return the restricted mode bits to send to the server, given the local mode."""
@@ -162,9 +162,9 @@ class Sent(msgspec.Struct, frozen=True, array_like=True):
         """
         if self.look is None:
             return None
-        look = Fingerprint(Kind(self.look[0]), *self.look[1:])
+        fingerprint = Fingerprint(Kind(self.look[0]), *self.look[1:])
         return Agreed(
-            look,
+            fingerprint,
             self.mtime_ns,
             self.content,
             self.chunks,
@@ -174,12 +174,12 @@ class Sent(msgspec.Struct, frozen=True, array_like=True):
             self.permissions,
         )
 
-    def is_shown_as(self, told: RemoteState | Loser) -> bool:
+    def is_shown_as(self, remote_state: RemoteState | Loser) -> bool:
         """Whether a remote version is the version that was uploaded."""
-        if self.look is None or self.look[0] != told.kind or told.kind == Kind.DIRECTORY:
+        if self.look is None or self.look[0] != remote_state.kind or remote_state.kind == Kind.DIRECTORY:
             return False
         ours = self.content, self.mtime_ns, self.look[5]
-        return ours == (told.content, told.mtime_ns, told.executable)
+        return ours == (remote_state.content, remote_state.mtime_ns, remote_state.executable)
 
 
 class Plan(msgspec.Struct):
@@ -205,23 +205,23 @@ class Plan(msgspec.Struct):
     def moves(self) -> dict[str, DeleteRemote]:
         """Return the deletions whose content is uploaded at another path, by that path."""
         gone: dict[bytes, list[DeleteRemote]] = {}
-        for drop in reversed(self.drop):
+        for delete in reversed(self.drop):
             # All empty files have the same content, so they do not identify a move.
-            if drop.kind is Kind.FILE and drop.was.fingerprint.size:
-                gone.setdefault(drop.was.content, []).append(drop)
+            if delete.kind is Kind.FILE and delete.was.fingerprint.size:
+                gone.setdefault(delete.was.content, []).append(delete)
         found: dict[str, DeleteRemote] = {}
-        for give in self.give if gone else ():
-            sources = None if give.was or not give.content else gone.get(give.content.hash)
+        for upload in self.give if gone else ():
+            sources = None if upload.was or not upload.content else gone.get(upload.content.hash)
             if sources:
-                found[give.path] = sources.pop()
+                found[upload.path] = sources.pop()
         return found
 
     def move_sources(self, moves: Mapping[str, DeleteRemote]) -> dict[str, Agreed]:
         """Return the synced states of moved files and their directories, by new path."""
-        dropped = {drop.path: drop.was for drop in self.drop} if moves else {}
+        dropped = {delete.path: delete.was for delete in self.drop} if moves else {}
         sources: dict[str, Agreed] = {}
-        for path, drop in moves.items():
-            for new, old in zip(ways(path), ways(drop.path), strict=False):
+        for path, delete in moves.items():
+            for new, old in zip(ways(path), ways(delete.path), strict=False):
                 if new in sources or old not in dropped:
                     break
                 sources[new] = dropped[old]
@@ -229,5 +229,5 @@ class Plan(msgspec.Struct):
 
     def unsent(self, moves: Container[str]) -> int:
         """Return the bytes of the files to send; moved files need not be sent."""
-        files = (give for give in self.give if give.here.kind is Kind.FILE)
-        return sum(give.here.size for give in files if give.path not in moves)
+        files = (upload for upload in self.give if upload.here.kind is Kind.FILE)
+        return sum(upload.here.size for upload in files if upload.path not in moves)
