@@ -188,10 +188,10 @@ class PassContext(msgspec.Struct):
         """Whether a path has been changing all the time for some seconds."""
         return self.tries.get(path, 0) >= MAX_TRIES
 
-    def trouble(self, path: str, why: Why, message: str) -> None:
+    def trouble(self, path: str, reason: Why, message: str) -> None:
         """Report a path that could not be synced."""
-        problem, before = Problem(path, why, message), self.stats.problems.get(path)
-        if why is Why.NOT_EMPTY and before is not None and before.why in _UNREAD:
+        problem, before = Problem(path, reason, message), self.stats.problems.get(path)
+        if reason is Why.NOT_EMPTY and before is not None and before.why in _UNREAD:
             return
         if len(self.stats.problems) < _MAX_PROBLEMS and before != problem:
             self.stats.problems[path] = problem
@@ -202,18 +202,18 @@ class PassContext(msgspec.Struct):
         for problem in problems:
             self.trouble(problem.path, problem.why, problem.message)
 
-    def seen(self, agreed: Agreed) -> Agreed:
+    def seen(self, synced: Agreed) -> Agreed:
         """Return the synced state, marked racy if the file changed just before the scan.
 
         The next scan reads a racy file again.
         """
-        if agreed.is_racy or not agreed.fingerprint.is_racy(self.began_ns):
-            return agreed
-        return replace(agreed, is_racy=True)
+        if synced.is_racy or not synced.fingerprint.is_racy(self.began_ns):
+            return synced
+        return replace(synced, is_racy=True)
 
-    def record_seen(self, settled: Mapping[str, Agreed | None]) -> None:
+    def record_seen(self, states: Mapping[str, Agreed | None]) -> None:
         """Record paths at which the scan found both sides equal. Blocking."""
-        self.record_agreed({path: one and self.seen(one) for path, one in settled.items()})
+        self.record_agreed({path: one and self.seen(one) for path, one in states.items()})
 
     def record_commit(
         self,
@@ -230,24 +230,24 @@ class PassContext(msgspec.Struct):
         uncertain, and the server will then report this commit too. For ``is_racy`` see
         `SentChange.to_synced_state`.
         """
-        journal, settled = self.ledger.journal, agreed_by(sent, reply, self.scope, is_racy=is_racy)
+        journal, states = self.ledger.journal, agreed_by(sent, reply, self.scope, is_racy=is_racy)
         # If a power failure undoes this, the next pass queries the result of the commit.
         with self.ledger.transaction(lasts=False):
-            made = self._made(sent, reply, settled) if cursor is None else {}
-            journal.made.update({path: made.get(path) for path in settled})
-            self.record_seen(settled)
+            made = self._made(sent, reply, states) if cursor is None else {}
+            journal.made.update({path: made.get(path) for path in states})
+            self.record_seen(states)
             journal.sent.remove([op])
             if cursor is not None:
                 journal.cursor = cursor
 
     def _made(
-        self, sent: Iterable[Sent], reply: CommitReply, settled: Mapping[str, Agreed | None]
+        self, sent: Iterable[Sent], reply: CommitReply, states: Mapping[str, Agreed | None]
     ) -> dict[str, ChangeKind]:
         """Return the changes of a commit that the server will report."""
         deleted = {self.scope.relative(one.path) for one in reply.deletes if one.version}
         noted, made = self.ledger.journal.made, dict[str, ChangeKind]()
         for row in sent:
-            now = settled[row.path]
+            now = states[row.path]
             if row.look is None or now is None:
                 # The server does not report a path that was created and deleted since the cursor.
                 if row.path in deleted and noted.get(row.path) is not ChangeKind.NEW:
@@ -261,31 +261,31 @@ class PassContext(msgspec.Struct):
                     made[row.path] = ChangeKind.EDITED
         return made
 
-    def record_agreed(self, settled: Mapping[str, Agreed | None]) -> None:
+    def record_agreed(self, states: Mapping[str, Agreed | None]) -> None:
         """Record new synced states in one transaction. Blocking.
 
         The transaction becomes durable with the next durable one. If a power failure undoes it,
         the next pass compares the contents and finds them equal.
         """
-        if not settled:
+        if not states:
             return
         confirm = self.root.confirm_permissions
-        settled = {path: one and confirm(path, one) for path, one in settled.items()}
+        states = {path: one and confirm(path, one) for path, one in states.items()}
         with self.ledger.transaction(lasts=False):
-            self.stats.solved.update(settled)
-            for path in self.stats.problems.keys() & settled.keys():
+            self.stats.solved.update(states)
+            for path in self.stats.problems.keys() & states.keys():
                 # The directory may be in sync while the problem concerns its local contents.
                 is_inside = self.stats.problems[path].why in {Why.UNREADABLE, Why.WITHHELD}
                 is_inside |= path in self.stats.unscanned
-                if not (is_inside and is_folder(settled[path])):
+                if not (is_inside and is_folder(states[path])):
                     del self.stats.problems[path]
             if self.ledger.has_pending():
-                self.ledger.clear_pending(settled.keys() - self.shows)
-            gone = [path for path, agreed in settled.items() if agreed is None]
+                self.ledger.clear_pending(states.keys() - self.shows)
+            gone = [path for path, synced in states.items() if synced is None]
             were = [(path, was) for path in gone if (was := self.ledger.agreed(path)) is not None]
             self.ledger.journal.tombstones.add(were, self.began_ns)
             self.ledger.forget(gone)
-            self.ledger.record(directory_ids.with_ids(self.root, self.ledger, settled))
+            self.ledger.record(directory_ids.with_ids(self.root, self.ledger, states))
 
 
 def agreed_by(
