@@ -205,40 +205,40 @@ class FolderSync:
 
     # A single run
 
-    async def _run(self, look: LookScope, report: Report) -> Outcome:
+    async def _run(self, scan_scope: LookScope, report: Report) -> Outcome:
         """Run passes until no work is left, and report them as one pass."""
         traffic, run = self._opened.traffic, _Run(self._clock.monotonic())
-        report(PassStarted(look.reason, look.paths is None))
-        following: LookScope | None = look
+        report(PassStarted(scan_scope.reason, scan_scope.paths is None))
+        following: LookScope | None = scan_scope
         passes, settling = 0, dict[str, float]()
         while following is not None:
-            rest = await self._pass(following, report, run)
+            remaining = await self._pass(following, report, run)
             passes += 1
-            following = await self._following(look, rest, passes)
-            if following is None and rest.is_all and not self.options.dry_run:
+            following = await self._following(scan_scope, remaining, passes)
+            if following is None and remaining.is_all and not self.options.dry_run:
                 run.stats.problems.setdefault("", _UNFINISHED)
                 report(_UNFINISHED)
-            settling |= rest.settling
+            settling |= remaining.settling
             if following is None and settling:
                 await asyncio.sleep(max(settling.values()))
-                following, passes = replace(look, paths=frozenset(settling), remote=True), 0
+                following, passes = replace(scan_scope, paths=frozenset(settling), remote=True), 0
                 settling.clear()
-            if following is None and not (rest.is_all or traffic.is_idle):
+            if following is None and not (remaining.is_all or traffic.is_idle):
                 await traffic.arrived()
-                following, passes = replace(look, paths=frozenset(), remote=True), 0
+                following, passes = replace(scan_scope, paths=frozenset(), remote=True), 0
         return await self._end(run, report)
 
-    async def _following(self, look: LookScope, rest: Rest, passes: int) -> LookScope | None:
+    async def _following(self, scan_scope: LookScope, remaining: Rest, passes: int) -> LookScope | None:
         """Return the scope of the next pass, or None if only large transfers are left."""
-        tries, has_news = self._opened.tries, rest.has_news
-        again = frozenset(path for path in rest.again if tries[path] < MAX_TRIES)
+        tries, has_news = self._opened.tries, remaining.has_news
+        again = frozenset(path for path in remaining.again if tries[path] < MAX_TRIES)
         if self.options.dry_run:
             # A dry run reports everything in one pass. Only paths that changed get a second.
             again, has_news = again if passes == 1 else frozenset(), False
         if again and passes > 1:
             await asyncio.sleep(_PATIENCE_S * min(passes - 1, MAX_TRIES))
-        if again or ((rest.is_all or has_news) and passes < MAX_TRIES):
-            return replace(look, paths=None if rest.is_all else again, remote=True)
+        if again or ((remaining.is_all or has_news) and passes < MAX_TRIES):
+            return replace(scan_scope, paths=None if remaining.is_all else again, remote=True)
         return None
 
     # While watching
@@ -252,45 +252,45 @@ class FolderSync:
                 if isinstance(event, PassEnded | Uploaded | Downloaded):
                     retry.succeeded()
 
-            look = LookScope()
+            scan_scope = LookScope()
             while True:
                 try:
-                    await self._pass_for(reasons, look, report)
+                    await self._pass_for(reasons, scan_scope, report)
                 except MassDeletionError as error:
                     report(PassEnded(Outcome(problems=(Problem("", Why.HELD, error.message),))))
                     await bridge.run(self._opened.ledger.journal.held.update, {"": False})
                     await self._released()
-                    look = LookScope()
+                    scan_scope = LookScope()
                     continue
                 except AeorError as error:
                     if not keeps_folder_open(error):
                         raise
                     seconds = retry.failed(error, is_listening=True)
-                    reasons.failed(look)
+                    reasons.failed(scan_scope)
                     meter.failed()
                     await retry.wait(seconds, partial(_until_news, reasons))
-                look = await self._next(reasons)
+                scan_scope = await self._next(reasons)
 
-    async def _pass_for(self, reasons: Reasons, look: LookScope, report: Report) -> None:
+    async def _pass_for(self, reasons: Reasons, scan_scope: LookScope, report: Report) -> None:
         """Run one pass and schedule its remaining work for later passes."""
         run = _Run(self._clock.monotonic(), reasons.urgency)
-        report(PassStarted(look.reason, look.paths is None))
-        rest = await self._pass(look, report, run)
+        report(PassStarted(scan_scope.reason, scan_scope.paths is None))
+        remaining = await self._pass(scan_scope, report, run)
         # Before the end is reported, so that no report says that nothing is left.
         is_much = len(run.stats.solved) >= MANY
-        reasons.ended(rest, self._opened.tries, _now(), is_much=is_much)
+        reasons.ended(remaining, self._opened.tries, _now(), is_much=is_much)
         outcome = await self._end(run, report)
-        reasons.refused(look, outcome.problems, _now())
+        reasons.refused(scan_scope, outcome.problems, _now())
 
     async def _next(self, reasons: Reasons) -> LookScope:
         """Wait for a trigger and return the scope of the next pass."""
         traffic = self._opened.traffic
-        while (look := reasons.next(_now(), has_arrived=traffic.has_arrived)) is None:
+        while (scan_scope := reasons.next(_now(), has_arrived=traffic.has_arrived)) is None:
             reasons.rung.clear()
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(reasons.next_at()):
                     await reasons.rung.wait()
-        return look
+        return scan_scope
 
     async def _hear_release(self, reasons: Reasons) -> None:
         """Request a full scan whenever the user releases held deletions or withheld paths."""
@@ -317,10 +317,10 @@ class FolderSync:
 
     # Passes
 
-    async def _pass(self, look: LookScope, report: Report, run: "_Run") -> Rest:
+    async def _pass(self, scan_scope: LookScope, report: Report, run: "_Run") -> Rest:
         if run.paths is not None:
-            run.paths = None if look.paths is None else run.paths | look.paths
-        return await Pass(self._opened, look, report, run.stats, run.urgency).run()
+            run.paths = None if scan_scope.paths is None else run.paths | scan_scope.paths
+        return await Pass(self._opened, scan_scope, report, run.stats, run.urgency).run()
 
     async def _end(self, run: "_Run", report: Report) -> Outcome:
         """Record and report the outcome of a run."""
@@ -456,20 +456,20 @@ class _Run(msgspec.Struct):
         if self.paths is None:
             return lambda _: True
         solved = set(map(local.printable, self.stats.solved))
-        looked = set(map(local.printable, self.paths))
+        scanned = set(map(local.printable, self.paths))
 
         def was_rechecked(path: str) -> bool:
             shown = local.printable(path)
-            return shown in solved or not looked.isdisjoint((shown, *local.ways(shown)))
+            return shown in solved or not scanned.isdisjoint((shown, *local.ways(shown)))
 
         return was_rechecked
 
-    def mended(self, troubled: set[str]) -> list[str]:
+    def mended(self, problem_paths: set[str]) -> list[str]:
         """Return the paths whose problems are gone, and update the set of problem paths."""
-        absent = sorted(troubled - self.stats.problems.keys())
+        absent = sorted(problem_paths - self.stats.problems.keys())
         mended = list(filter(self.rechecked(), absent)) if absent else []
-        troubled.difference_update(mended)
-        troubled.update(self.stats.problems)
+        problem_paths.difference_update(mended)
+        problem_paths.update(self.stats.problems)
         return mended
 
 
