@@ -139,10 +139,10 @@ class Pass:
     _last_scan: Scan
 
     def __init__(
-        self, pair: Pair, look: LookScope, report: Report, stats: PassStats, urgency: Urgency
+        self, pair: Pair, scan_scope: LookScope, report: Report, stats: PassStats, urgency: Urgency
     ) -> None:
         self._pair = pair
-        self._look = look
+        self._look = scan_scope
         self._work = PassContext(
             pair.root,
             pair.ledger,
@@ -176,7 +176,7 @@ class Pass:
 
         Raises the same errors as `FolderSync.run_once`.
         """
-        traffic, rest = self._pair.traffic, self._work.rest
+        traffic, remaining = self._pair.traffic, self._work.rest
         arrived = traffic.take()
         if self._look.paths is not None:
             self._look = replace(self._look, paths=self._look.paths | arrived)
@@ -186,12 +186,12 @@ class Pass:
             traffic.put_back(arrived)
             raise
         # A pass that requests a full pass has planned nothing, so finished transfers must wait.
-        left = arrived if rest.is_all else arrived.intersection(rest.left)
+        left = arrived if remaining.is_all else arrived.intersection(remaining.left)
         traffic.put_back(left)
         traffic.forget(arrived - left)
         self._count_tries()
-        rest.root_hash = await bridge.run(lambda: self._ledger.journal.cursor or "")
-        return rest
+        remaining.root_hash = await bridge.run(lambda: self._ledger.journal.cursor or "")
+        return remaining
 
     def _count_tries(self) -> None:
         """Report paths that keep changing."""
@@ -206,16 +206,16 @@ class Pass:
 
     async def _run(self) -> None:
         await bridge.run(self._prepare)
-        founds, newly = await self._look_at_both()
+        local_changes, new_remote_paths = await self._look_at_both()
         if self._pair.private is None:
             await places.require_not_converted(self._work)
-        if await bridge.run(self._takes_other_part, founds) or await bridge.run(
-            restoring.forget_missing, self._ledger, self._options.restore, founds.values()
+        if await bridge.run(self._takes_other_part, local_changes) or await bridge.run(
+            restoring.forget_missing, self._ledger, self._options.restore, local_changes.values()
         ):
             self._work.rest.is_all = True
             return
-        founds, waiting, answer = await self._ask_about(founds, newly)
-        plan = await bridge.run(self._plan, founds, waiting, answer)
+        local_changes, waiting, response = await self._ask_about(local_changes, new_remote_paths)
+        plan = await bridge.run(self._plan, local_changes, waiting, response)
         await self._tell_troubles()
         if plan.drop:
             await bridge.run(read_moved, self._work.root, plan)
@@ -225,14 +225,14 @@ class Pass:
             return
         scanned, is_watching = self._look.paths, self._pair.is_watching
         guard = DeletionGuard(
-            self._work, self._options, plan, answer, scanned=scanned, is_watching=is_watching
+            self._work, self._options, plan, response, scanned=scanned, is_watching=is_watching
         )
-        goes_on = await guard.check()
-        if goes_on:
+        may_continue = await guard.check()
+        if may_continue:
             await bridge.run(self._plan_deleted_directories, plan)
         if is_dry:
             report_plan(self._work, plan)
-        if is_dry or not goes_on:
+        if is_dry or not may_continue:
             return
         await self._stop_unwanted(plan)
         with self._pair.traffic.first():
@@ -256,51 +256,51 @@ class Pass:
             self._work.placed = await bridge.run(interrupted.find_placed, self._work)
         # The scan forgets newly ignored paths; only then does a listing store them as pending.
         scans_first = self._is_anew and not await bridge.run(self._ledger.is_empty)
-        founds = await bridge.run(self._scan) if scans_first else None
+        local_changes = await bridge.run(self._scan) if scans_first else None
         observer = Observer(self._work, self._conflicted, sends=self._sends)
         observing = asyncio.create_task(observer.run())
         try:
-            founds = await bridge.run(self._scan) if founds is None else founds
-            newly = await observing
+            local_changes = await bridge.run(self._scan) if local_changes is None else local_changes
+            new_remote_paths = await observing
             self._has_listed = observer.has_listed
-            return founds, newly
+            return local_changes, new_remote_paths
         finally:
             await end([observing])
 
     async def _ask_about(
-        self, founds: dict[str, Found], newly: set[str]
+        self, local_changes: dict[str, Found], new_remote_paths: set[str]
     ) -> tuple[dict[str, Found], list[tuple[str, bytes]], SeenAnswer]:
         """Ask the server about versions that may be stale, lost or hidden from this user.
 
         Returns:
             The updated local changes, the pending remote changes and the server's response.
         """
-        waiting, pair = await bridge.run(self._pending, founds, newly), self._pair
-        await bridge.run(take_up, self._work, founds, waiting)
+        waiting, pair = await bridge.run(self._pending, local_changes, new_remote_paths), self._pair
+        await bridge.run(take_up, self._work, local_changes, waiting)
         if pair.is_behind or self._options.direction is not Direction.PUSH:
-            gone = await renewal.recall(self._work, founds, waiting, is_behind=pair.is_behind)
+            gone = await renewal.recall(self._work, local_changes, waiting, is_behind=pair.is_behind)
             waiting = sorted([*waiting, *gone.items()])
-        stale = stale_copies.StaleCopies(self._work, self._options, founds, waiting)
+        stale = stale_copies.StaleCopies(self._work, self._options, local_changes, waiting)
         waiting = await stale.find(is_full=self._look.paths is None)
         if self._options.direction is Direction.BOTH:
             writes = not self._options.dry_run
             waiting = await repositories.meet(
-                self._work, founds, waiting, is_behind=pair.is_behind, writes=writes
+                self._work, local_changes, waiting, is_behind=pair.is_behind, writes=writes
             )
         if pair.is_behind:
             pair.is_behind = pair.has_grown = False
-        answer = await judge(self._work, waiting)
-        if answer.hidden:  # these paths no longer have a synced state
-            founds = await bridge.run(self._scan)
-            await bridge.run(take_up, self._work, founds, waiting)
+        response = await judge(self._work, waiting)
+        if response.hidden:  # these paths no longer have a synced state
+            local_changes = await bridge.run(self._scan)
+            await bridge.run(take_up, self._work, local_changes, waiting)
         if pair.private is not None:
             from aeorsync.folder.observe import forgeries  # noqa: PLC0415  # loads the ciphers
 
             sends = self._sends and not self._options.dry_run
-            answer = await forgeries.set_aside(
-                self._work, pair.private, waiting, answer, sends=sends
+            response = await forgeries.set_aside(
+                self._work, pair.private, waiting, response, sends=sends
             )
-        return founds, waiting, answer
+        return local_changes, waiting, response
 
     async def _tell_troubles(self) -> None:
         """Report the skipped paths, unless a full pass follows that will report them."""
@@ -319,42 +319,42 @@ class Pass:
 
     def _rescan_kept_folders(self, plan: Plan) -> None:
         """Have folders scanned whose status depends on contents that this pass has not seen."""
-        looked, stats = self._look.paths, self._work.stats
-        if looked is None:
+        scanned, stats = self._look.paths, self._work.stats
+        if scanned is None:
             return
         paths = [step.path for step in plan.remove if step.path in stats.problems]
         paths += sorted(stats.solved & self._pair.troubled)
-        self._work.rest.left += [path for path in paths if looked.isdisjoint(local.ways(path))]
+        self._work.rest.left += [path for path in paths if scanned.isdisjoint(local.ways(path))]
 
     async def _carry_out(self, plan: Plan) -> None:
         # Most passes find nothing to do.
-        work = self._work
-        work.troubles(plan.problems)
-        work.shows.update(plan.show)
+        context = self._work
+        context.troubles(plan.problems)
+        context.shows.update(plan.show)
         await bridge.run(self._record_equal, plan)
         first, last = deleted_directories.split_at_conflicts(plan)
         if first.take or first.remove:
-            await pull(work, first, self._pair.clock)
+            await pull(context, first, self._pair.clock)
         if plan.give or plan.drop:
-            await push(work, plan)
+            await push(context, plan)
         # An edited copy is committed together with the version that readers see, which `push` may
         # replace: so `push` comes first.
         if plan.edits:
             deletes = self._sends and self._options.delete_remote
-            await push_edits(work, plan.edits, pushes=self._sends, deletes=deletes)
+            await push_edits(context, plan.edits, pushes=self._sends, deletes=deletes)
         if plan.show:
-            await show(work, Placer(work, self._pair.clock), plan.show, pushes=self._sends)
+            await show(context, Placer(context, self._pair.clock), plan.show, pushes=self._sends)
         if last.take or last.remove:
-            await pull(work, last, self._pair.clock)
+            await pull(context, last, self._pair.clock)
 
     async def _stop_unwanted(self, plan: Plan) -> None:
         """Stop transfers of large files that were deleted, moved or ignored meanwhile."""
         if self._work.rest.is_all:
             return
-        looked, traffic = self._look.paths, self._pair.traffic
-        traffic.uploads.keep({give.path for give in plan.give}, looked)
-        if looked is None:
-            traffic.downloads.keep({take.path for take in plan.take})
+        scanned, traffic = self._look.paths, self._pair.traffic
+        traffic.uploads.keep({upload.path for upload in plan.give}, scanned)
+        if scanned is None:
+            traffic.downloads.keep({download.path for download in plan.take})
         elif self._look.remote and traffic.downloads:
             paths, change_of = [one.path for one in traffic.downloads], self._ledger.change_of
             waiting = await bridge.run(lambda: {at for at in paths if change_of(at) is not None})
@@ -403,15 +403,15 @@ class Pass:
         if needed.is_needed:
             self._rules = replace(self._rules, copies=ignore_files_first.copies(ledger))
             scan = self._new_scan()
-            founds = list(scan.all())
-            told: list[Problem] = []
+            local_changes = list(scan.all())
+            problems: list[Problem] = []
             if scan.temps and not self._options.dry_run:
                 # The cleanup needs the synced state to identify files that were moved aside.
                 self._sweep(scan)
-                told = list(self._troubles)
-                founds = list(self._new_scan().all())
-            renewal.forget(ledger, needed, founds)
-            self._troubles[:] = told
+                problems = list(self._troubles)
+                local_changes = list(self._new_scan().all())
+            renewal.forget(ledger, needed, local_changes)
+            self._troubles[:] = problems
         if not self._options.dry_run:
             ledger.journal.deletions = renewal.deletions(self._options)
         pair.is_behind = age is not Age.SAME
@@ -419,12 +419,12 @@ class Pass:
             text = f"{age.value}: both sides will be compared again"
             self._work.report(Noted("", text))
 
-    def _takes_other_part(self, founds: dict[str, Found]) -> bool:
+    def _takes_other_part(self, local_changes: dict[str, Found]) -> bool:
         """Whether the set of synced paths changed during this pass, so that it must restart.
 
         Newly found excluded subtrees are recorded, and the next pass compares without them.
         """
-        found = self._apart | places.recognise(self._pair.root, self._ledger, founds.values())
+        found = self._apart | places.recognise(self._pair.root, self._ledger, local_changes.values())
         places.note(self._ledger, found)
         if self._has_lost:
             self._ledger.journal.cursor = None
@@ -457,8 +457,8 @@ class Pass:
 
     def _run_scan(self) -> tuple[Scan, dict[str, Found]]:
         scan, paths = self._new_scan(), self._look.paths
-        founds = scan.all() if paths is None else scan.some(paths)
-        found = {found.path: found for found in founds}
+        local_changes = scan.all() if paths is None else scan.some(paths)
+        found = {found.path: found for found in local_changes}
         self._apart, self._last_scan = scan.apart, scan
         self._work.stats.unscanned |= scan.unread
         places.keep_above(self._ledger, self._places, found)
@@ -495,71 +495,71 @@ class Pass:
     # Planning
 
     def _plan(
-        self, founds: dict[str, Found], waiting: list[tuple[str, bytes]], answer: SeenAnswer
+        self, local_changes: dict[str, Found], remote_changes: list[tuple[str, bytes]], response: SeenAnswer
     ) -> Plan:
         options = self._options
         policy = Policy(options.direction, options.delete_local, options.delete_remote)
-        notes, growing = self._not_to_upload(founds)
+        notes, growing = self._not_to_upload(local_changes)
         planner = Planner(policy, self._conflicted, notes.keys() | growing)
         selection = Selection(self._pair.root, self._rules)
         elsewhere = stand_ins.StandIns(self._pair.root)
         is_all = self._look.paths is None or self._look.waiting
-        self._own_there = places.own_there(self._ledger, dict(waiting), is_all=is_all)
+        self._own_there = places.own_there(self._ledger, dict(remote_changes), is_all=is_all)
         is_new = self._ledger.is_empty()
         if is_all:
             self._pair.waiting.clear()
-        self._pair.waiting.update(path for path, _ in waiting)
+        self._pair.waiting.update(path for path, _ in remote_changes)
         # While the server's identity is in doubt, the user must decide first. Until then, versions
         # that the server has never seen are not uploaded again.
         if self._ledger.journal.doubt:
-            answer = SeenAnswer(answer.stands, late=answer.late, hidden=answer.hidden)
-        aside = answer.late | answer.hidden
-        waiting = [(path, row) for path, row in waiting if path not in aside]
-        left = self._postpone_recognised(founds)
-        left |= read_told(self._work, founds, waiting) | answer.stands
-        left |= deleted_directories.in_moved_stores(founds, (path for path, _ in waiting))
-        copies = {path: found.copy for path, found in founds.items() if found.copy is not None}
+            response = SeenAnswer(response.stands, late=response.late, hidden=response.hidden)
+        aside = response.late | response.hidden
+        remote_changes = [(path, row) for path, row in remote_changes if path not in aside]
+        left = self._postpone_recognised(local_changes)
+        left |= read_told(self._work, local_changes, remote_changes) | response.stands
+        left |= deleted_directories.in_moved_stores(local_changes, (path for path, _ in remote_changes))
+        copies = {path: found.copy for path, found in local_changes.items() if found.copy is not None}
         for path, copy in copies.items():
-            planner.add_copy(founds.pop(path), copy)
-        self._add_gone_copies(planner, waiting, copies)
+            planner.add_copy(local_changes.pop(path), copy)
+        self._add_gone_copies(planner, remote_changes, copies)
         # Our own edits that the server has never seen count as if it had deleted the paths.
-        lost = (self._work.undone & answer.unseen).difference(path for path, _ in waiting)
-        for path, row in (*waiting, *((path, b"") for path in sorted(lost))):
+        lost = (self._work.undone & response.unseen).difference(path for path, _ in remote_changes)
+        for path, row in (*remote_changes, *((path, b"") for path in sorted(lost))):
             if path in left or path in copies:
                 continue
-            found = founds.pop(path, None)
+            found = local_changes.pop(path, None)
             found = None if path in self._work.reborn else found
-            agreed = None if is_new else self._ledger.agreed(path) if found is None else found.was
-            agreed = agreed or answer.ended.get(path)
+            synced = None if is_new else self._ledger.agreed(path) if found is None else found.was
+            synced = synced or response.ended.get(path)
             state = remote.decode(row)
-            takes_part = selection.takes(path, is_folder=remote.is_folder(state or agreed))
+            is_selected = selection.takes(path, is_folder=remote.is_folder(state or synced))
             if self._own_there and not self._own_there.keys().isdisjoint(local.ways(path)):
-                takes_part = False
-            if takes_part and not elsewhere.keep_out(path, state):
-                is_unseen = path in answer.unseen
-                if is_unseen and agreed is not None:
-                    found = found or as_found(self._work, path, agreed, answer)
-                planner.add(path, agreed, found, state, is_unseen=is_unseen)
+                is_selected = False
+            if is_selected and not elsewhere.keep_out(path, state):
+                is_unseen = path in response.unseen
+                if is_unseen and synced is not None:
+                    found = found or as_found(self._work, path, synced, response)
+                planner.add(path, synced, found, state, is_unseen=is_unseen)
             else:
                 self._left_out.add(path)
         self._pair.waiting -= self._left_out
-        for path, found in founds.items():
-            planner.add(path, found.was or answer.ended.get(path), found, UNTOLD)
+        for path, found in local_changes.items():
+            planner.add(path, found.was or response.ended.get(path), found, UNTOLD)
         plan = self._finish(planner)
         if not self._work.rest.is_all:  # else the next pass reports them
             withheld.report(self._work, (notes[path] for path in planner.skipped & notes.keys()))
         return plan
 
-    def _not_to_upload(self, founds: dict[str, Found]) -> tuple[dict[str, str], set[str]]:
+    def _not_to_upload(self, local_changes: dict[str, Found]) -> tuple[dict[str, str], set[str]]:
         """Return the withheld paths with their notes, and the paths in growing directories."""
-        pair, work, looked = self._pair, self._work, self._look.paths
-        withholding = withheld.Withholding(work, self._options, self._last_scan, founds)
-        notes = withholding.find(is_full=looked is None)
+        pair, context, scanned = self._pair, self._work, self._look.paths
+        withholding = withheld.Withholding(context, self._options, self._last_scan, local_changes)
+        notes = withholding.find(is_full=scanned is None)
         if self._options.dry_run or not self._sends:
             return notes, set()
-        others = {path: one for path, one in founds.items() if path not in notes}
+        others = {path: one for path, one in local_changes.items() if path not in notes}
         is_watching = pair.is_watching
-        growing = pair.settling.postpone(work, pair.clock, others, looked, is_watching=is_watching)
+        growing = pair.settling.postpone(context, pair.clock, others, scanned, is_watching=is_watching)
         return notes, growing
 
     def _add_gone_copies(
@@ -577,12 +577,12 @@ class Pass:
             if is_shown and not copy.is_announced and self._work.root.look(at) is None:
                 planner.add_copy(Found(at, None, copy=copy), copy)
 
-    def _postpone_recognised(self, founds: dict[str, Found]) -> frozenset[str]:
+    def _postpone_recognised(self, local_changes: dict[str, Found]) -> frozenset[str]:
         """Defer paths whose synced state was recorded after the scan, and return them."""
         recognised = frozenset(self._work.recognised)
         self._work.rest.again |= recognised
         for path in recognised:
-            founds.pop(path, None)
+            local_changes.pop(path, None)
         return recognised
 
     def _finish(self, planner: Planner) -> Plan:
@@ -598,21 +598,21 @@ class Pass:
             places.withhold_at_signs(self._work, plan)
         return plan
 
-    def _pending(self, founds: dict[str, Found], newly: set[str]) -> list[tuple[str, bytes]]:
+    def _pending(self, local_changes: dict[str, Found], new_remote_paths: set[str]) -> list[tuple[str, bytes]]:
         if self._look.paths is None or self._look.waiting:
             return self._ledger.pending()
-        looked = self._look.paths
+        scanned = self._look.paths
         # A remote directory deletion may have been waiting for its last local entry to go.
-        paths = newly | founds.keys() | looked | local.folders_above(looked)
+        paths = new_remote_paths | local_changes.keys() | scanned | local.folders_above(scanned)
         if self._ledger.has_pending():
             # A change inside a directory may have been blocked by a file with the same name.
-            paths = paths.union(*map(self._ledger.waiting_inside, looked))
+            paths = paths.union(*map(self._ledger.waiting_inside, scanned))
         rows = ((path, self._ledger.change_of(path)) for path in sorted(paths))
         return [(path, row) for path, row in rows if row is not None]
 
 
 def read_told(
-    work: PassContext, founds: dict[str, Found], waiting: list[tuple[str, bytes]]
+    context: PassContext, local_changes: dict[str, Found], waiting: list[tuple[str, bytes]]
 ) -> frozenset[str]:
     """Read the changed local files that also have a remote change. Blocking.
 
@@ -622,17 +622,17 @@ def read_told(
     some = {
         path: found.fingerprint
         for path, _ in waiting
-        if (found := founds.get(path)) and found.is_unread and found.fingerprint
+        if (found := local_changes.get(path)) and found.is_unread and found.fingerprint
     }
-    fresh = read_fresh(work.root, some, keeps=False)
+    fresh = read_fresh(context.root, some, keeps=False)
     for path, data in fresh.contents.items():
-        founds[path] = replace(founds[path], content=data, is_unread=False)
+        local_changes[path] = replace(local_changes[path], content=data, is_unread=False)
     for path, error in fresh.spoiled.items():
-        del founds[path]
+        del local_changes[path]
         if isinstance(error, StaleError):
-            work.rest.again.add(path)
+            context.rest.again.add(path)
         else:
-            work.trouble(path, Why.UNREADABLE, error.message)
+            context.trouble(path, Why.UNREADABLE, error.message)
     return frozenset(fresh.spoiled)
 
 
@@ -644,16 +644,16 @@ def read_moved(root: SafeRoot, plan: Plan) -> None:
     """
     gone = {drop.was.fingerprint: drop.was for drop in plan.drop if drop.kind is Kind.FILE}
     known = {
-        give.path: Content(was.content, give.here.size, was.chunks)
-        for give in plan.give
-        if give.is_unread and (was := gone.get(give.here)) and was.chunks and not was.is_racy
+        upload.path: Content(was.content, upload.here.size, was.chunks)
+        for upload in plan.give
+        if upload.is_unread and (was := gone.get(upload.here)) and was.chunks and not was.is_racy
     }
-    sizes = {look.size for look in gone}
+    sizes = {scan_scope.size for scan_scope in gone}
     some = {
-        give.path: give.here
-        for give in plan.give
-        if give.is_unread and give.path not in known and give.here.size in sizes
+        upload.path: upload.here
+        for upload in plan.give
+        if upload.is_unread and upload.path not in known and upload.here.size in sizes
     }
     # A file that could not be read is reported when it is sent.
     known |= read_fresh(root, some, keeps=False).contents
-    plan.give = [give.having(known.get(give.path)) for give in plan.give]
+    plan.give = [upload.having(known.get(upload.path)) for upload in plan.give]
