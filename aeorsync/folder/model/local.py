@@ -62,12 +62,12 @@ class Fingerprint(NamedTuple):
     @classmethod
     def of(cls, stat_result: os.stat_result) -> "Fingerprint | None":
         """Return the fingerprint for the result of a `stat`; None for a pipe, socket or device."""
-        return cls.of_look(
+        return cls.from_stat_fields(
             stat_result.st_mode, stat_result.st_size, stat_result.st_mtime_ns, stat_result.st_ctime_ns, stat_result.st_ino
         )
 
     @classmethod
-    def of_look(
+    def from_stat_fields(
         cls, mode: int, size: int, mtime_ns: int, ctime_ns: int, inode: int
     ) -> "Fingerprint | None":
         """Return the fingerprint for the fields of a `stat`; None for a pipe, socket or device."""

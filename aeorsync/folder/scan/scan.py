@@ -415,7 +415,7 @@ class Comparison:
         if look == GONE:
             self._leave(name, Why.CHANGING, "is being changed; the next scan sees to it")
             return
-        fingerprint = Fingerprint.of_look(*look)
+        fingerprint = Fingerprint.from_stat_fields(*look)
         flaw = names.flaw(path) if row is None else None
         if fingerprint is None:
             self._leave(name, Why.SPECIAL, "is left out: it is no file, folder or link")
