@@ -380,7 +380,7 @@ class Directory:
             folder.require_exact(to_name)
             folder._changed(to_name)  # noqa: SLF001 - a folder like this one
         found = folder.look(to_name)
-        if found is not None and not found.is_like(expected.numbered(inode)):
+        if found is not None and not found.equals_ignoring_ctime(expected.numbered(inode)):
             with suppress(OSError):
                 rename.rename_new(folder.handle, to_name, self.handle, name)
             self._changed(name)
@@ -529,7 +529,7 @@ class Directory:
     def _is_unchanged(self, name: str, expected: Fingerprint) -> bool:
         """Whether a replaced entry is as expected, and no program can be writing to it."""
         found = self.look(name)
-        if found is None or not found.is_like(expected):
+        if found is None or not found.equals_ignoring_ctime(expected):
             return False
         if found.kind is not Kind.FILE:
             return True
@@ -544,7 +544,7 @@ class Directory:
             if leases.is_open_for_writing(handle):
                 return False
             after = Fingerprint.of(os.fstat(handle))
-            return after is not None and after.is_like(expected)
+            return after is not None and after.equals_ignoring_ctime(expected)
 
     @cached_property
     def _itself(self) -> os.stat_result:

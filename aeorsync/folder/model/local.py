@@ -82,7 +82,7 @@ class Fingerprint(NamedTuple):
         executable = kind is Kind.FILE and mode & stat.S_IXUSR != 0
         return cls(kind, size, mtime_ns, ctime_ns, inode & _LARGEST, executable)
 
-    def is_like(self, other: "Fingerprint") -> bool:
+    def equals_ignoring_ctime(self, other: "Fingerprint") -> bool:
         """Whether both are equal except for the ctime, which the client's own renames change."""
         return self[:3] == other[:3] and self[4:] == other[4:]
 

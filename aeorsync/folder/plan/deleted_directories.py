@@ -66,7 +66,7 @@ def in_moved_stores(founds: Mapping[str, Found], pending: Iterable[str]) -> set[
     moved = {
         store
         for store, marker in markers.items()
-        if store in founds and founds[store].fingerprint is None and any(map(marker.is_like, new))
+        if store in founds and founds[store].fingerprint is None and any(map(marker.equals_ignoring_ctime, new))
     }
     return {path for path in pending if not moved.isdisjoint(local.ways(local.parent(path)))}
 

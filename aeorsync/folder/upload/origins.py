@@ -145,7 +145,7 @@ def _was_renamed_earlier(ledger: Ledger, give: Upload, was: Agreed) -> bool:
     look = was.fingerprint
     return look.inode != give.here.inode and any(
         path != give.path
-        and twin.fingerprint.is_like(look)
+        and twin.fingerprint.equals_ignoring_ctime(look)
         and not scratch_names.is_set_aside(give.path, path)
         for path, twin in ledger.by_content(was.content, _MAX_TWINS)
     )
