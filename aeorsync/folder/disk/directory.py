@@ -380,7 +380,7 @@ class Directory:
             folder.require_exact(to_name)
             folder._changed(to_name)  # noqa: SLF001 - a folder like this one
         found = folder.look(to_name)
-        if found is not None and not found.equals_ignoring_ctime(expected.numbered(inode)):
+        if found is not None and not found.equals_ignoring_ctime(expected.with_inode(inode)):
             with suppress(OSError):
                 rename.rename_new(folder.handle, to_name, self.handle, name)
             self._changed(name)
@@ -451,7 +451,7 @@ class Directory:
         away = temp_names.displaced(self.owner.tag)
         with self._expecting(name):
             inode = rename.rename_new(self.handle, name, self.handle, away)
-        if not self._is_unchanged(away, expected.numbered(inode)):
+        if not self._is_unchanged(away, expected.with_inode(inode)):
             self.give_back(away, name)
             self._changed(name)
         return away

@@ -86,7 +86,7 @@ class Fingerprint(NamedTuple):
         """Whether both are equal except for the ctime, which the client's own renames change."""
         return self[:3] == other[:3] and self[4:] == other[4:]
 
-    def numbered(self, inode: int) -> "Fingerprint":
+    def with_inode(self, inode: int) -> "Fingerprint":
         """Return the fingerprint with the inode that a rename gave the entry; 0 for no new one."""
         return self._replace(inode=inode & _LARGEST) if inode and self.inode else self
 
