@@ -263,7 +263,7 @@ class Placer:
             elif folder.look(name) is not None:
                 agreed = self._work.ledger.agreed(step.path)
                 self._require_content(
-                    folder, step.path, step.here, agreed.held if agreed else None
+                    folder, step.path, step.here, agreed.file_content if agreed else None
                 )
                 folder.remove(name, step.here)
             return {step.path: None}

@@ -190,7 +190,7 @@ class Agreed(msgspec.Struct, frozen=True):
         return self.fingerprint.kind
 
     @property
-    def held(self) -> Content | None:
+    def file_content(self) -> Content | None:
         """The content of a file; None for anything else."""
         if self.kind is not Kind.FILE:
             return None

@@ -266,7 +266,7 @@ class _Facts(NamedTuple):
     def take(self, path: str) -> Download:
         reported = self.reported
         assert reported is not None, "the plan wants to fetch what is not there"  # noqa: S101
-        held = self.found.content if self.found else self.agreed.held if self.agreed else None
+        held = self.found.content if self.found else self.agreed.file_content if self.agreed else None
         return Download(path, reported, self.fingerprint, self.agreed, held)
 
     def give(self, path: str, decision: Decision) -> Upload:

@@ -595,7 +595,7 @@ def _request(
 def commit_file(path: str, give: Upload, mode: int | None) -> CommitFile:
     """Return a file's part of the request; without permission bits where the disk has none."""
     # No content means that only the times or the executable bit changed.
-    content = give.content or (give.was.held if give.was else None)
+    content = give.content or (give.was.file_content if give.was else None)
     if content is None:
         raise StaleError(f"{path} has not been read")
     return CommitFile(
