@@ -332,7 +332,7 @@ class _Showing:
 
 
 def _written(copies: dict[str, Copy]) -> dict[str, Copy]:
-    return {path: copy for path, copy in copies.items() if not copy.is_announced}
+    return {path: copy for path, copy in copies.items() if not copy.is_provisional}
 
 
 def _is_visible(loser: Loser) -> bool:
@@ -393,7 +393,7 @@ async def _drop(context: PassContext, path: str, edit: EditCopy) -> None:
         await context.server.give_up(path, edit.copy.version)
     except NotFoundError:
         # Another client discarded it, or this key may not. In that case, download the copy again.
-        if edit.path not in context.shows and not edit.copy.is_announced:
+        if edit.path not in context.shows and not edit.copy.is_provisional:
             await bridge.run(setattr, context.ledger.journal, "cursor", None)
     except ConflictError:
         # The previously visible version is gone, so this version is the visible one now.

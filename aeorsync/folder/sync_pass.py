@@ -574,7 +574,7 @@ class Pass:
         for at, copy in copies.items():
             shown = remote.decode(rows.get(copy.path, b""))
             is_shown = shown is not None and copy.version == shown.version
-            if is_shown and not copy.is_announced and self._work.root.look(at) is None:
+            if is_shown and not copy.is_provisional and self._work.root.look(at) is None:
                 planner.add_copy(Found(at, None, copy=copy), copy)
 
     def _postpone_recognised(self, local_changes: dict[str, Found]) -> frozenset[str]:

@@ -223,7 +223,7 @@ class Copy(msgspec.Struct, frozen=True):
     fingerprint: Fingerprint
 
     @property
-    def is_announced(self) -> bool:
+    def is_provisional(self) -> bool:
         """Whether the copy was recorded before being written, and may not exist yet."""
         return self.fingerprint == NOWHERE
 

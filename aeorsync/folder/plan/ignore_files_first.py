@@ -83,7 +83,7 @@ def _lacks_copies(ledger: Ledger, path: str, state: RemoteState | None) -> bool:
     """
     if state is None or not _is_ignore_file(path):
         return False
-    written = {copy.content for copy in ledger.copies_of(path).values() if not copy.is_announced}
+    written = {copy.content for copy in ledger.copies_of(path).values() if not copy.is_provisional}
     return any(
         loser.kind == Kind.FILE and not loser.deleted and loser.content not in written
         for loser in state.losers

@@ -465,7 +465,7 @@ class Comparison:
             self._ledger.add_copy(path, replace(copy, fingerprint=fingerprint))
             self.is_settled = False
             return None
-        if copy is not None and copy.is_announced:
+        if copy is not None and copy.is_provisional:
             self._ledger.drop_copy(path)
             found = replace(found, copy=None)
         if has_new_mode:
@@ -576,7 +576,7 @@ class Comparison:
 
     def _without(self, path: str, copy: Copy) -> Iterator[Found]:
         """Yield a copy that the user has deleted; forget one that was never written."""
-        if copy.is_announced:
+        if copy.is_provisional:
             self._ledger.drop_copy(path)
             self.is_settled = False
         else:
