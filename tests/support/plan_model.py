@@ -151,7 +151,7 @@ class Client:
     @staticmethod
     def _found(path: str, agreed: Agreed | None, here: State | None) -> Found | None:
         if here is None:
-            return None if agreed is None else Found(path, None, agreed, was_asked_for=True)
+            return None if agreed is None else Found(path, None, agreed, was_looked_up=True)
         fingerprint = look(here)
         is_like = agreed is not None and agreed.fingerprint == fingerprint
         if is_like and agreed is not None and agreed.content == here.content:

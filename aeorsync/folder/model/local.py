@@ -250,7 +250,7 @@ class Found(msgspec.Struct, frozen=True):
     copy: Copy | None = None
     is_racy: bool = False
     is_unread: bool = False
-    was_asked_for: bool = False
+    was_looked_up: bool = False
     has_new_mode: bool = False
 
     @property

@@ -199,7 +199,7 @@ def as_found(work: PassContext, path: str, agreed: Agreed, answer: SeenAnswer) -
     """
     look = agreed.fingerprint
     if path in answer.ended:
-        return Found(path, None, agreed, was_asked_for=True)
+        return Found(path, None, agreed, was_looked_up=True)
     if look.kind is not Kind.FILE:
         return Found(path, look, agreed, None, agreed.content.decode())
     try:

@@ -223,7 +223,7 @@ class Planner:
 def _was_deleted(agreed: Agreed | None, found: Found | None, reported: RemoteState | None) -> bool:
     """Whether the user has deleted just what the server has."""
     versions = {one.version for one in (agreed, reported) if one and one.version}
-    was_asked_for = found is not None and found.was_asked_for
+    was_asked_for = found is not None and found.was_looked_up
     # Without its ETag, the version cannot be told from equal ones (`observe.former_etags`).
     is_voided = agreed is not None and bool(agreed.version) and not agreed.base
     is_same_version = len(versions) <= 1 and not is_voided

@@ -594,7 +594,7 @@ class Comparison:
             self._ledger.forget([path])
 
     def _missing(self, path: str, was: Agreed | None) -> Found:
-        return self._found(Found(path, None, was, was_asked_for=True))
+        return self._found(Found(path, None, was, was_looked_up=True))
 
     def _found(self, found: Found) -> Found:
         self.is_settled = False

@@ -25,7 +25,7 @@ def test_a_version_that_was_deleted_here_as_a_copy_does_not_come_back_as_the_fil
 @pytest.mark.parametrize("was_asked_for", [True, False])
 def test_only_what_the_disk_was_asked_for_by_its_name_is_deleted(*, was_asked_for: bool) -> None:
     planner = Planner(Policy())
-    gone = Found("plan", None, AGREED, was_asked_for=was_asked_for)
+    gone = Found("plan", None, AGREED, was_looked_up=was_asked_for)
     planner.add("plan", AGREED, gone, UNTOLD)
     plan = planner.finish()
     assert [drop.path for drop in plan.drop] == ["plan"] * was_asked_for
@@ -34,7 +34,7 @@ def test_only_what_the_disk_was_asked_for_by_its_name_is_deleted(*, was_asked_fo
 
 def test_another_version_of_the_same_bytes_is_not_deleted() -> None:
     planner = Planner(Policy())
-    gone = Found("plan", None, AGREED, was_asked_for=True)
+    gone = Found("plan", None, AGREED, was_looked_up=True)
     planner.add("plan", AGREED, gone, RemoteState(Kind.FILE, b"old", 3, mtime_ns=1, version="v9"))
     plan = planner.finish()
     assert plan.drop == []
@@ -43,7 +43,7 @@ def test_another_version_of_the_same_bytes_is_not_deleted() -> None:
 
 def test_an_equal_file_that_came_meanwhile_is_not_among_what_was_deleted() -> None:
     planner = Planner(Policy())
-    gone = Found("plan", None, AGREED, was_asked_for=True)
+    gone = Found("plan", None, AGREED, was_looked_up=True)
     wider = RemoteState(
         Kind.FILE, b"old", 3, mtime_ns=1, version=AGREED.version, base="and another one"
     )
