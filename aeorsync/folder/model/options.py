@@ -41,7 +41,7 @@ class DeleteLimit(msgspec.Struct, frozen=True):
         return cls(int(found[1]), bool(found[2]))
 
     @property
-    def is_none(self) -> bool:
+    def is_unlimited(self) -> bool:
         """Whether everything may be deleted."""
         return self.is_percent and self.number >= _ALL
 
@@ -52,7 +52,7 @@ class DeleteLimit(msgspec.Struct, frozen=True):
 
     def allows(self, deleted: int, known: int) -> bool:
         """Whether ``deleted`` of ``known`` paths may be deleted."""
-        if self.is_none:
+        if self.is_unlimited:
             return True
         if not self.is_percent:
             return deleted <= self.number

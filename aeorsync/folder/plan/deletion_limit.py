@@ -362,7 +362,7 @@ class DeletionGuard:
         since = count.exceeded_since(limit, _BURST_MS if self._is_watching else 0)
         if paths <= self._options.agreed:
             decision.confirmed |= paths
-        elif since is not None or (was_held and limit == previous and not limit.is_none):
+        elif since is not None or (was_held and limit == previous and not limit.is_unlimited):
             decision.held |= paths
             recent = self._ledger.recent.deletions(decision.side)
             earlier = [one for one in recent if one.path not in paths]
@@ -448,7 +448,7 @@ class DeletionGuard:
     async def _removed_by_git(self) -> set[str]:
         """Return the planned, held and recent deletions on the server that git has caused."""
         indexes = git_checkouts.changed_indexes(self._plan)
-        if not indexes or not self._options.max_delete.number or self._options.max_delete.is_none:
+        if not indexes or not self._options.max_delete.number or self._options.max_delete.is_unlimited:
             return set()
 
         def deleted_here() -> set[str]:
@@ -472,7 +472,7 @@ class DeletionGuard:
         """
         options, deleted, notes = self._options, self._deleted(Side.LOCAL), self._held[Side.LOCAL]
         files = deleted.keys() - self._moves(Side.LOCAL, deleted).keys()
-        if options.max_delete.is_none or all(x in options.agreed or notes.get(x) for x in files):
+        if options.max_delete.is_unlimited or all(x in options.agreed or notes.get(x) for x in files):
             if not options.dry_run:
                 self._journal.remote_gone = None
             return False
@@ -495,7 +495,7 @@ class DeletionGuard:
     def _check_server(self) -> None:
         """Stop if a server that has never seen our versions would delete or replace one."""
         options, unseen = self._options, self._answer.unseen
-        is_trusted = options.max_delete.is_none or bool(self._held[Side.LOCAL].get(""))
+        is_trusted = options.max_delete.is_unlimited or bool(self._held[Side.LOCAL].get(""))
         if not is_trusted:
             arriving = {take.told.content for take in self._plan.take}
             deleted = self._deleted(Side.LOCAL).items()

@@ -320,7 +320,7 @@ class StaleCopies:
         has_shared = bool(agreed or new & shown.keys()) or count < len(files)
         limit = self._options.max_delete
         # The limit of a folder that only uploads says nothing about deletions here.
-        limit = Options().max_delete if limit.is_none else limit
+        limit = Options().max_delete if limit.is_unlimited else limit
         if limit.allows(count, agreed + len(new)) and (has_shared or not limit.is_percent):
             return None
         return {"count": count, "known": agreed + len(new)}
@@ -329,7 +329,7 @@ class StaleCopies:
         """Whether the user has agreed: by the limit, at the terminal, or by ``sync release``."""
         options = self._options
         is_released = bool(self._journal.held.get(""))
-        return options.max_delete.is_none or files <= options.agreed or is_released
+        return options.max_delete.is_unlimited or files <= options.agreed or is_released
 
     def _report_purged(self, paths: list[str]) -> None:
         files = [path for path in paths if _is_leaf(self._founds.get(path))]
