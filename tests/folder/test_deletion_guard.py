@@ -204,7 +204,7 @@ def test_one_confirmation_is_enough_for_other_machines(a: Person, b: Person, how
     stops(a)
     if how == "release":
         release(a, Side.REMOTE)
-    a.sync({"terminal": Options(agreed=frozenset(PHOTOS)), "raised limit": ANY}.get(how))
+    a.sync({"terminal": Options(confirmed_paths=frozenset(PHOTOS)), "raised limit": ANY}.get(how))
     b.sync()
     assert b.held == NOTES
 
@@ -212,7 +212,7 @@ def test_one_confirmation_is_enough_for_other_machines(a: Person, b: Person, how
 def test_a_confirmation_survives_an_interrupted_run(a: Person, b: Person) -> None:
     share(a, b, *PHOTOS, *NOTES)
     a.delete("photos")
-    a.options = Options(agreed=frozenset(PHOTOS))
+    a.options = Options(confirmed_paths=frozenset(PHOTOS))
     interrupt(a, SyncCalls, "commit", UnavailableError("gone"))
     a.sync(Options())
     b.sync()
@@ -242,7 +242,7 @@ async def test_a_watcher_follows_a_later_confirmation_without_waiting_for_a_resc
     await asyncio.to_thread(delete_on_server, a, "photos")
     async with watched(b):
         await until(lambda: has_problems(b))
-        await asyncio.to_thread(a.sync, Options(agreed=frozenset(PHOTOS)))
+        await asyncio.to_thread(a.sync, Options(confirmed_paths=frozenset(PHOTOS)))
         await until(lambda: not has_problems(b))
     assert b.held == NOTES
 
@@ -259,7 +259,7 @@ async def test_a_watcher_follows_a_confirmation_of_some_files_and_holds_the_othe
     await asyncio.to_thread(delete_on_server, a, "notes")
     async with watched(b):
         assert held(b) == {Side.LOCAL: 35}
-        await asyncio.to_thread(a.sync, replace(a.options, agreed=frozenset(NOTES)))
+        await asyncio.to_thread(a.sync, replace(a.options, confirmed_paths=frozenset(NOTES)))
         await until(lambda: not (b.path / "notes").exists())
     assert (b.held, held(b)) == (sorted(PHOTOS), {Side.LOCAL: 30})
 
@@ -290,7 +290,7 @@ def test_a_key_that_may_not_delete_confirms_only_for_itself(a: Person, b: Person
 def test_a_confirmation_covers_no_other_file_and_no_later_deletion(a: Person, b: Person) -> None:
     share(a, b, *PHOTOS, *NOTES)
     a.delete(*PHOTOS[::3])
-    a.sync(Options(agreed=frozenset(PHOTOS[::3])))
+    a.sync(Options(confirmed_paths=frozenset(PHOTOS[::3])))
     a.write(PHOTOS[0], "another one")
     a.sync()
     delete_on_server(a, "photos")

@@ -247,7 +247,7 @@ def test_a_backup_is_not_wiped_without_asking_and_can_refill_the_server(
 def test_a_backup_is_deleted_once_the_user_agrees(backup: Person, *, by_terminal: bool) -> None:
     with pytest.raises(MassDeletionError) as asked:
         backup.sync(PULL)
-    backup.sync(Options(agreed=asked.value.paths) if by_terminal else ANY)
+    backup.sync(Options(confirmed_paths=asked.value.paths) if by_terminal else ANY)
     assert backup.names == []
 
 

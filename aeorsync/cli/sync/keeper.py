@@ -279,7 +279,7 @@ class FolderKeeper:
                 except MassDeletionError as error:
                     if not await self._agrees(error):
                         raise
-                    options = replace(options, agreed=options.agreed | error.paths)
+                    options = replace(options, confirmed_paths=options.confirmed_paths | error.paths)
 
     async def _open_private(self, client: FolderClient) -> "PrivateServer | None":
         """Return the private folder that is synced; None for a plain one."""

@@ -106,7 +106,7 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     delete_local: bool = True
     delete_remote: bool = True
     max_delete: DeleteLimit = msgspec.field(default_factory=DeleteLimit)
-    agreed: frozenset[str] = frozenset()
+    confirmed_paths: frozenset[str] = frozenset()
     dry_run: bool = False
     rescan_s: float = 300.0
     debounce_s: float = 0.03

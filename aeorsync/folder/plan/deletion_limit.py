@@ -63,7 +63,7 @@ class MassDeletionError(ConflictError):
     """A pass would delete more than it may. It made only deletions that were released.
 
     Attributes:
-        paths: The files that the question is about; see `Options.agreed`.
+        paths: The files that the question is about; see `Options.confirmed_paths`.
         question: What to ask at a terminal. It is about one side only.
     """
 
@@ -360,7 +360,7 @@ class DeletionGuard:
         limit = self._options.max_delete
         previous = DeleteLimit.parse(self._journal.limit or str(limit))
         since = count.exceeded_since(limit, _BURST_MS if self._is_watching else 0)
-        if paths <= self._options.agreed:
+        if paths <= self._options.confirmed_paths:
             decision.confirmed |= paths
         elif since is not None or (was_held and limit == previous and not limit.is_unlimited):
             decision.held |= paths
@@ -472,7 +472,7 @@ class DeletionGuard:
         """
         options, deleted, notes = self._options, self._deleted(Side.LOCAL), self._held[Side.LOCAL]
         files = deleted.keys() - self._moves(Side.LOCAL, deleted).keys()
-        if options.max_delete.is_unlimited or all(x in options.agreed or notes.get(x) for x in files):
+        if options.max_delete.is_unlimited or all(x in options.confirmed_paths or notes.get(x) for x in files):
             if not options.dry_run:
                 self._journal.remote_gone = None
             return False
@@ -505,7 +505,7 @@ class DeletionGuard:
             takes = [take for take in self._plan.take if take.path in unseen and not take.is_held]
             replaced = [take.path for take in takes if take.here is not None]
             paths = {*gone, *replaced}
-            if not paths <= options.agreed:
+            if not paths <= options.confirmed_paths:
                 if not options.dry_run:
                     self._hold_everything([""])
                 self._stop(

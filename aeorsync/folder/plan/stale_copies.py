@@ -329,7 +329,7 @@ class StaleCopies:
         """Whether the user has agreed: by the limit, at the terminal, or by ``sync release``."""
         options = self._options
         is_released = bool(self._journal.held.get(""))
-        return options.max_delete.is_unlimited or files <= options.agreed or is_released
+        return options.max_delete.is_unlimited or files <= options.confirmed_paths or is_released
 
     def _report_purged(self, paths: list[str]) -> None:
         files = [path for path in paths if _is_leaf(self._founds.get(path))]
