@@ -174,7 +174,7 @@ class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
         """The state that `core.reconcile` compares."""
         return local.state(self.kind, self.content, self.mtime_ns, executable=self.executable)
 
-    def agreed(self, fingerprint: Fingerprint, content: Content | None) -> Agreed:
+    def to_synced_state(self, fingerprint: Fingerprint, content: Content | None) -> Agreed:
         """Return the synced state, given the local fingerprint and the content if it was read."""
         chunks = b"" if content is None else content.chunks
         agreed = Agreed(fingerprint, self.mtime_ns, self.content, chunks, self.base, self.version)

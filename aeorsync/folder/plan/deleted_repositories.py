@@ -55,4 +55,4 @@ def _kind(step: Upload | Download) -> int:
 def _remote_deletion(take: Download) -> DeleteRemote:
     there = take.told
     look = local.Fingerprint(Kind(there.kind), there.size)
-    return DeleteRemote(take.path, there.agreed(look, None), there.etag or there.base)
+    return DeleteRemote(take.path, there.to_synced_state(look, None), there.etag or there.base)

@@ -261,7 +261,7 @@ class _Facts(NamedTuple):
             return agreed
         if self.found is None and agreed is not None:
             return replace(agreed, base=reported.base, version=reported.version)
-        return reported.agreed(fingerprint, None if self.found is None else self.found.content)
+        return reported.to_synced_state(fingerprint, None if self.found is None else self.found.content)
 
     def take(self, path: str) -> Download:
         reported = self.reported

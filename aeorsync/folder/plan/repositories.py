@@ -182,7 +182,7 @@ class _Meeting:
             path, shown = self._head + name, self._shown(name)
             if shown is not None and path in self._founds:
                 look = Fingerprint(Kind.FILE, shown.size, executable=shown.executable)
-                was = shown.agreed(look, None)
+                was = shown.to_synced_state(look, None)
                 self._work.ledger.record([(path, was)])
                 self._founds[path] = replace(self._founds[path], was=was)
 
