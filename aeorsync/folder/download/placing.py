@@ -187,7 +187,7 @@ class Placer:
         def make(folders: Folders, take: Download) -> Settled:
             folder, name = folders.of(take.path), local.name(take.path)
             if take.here is not None and take.here.kind is not Kind.DIRECTORY:
-                self._require_content(folder, take.path, take.here, take.held)
+                self._require_content(folder, take.path, take.here, take.local_content)
                 folder.remove(name, take.here)
             folder.make_folder(name, take.told.closed)
             return {take.path: Agreed(local.FOLDER, permissions=take.told.permissions(take.was))}
@@ -213,9 +213,9 @@ class Placer:
 
         def touch(folders: Folders, take: Download) -> Settled:
             folder = folders.of(take.path)
-            if take.here is None or take.held is None:
+            if take.here is None or take.local_content is None:
                 raise StaleError("it is not there any more")
-            return {take.path: self._touch(folder, take, take.here, take.held.chunks, syncs=syncs)}
+            return {take.path: self._touch(folder, take, take.here, take.local_content.chunks, syncs=syncs)}
 
         return self._each(takes, touch, are_many=not syncs)
 
@@ -310,7 +310,7 @@ class Placer:
         if take.here is None:
             return None
         if take.here.kind is not Kind.DIRECTORY:
-            self._require_content(folder, take.path, take.here, take.held)
+            self._require_content(folder, take.path, take.here, take.local_content)
             return take.here
         if not folder.remove_folder(local.name(take.path)):
             raise NoFolderError(

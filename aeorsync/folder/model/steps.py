@@ -29,12 +29,12 @@ class Download(NamedTuple):
     told: RemoteState
     here: Fingerprint | None
     was: Agreed | None
-    held: Content | None = None
+    local_content: Content | None = None
 
     @property
     def is_held(self) -> bool:
         """Whether the local file already has the content of the remote version."""
-        return self.held is not None and self.held.hash == self.told.content
+        return self.local_content is not None and self.local_content.hash == self.told.content
 
     @property
     def opened(self) -> int:
