@@ -64,7 +64,7 @@ class _Pull:
         self._placer = Placer(work, clock)
         self._removes = {step.path: step for step in plan.remove}
         self._takes = [take for take in plan.take if self._can_hold(take)]
-        size = sum(take.told.size for take in self._takes if not take.is_held)
+        size = sum(take.told.size for take in self._takes if not take.has_same_content)
         count = len(self._takes) + len(self._removes)
         self._progress = ProgressCount(Phase.PULL, work.report, count, size)
         self._stages = asyncio.Lock()
@@ -96,9 +96,9 @@ class _Pull:
 
     async def _place_leaves(self, takes: list[Download]) -> None:
         takes = await self._in_reach(takes)
-        right = [take for take in takes if take.is_held]
+        right = [take for take in takes if take.has_same_content]
         await self._step(self._placer.touch, right)
-        takes = await self._move([take for take in takes if not take.is_held] if right else takes)
+        takes = await self._move([take for take in takes if not take.has_same_content] if right else takes)
         links = [take for take in takes if take.told.kind == Kind.SYMLINK]
         await self._step(self._placer.make_links, links)
         await self._files([take for take in takes if take.told.kind == Kind.FILE])
@@ -324,7 +324,7 @@ class _Pull:
         await bridge.run(self._record_done, takes, settled)
         size = 0
         for take in takes:
-            size += 0 if take.is_held else take.told.size
+            size += 0 if take.has_same_content else take.told.size
             if take.path in settled:
                 self._work.stats.downloaded += 1
                 self._work.report(Downloaded(take.path, take.told.size, take.was is None))

@@ -32,7 +32,7 @@ class Download(NamedTuple):
     local_content: Content | None = None
 
     @property
-    def is_held(self) -> bool:
+    def has_same_content(self) -> bool:
         """Whether the local file already has the content of the remote version."""
         return self.local_content is not None and self.local_content.hash == self.told.content
 

@@ -502,7 +502,7 @@ class DeletionGuard:
             gone = [
                 path for path, content in deleted if path in unseen and content not in arriving
             ]
-            takes = [take for take in self._plan.take if take.path in unseen and not take.is_held]
+            takes = [take for take in self._plan.take if take.path in unseen and not take.has_same_content]
             replaced = [take.path for take in takes if take.here is not None]
             paths = {*gone, *replaced}
             if not paths <= options.confirmed_paths:

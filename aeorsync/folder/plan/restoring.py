@@ -70,7 +70,7 @@ def keep_unseen(work: PassContext, plan: Plan, unseen: Container[str]) -> None:
     """
     if not work.ledger.journal.doubt:
         return
-    replaced = [take.path for take in plan.take if take.here and not take.is_held]
+    replaced = [take.path for take in plan.take if take.here and not take.has_same_content]
     kept = {path for path in (*replaced, *(one.path for one in plan.remove)) if path in unseen}
     for path in sorted(kept):
         work.trouble(path, Why.LOCAL_CHANGE, "the server has never seen the version that is here")
