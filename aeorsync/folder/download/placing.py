@@ -236,7 +236,7 @@ class Placer:
             if here is None:
                 raise StaleError("it is not there any more")
             is_touched = (here.mtime_ns, here.executable) != (told.mtime_ns, told.executable)
-            if is_touched or told.closed or take.opened:
+            if is_touched or told.closed or take.granted_bits:
                 agreed = self._touch(new, take, here, chunks, syncs=syncs)
             else:
                 agreed = self._agreed(here, take, chunks)
@@ -330,7 +330,7 @@ class Placer:
             told.mtime_ns,
             executable=told.executable,
             closed=closed,
-            opened=take.opened,
+            opened=take.granted_bits,
             syncs=syncs,
         )
         # Setting the time hides a write just before it, so the next scan reads the file.
@@ -478,7 +478,7 @@ def finish(folder: Directory, take: Download, file: Staged) -> None:
         executable=told.executable,
         like=like,
         closed=told.closed,
-        opened=take.opened,
+        opened=take.granted_bits,
     )
 
 

@@ -37,7 +37,7 @@ class Download(NamedTuple):
         return self.local_content is not None and self.local_content.hash == self.told.content
 
     @property
-    def opened(self) -> int:
+    def granted_bits(self) -> int:
         """The read permission bits that were granted since the path was last synced."""
         return opened_bits(
             self.was.permissions if self.was else None, self.told.permissions(self.was)
