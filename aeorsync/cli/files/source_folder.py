@@ -107,7 +107,7 @@ class SourceFolder:
             base,
             None,
             is_unread=is_file,
-            is_shy=base is not None,
+            fails_on_conflict=base is not None,
             media_type=self._wish.content_type if is_file else None,
         )
 

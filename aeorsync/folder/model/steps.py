@@ -69,7 +69,7 @@ class Upload(NamedTuple):
     was: Agreed | None
     is_conflict: bool = False
     is_unread: bool = False
-    is_shy: bool = False
+    fails_on_conflict: bool = False
     media_type: str | None = None
     shown: RemoteState | None = None
     has_new_mode: bool = False

@@ -586,7 +586,7 @@ def _request(
         folders=folders,
         files=files,
         links=links,
-        on_conflict="refuse" if any(give.is_shy for give in batch.gives) else "keep",
+        on_conflict="refuse" if any(give.fails_on_conflict for give in batch.gives) else "keep",
         op=op,
         since_root_hash=since,
     )
