@@ -71,7 +71,7 @@ class Upload(NamedTuple):
     is_unread: bool = False
     fails_on_conflict: bool = False
     media_type: str | None = None
-    shown: RemoteState | None = None
+    visible_version: RemoteState | None = None
     has_new_mode: bool = False
     permissions: Permissions | None = None
 

@@ -278,7 +278,7 @@ class _Facts(NamedTuple):
         # Where nothing was agreed, the newer one is in sight, not the one that came last.
         is_older = reported is not None and self.here.mtime_ns < reported.mtime_ns
         shown = reported if both and was is None and is_older else None
-        give = Upload(path, self.here, content, target, base, was, both, unread, shown=shown)
+        give = Upload(path, self.here, content, target, base, was, both, unread, visible_version=shown)
         return give._replace(has_new_mode=True) if found and found.has_new_mode else give
 
     def drop(self, path: str, decision: Decision) -> DeleteRemote:

@@ -348,11 +348,11 @@ class _Push:
             raise error
         if self._bring_whole(batch, path, error):
             return batch
-        is_restated = any(give.path == path and give.shown for give in batch.gives)
+        is_restated = any(give.path == path and give.visible_version for give in batch.gives)
         if is_restated and isinstance(error, BadRequestError):
             # The node may lack the other version's content, which is placed on another node.
             # Both versions are kept without restating that one; only the winner differs.
-            gives = [one._replace(shown=None) if one.path == path else one for one in batch.gives]
+            gives = [one._replace(visible_version=None) if one.path == path else one for one in batch.gives]
             return msgspec.structs.replace(batch, gives=gives)
         self._refuse(batch, path, error)
         if batch.drop_at(path):
@@ -566,7 +566,7 @@ def _request(
     bits = modes or {}
     files, links, folders = [], [], []
     for give in batch.gives:
-        path, here, shown = absolute(give.path), give.here, give.shown
+        path, here, shown = absolute(give.path), give.here, give.visible_version
         match here.kind:
             case Kind.DIRECTORY:
                 mode = print_mode(is_executable=True, closed=give.closed(bits.get(give.path, RUN)))
