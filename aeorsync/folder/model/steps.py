@@ -93,7 +93,7 @@ class Upload(NamedTuple):
         return self._replace(permissions=after)
 
     @property
-    def was_closed(self) -> bool:
+    def was_restricted(self) -> bool:
         """Whether the upload replaces a file that some users were not allowed to read."""
         synced = self.was
         return bool(synced and synced.kind is Kind.FILE and synced.permissions and synced.permissions.shared)

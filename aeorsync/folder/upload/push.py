@@ -394,7 +394,7 @@ class _Push:
             return batch, None
         gone = dict.fromkeys(set(paths) - modes.keys(), StaleError("it is gone"))
         modes |= read
-        closed = [give for give in batch.gives if give.was_closed]
+        closed = [give for give in batch.gives if give.was_restricted]
         replaced = await bridge.run(self._replaced, closed) if closed else set()
         gives = [
             one.with_mode(
