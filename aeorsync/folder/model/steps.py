@@ -98,7 +98,7 @@ class Upload(NamedTuple):
         synced = self.was
         return bool(synced and synced.kind is Kind.FILE and synced.permissions and synced.permissions.shared)
 
-    def closed(self, mode: int) -> int:
+    def restricted_bits(self, mode: int) -> int:
         """Return the restricted mode bits to send to the server, given the local mode."""
         return closed_by(mode) if self.permissions is None else self.permissions.shared
 

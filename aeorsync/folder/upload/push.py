@@ -569,7 +569,7 @@ def _request(
         path, here, shown = absolute(give.path), give.here, give.visible_version
         match here.kind:
             case Kind.DIRECTORY:
-                mode = print_mode(is_executable=True, closed=give.closed(bits.get(give.path, RUN)))
+                mode = print_mode(is_executable=True, closed=give.restricted_bits(bits.get(give.path, RUN)))
                 folders.append(CommitFolder(path=path, mode=mode))
             case Kind.SYMLINK:
                 links.append(_link(path, give.target, give.base, here.mtime_ns))
@@ -607,7 +607,7 @@ def commit_file(path: str, give: Upload, mode: int | None) -> CommitFile:
         base=give.base,
         mtime_ns=give.here.mtime_ns,
         executable=None if mode is None else give.here.executable,
-        mode=_print_closed(give.closed(PLAIN if mode is None else mode)),
+        mode=_print_closed(give.restricted_bits(PLAIN if mode is None else mode)),
         exact_mode=give.opens,
     )
 
