@@ -103,7 +103,7 @@ class Upload(NamedTuple):
         return closed_by(mode) if self.permissions is None else self.permissions.shared
 
     @property
-    def opens(self) -> bool:
+    def widens_access(self) -> bool:
         """Whether the upload lets additional users read the file."""
         return opened_bits(self.was.permissions if self.was else None, self.permissions) != 0
 

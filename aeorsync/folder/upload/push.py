@@ -608,7 +608,7 @@ def commit_file(path: str, give: Upload, mode: int | None) -> CommitFile:
         mtime_ns=give.here.mtime_ns,
         executable=None if mode is None else give.here.executable,
         mode=_print_closed(give.restricted_bits(PLAIN if mode is None else mode)),
-        exact_mode=give.opens,
+        exact_mode=give.widens_access,
     )
 
 
