@@ -656,4 +656,4 @@ def read_moved(root: SafeRoot, plan: Plan) -> None:
     }
     # A file that could not be read is reported when it is sent.
     known |= read_fresh(root, some, keeps=False).contents
-    plan.give = [upload.having(known.get(upload.path)) for upload in plan.give]
+    plan.give = [upload.with_content(known.get(upload.path)) for upload in plan.give]

@@ -107,7 +107,7 @@ class Upload(NamedTuple):
         """Whether the upload lets additional users read the file."""
         return opened_bits(self.was.permissions if self.was else None, self.permissions) != 0
 
-    def having(self, content: Content | None) -> "Upload":
+    def with_content(self, content: Content | None) -> "Upload":
         """Return this step with the content that has been read, if any."""
         return self if content is None else self._replace(content=content, is_unread=False)
 

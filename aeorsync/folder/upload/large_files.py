@@ -164,7 +164,7 @@ class LargeUpload:
         if self.give.is_unread:
             may_grow = self.work.is_restless(self.path)
             content = await bridge.run(read_edited, self.work.root, self.give, may_grow=may_grow)
-            self.give = self.give.having(content)
+            self.give = self.give.with_content(content)
         first = {place.id: place for place in _places(self.give)}
         needed = await lacking(self.work, [self.give])
         missing = deque(place for one, place in first.items() if one in needed)
@@ -217,7 +217,7 @@ class NewUpload(LargeUpload):
             with disk_errors(self.path):
                 here, may_grow = self.give.here, self._may_grow
                 await bridge.run(require_content, self._handle, here, content, may_grow=may_grow)
-            self.give = self.give.having(content)
+            self.give = self.give.with_content(content)
         await self.close()
 
     async def close(self) -> None:
@@ -286,7 +286,7 @@ class LargeUploads:
         if here != give.here:
             # It has changed since: this pass commits what was sent, the next one the new content.
             self._work.rest.again.add(give.path)
-        return give._replace(here=here).having(content)
+        return give._replace(here=here).with_content(content)
 
     def put_back(self, paths: Iterable[str]) -> None:
         """Keep the transfers of files that were not committed for the next pass."""

@@ -140,7 +140,7 @@ class Batch(msgspec.Struct):
 
     def having(self, contents: Mapping[str, Content]) -> "Batch":
         """Return the batch with the contents of files that were read meanwhile."""
-        gives = [give.having(contents.get(give.path)) for give in self.gives]
+        gives = [give.with_content(contents.get(give.path)) for give in self.gives]
         return Batch(self.drops, gives, self.size, self.moves)
 
 
