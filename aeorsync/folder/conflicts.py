@@ -353,19 +353,19 @@ async def push_edits(
 ) -> None:
     """Send edits and deletions of conflict copies to the server, if the options allow it."""
     for edit in edits:
-        if not (deletes if edit.found.fingerprint is None else pushes):
+        if not (deletes if edit.change.fingerprint is None else pushes):
             text = "this conflict copy was changed locally, but local changes are not uploaded"
-            context.trouble(edit.found.path, Why.LOCAL_CHANGE, text)
+            context.trouble(edit.change.path, Why.LOCAL_CHANGE, text)
             continue
         try:
-            if edit.found.fingerprint is None:
+            if edit.change.fingerprint is None:
                 await _give_up(context, edit)
             else:
                 await _edit(context, edit)
         except StaleError:
-            context.rest.again.add(edit.found.path)
+            context.rest.again.add(edit.change.path)
         except _REFUSALS as error:
-            tell_refused(context, edit.found.path, error)
+            tell_refused(context, edit.change.path, error)
 
 
 async def _give_up(context: PassContext, edit: EditCopy) -> None:
@@ -381,11 +381,11 @@ async def _give_up(context: PassContext, edit: EditCopy) -> None:
         # the server may have recognized it by its content.
         await _drop(context, path, edit)
         context.stats.deleted_remote += 1
-    await bridge.run(context.ledger.drop_copy, edit.found.path)
+    await bridge.run(context.ledger.drop_copy, edit.change.path)
     context.rest.has_news = True
-    if await bridge.run(context.ledger.change_of, edit.found.path):
+    if await bridge.run(context.ledger.change_of, edit.change.path):
         # The server has an ordinary file under the copy's name, which can be downloaded now.
-        context.rest.again.add(edit.found.path)
+        context.rest.again.add(edit.change.path)
 
 
 async def _drop(context: PassContext, path: str, edit: EditCopy) -> None:
@@ -406,7 +406,7 @@ async def _delete(context: PassContext, path: str, copy: Copy) -> None:
 
 
 async def _edit(context: PassContext, edit: EditCopy) -> None:
-    found = edit.found
+    found = edit.change
     fingerprint = found.fingerprint
     if fingerprint is None or fingerprint.kind is not Kind.FILE or found.content is None:
         text = "a conflict copy has to be a regular file; replace it with a file, or delete it"

@@ -140,7 +140,7 @@ class EditCopy(NamedTuple):
     """Handle a conflict copy that was edited, or deleted (``found.fingerprint`` is None)."""
 
     path: str
-    found: Found
+    change: Found
     copy: Copy
 
 

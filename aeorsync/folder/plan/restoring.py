@@ -49,8 +49,8 @@ def restrict(work: PassContext, restore: RestorePass, plan: Plan) -> None:
     """Remove the steps from a plan that a pass of a restore must not make."""
     if restore.step is RestoreStep.COMPARE:
         for edit in plan.edits:  # an ordinary dry run does not list conflict copies
-            act = Act.DELETE_REMOTE if edit.found.fingerprint is None else Act.UPLOAD
-            work.report(Planned(edit.found.path, act))
+            act = Act.DELETE_REMOTE if edit.change.fingerprint is None else Act.UPLOAD
+            work.report(Planned(edit.change.path, act))
         return
     if restore.step is RestoreStep.SAVE:
         _keep_uploads(restore, plan)
@@ -84,7 +84,7 @@ def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
     files = {step.path for step in plan.give if step.here.kind is not Kind.DIRECTORY}
     plan.drop = [step for step in plan.drop if not files.isdisjoint(local.ways(step.path))]
     plan.edits = [
-        one for one in plan.edits if one.found.fingerprint and _covers(restore, one.path)
+        one for one in plan.edits if one.change.fingerprint and _covers(restore, one.path)
     ]
     # The server's ignore files come first, as in every pass. Nothing else is replaced yet: this
     # disk may have the last good copy of a file.
