@@ -302,5 +302,5 @@ def agreed_by(
         is_link = row.look is not None and row.look[0] == Kind.SYMLINK
         one = (links if is_link else files).get(row.path)
         base, version = (one.etag or "", one.version) if one else ("", "")
-        found[row.path] = row.agreed(base, version, is_racy=is_racy)
+        found[row.path] = row.to_synced_state(base, version, is_racy=is_racy)
     return found

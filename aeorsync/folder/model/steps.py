@@ -155,7 +155,7 @@ class Sent(msgspec.Struct, frozen=True, array_like=True):
     is_new: bool = False
     permissions: Permissions | None = None
 
-    def agreed(self, base: str, version: str, *, is_racy: bool = True) -> Agreed | None:
+    def to_synced_state(self, base: str, version: str, *, is_racy: bool = True) -> Agreed | None:
         """Return the synced state with the server's ETag and version, or None for a deletion.
 
         With ``is_racy`` the file may have changed since, so the next scan reads it again.
