@@ -174,7 +174,7 @@ class Sent(msgspec.Struct, frozen=True, array_like=True):
             self.permissions,
         )
 
-    def is_shown_as(self, remote_state: RemoteState | Loser) -> bool:
+    def matches_remote(self, remote_state: RemoteState | Loser) -> bool:
         """Whether a remote version is the version that was uploaded."""
         if self.look is None or self.look[0] != remote_state.kind or remote_state.kind == Kind.DIRECTORY:
             return False

@@ -89,7 +89,7 @@ def recognise_sent(work: PassContext, path: str, told: RemoteState | None) -> No
     versions += [(loser, loser.etag) for loser in told.losers]
     for row in rows:
         for shown, base in versions:
-            known = row.to_synced_state(base, shown.version) if row.is_shown_as(shown) else None
+            known = row.to_synced_state(base, shown.version) if row.matches_remote(shown) else None
             if known is not None:
                 work.ledger.record([(path, known)])
                 work.recognised.add(path)
