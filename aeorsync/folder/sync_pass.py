@@ -220,7 +220,7 @@ class Pass:
         if plan.drop:
             await bridge.run(read_moved, self._work.root, plan)
         is_dry = self._options.dry_run
-        if not is_dry and plan.remove and await bridge.run(respell_folders, self._work, plan):
+        if not is_dry and plan.local_deletes and await bridge.run(respell_folders, self._work, plan):
             self._work.rest.is_all = True
             return
         scanned, is_watching = self._look.paths, self._pair.is_watching
@@ -322,7 +322,7 @@ class Pass:
         scanned, stats = self._look.paths, self._work.stats
         if scanned is None:
             return
-        paths = [step.path for step in plan.remove if step.path in stats.problems]
+        paths = [step.path for step in plan.local_deletes if step.path in stats.problems]
         paths += sorted(stats.solved & self._pair.troubled)
         self._work.rest.left += [path for path in paths if scanned.isdisjoint(local.ways(path))]
 
@@ -333,7 +333,7 @@ class Pass:
         context.shows.update(plan.show)
         await bridge.run(self._record_equal, plan)
         first, last = deleted_directories.split_at_conflicts(plan)
-        if first.take or first.remove:
+        if first.take or first.local_deletes:
             await pull(context, first, self._pair.clock)
         if plan.give or plan.drop:
             await push(context, plan)
@@ -344,7 +344,7 @@ class Pass:
             await push_edits(context, plan.edits, pushes=self._sends, deletes=deletes)
         if plan.show:
             await show(context, Placer(context, self._pair.clock), plan.show, pushes=self._sends)
-        if last.take or last.remove:
+        if last.take or last.local_deletes:
             await pull(context, last, self._pair.clock)
 
     async def _stop_unwanted(self, plan: Plan) -> None:

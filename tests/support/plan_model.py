@@ -185,7 +185,7 @@ class Client:
         self.chance.shuffle(leaves)
         for take in leaves:
             self._take(take)
-        self._remove(plan.remove)
+        self._remove(plan.local_deletes)
         self.chance.shuffle(late)
         for take in late:
             self._take(take)

@@ -491,7 +491,7 @@ def respell_folders(work: PassContext, plan: Plan) -> bool:
     everything: what the server has under neither name goes as ever. After a crash in between, the
     next scan finds the folder under its new name, with equal contents.
     """
-    gone = {step.path.casefold(): step.path for step in plan.remove if is_folder(step.here)}
+    gone = {step.path.casefold(): step.path for step in plan.local_deletes if is_folder(step.here)}
     done = False
     for take in plan.take if gone else ():
         old, new = gone.get(take.path.casefold()), take.path

@@ -62,7 +62,7 @@ class _Pull:
     def __init__(self, work: PassContext, plan: Plan, clock: WallClock) -> None:
         self._work = work
         self._placer = Placer(work, clock)
-        self._removes = {step.path: step for step in plan.remove}
+        self._removes = {step.path: step for step in plan.local_deletes}
         self._takes = [take for take in plan.take if self._can_hold(take)]
         size = sum(take.told.size for take in self._takes if not take.has_same_content)
         count = len(self._takes) + len(self._removes)

@@ -195,7 +195,7 @@ class Plan(msgspec.Struct):
 
     take: list[Download] = msgspec.field(default_factory=list)
     give: list[Upload] = msgspec.field(default_factory=list)
-    remove: list[DeleteLocal] = msgspec.field(default_factory=list)
+    local_deletes: list[DeleteLocal] = msgspec.field(default_factory=list)
     drop: list[DeleteRemote] = msgspec.field(default_factory=list)
     settle: dict[str, Agreed | None] = msgspec.field(default_factory=dict)
     show: dict[str, RemoteState | None] = msgspec.field(default_factory=dict)

@@ -96,8 +96,8 @@ def plan_remote(ledger: Ledger, selection: Selection, plan: Plan) -> None:
 
 def plan_local(root: SafeRoot, ledger: Ledger, selection: Selection, plan: Plan) -> None:
     """Also delete the system files that alone would keep a deleted directory here. Blocking."""
-    directories = [step.path for step in plan.remove if step.here.kind is Kind.DIRECTORY]
-    deleted = {step.path for step in plan.remove}
+    directories = [step.path for step in plan.local_deletes if step.here.kind is Kind.DIRECTORY]
+    deleted = {step.path for step in plan.local_deletes}
     if directories and plan.show:
         deleted.update(at for at, copy in ledger.copies().items() if copy.path in deleted)
     for path in sorted(directories, reverse=True):  # a directory comes after its contents
@@ -114,7 +114,7 @@ def plan_local(root: SafeRoot, ledger: Ledger, selection: Selection, plan: Plan)
                 and selection.ignores(one, is_folder=False)
             ]
             if len(steps) == len(left):
-                plan.remove += steps
+                plan.local_deletes += steps
                 deleted.add(path)
 
 
@@ -125,8 +125,8 @@ def split_at_conflicts(plan: Plan) -> tuple[Plan, Plan]:
     """
     above = local.folders_above(plan.show)
     first, last = Plan(), Plan()
-    for step in plan.remove:
-        (last if step.path in above else first).remove.append(step)
+    for step in plan.local_deletes:
+        (last if step.path in above else first).local_deletes.append(step)
     for take in plan.take:
         is_replaced = take.path in above and not remote.is_folder(take.told)
         (last if is_replaced else first).take.append(take)

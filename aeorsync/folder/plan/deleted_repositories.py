@@ -19,13 +19,13 @@ def delete_git_records(plan: Plan, kept: Collection[str]) -> None:
 
     ``kept`` are the paths that were deleted on the server, and stay here because of the options.
     """
-    gone = _only_records(plan.give, (step.path for step in plan.remove))
+    gone = _only_records(plan.give, (step.path for step in plan.local_deletes))
     skipped = _only_records(plan.give, kept)
     if gone or skipped:
-        plan.remove += [
+        plan.local_deletes += [
             DeleteLocal(give.path, give.here) for give in plan.give if give.path in gone
         ]
-        plan.remove.sort(key=lambda step: step.path)
+        plan.local_deletes.sort(key=lambda step: step.path)
         plan.give = [give for give in plan.give if not (give.path in gone or give.path in skipped)]
     if gone := _only_records(plan.take, (step.path for step in plan.drop)):
         plan.drop += [_remote_deletion(take) for take in plan.take if take.path in gone]

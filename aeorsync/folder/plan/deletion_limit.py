@@ -377,7 +377,7 @@ class DeletionGuard:
         if side is Side.REMOTE:
             drops = (drop for drop in self._plan.drop if drop.kind is not Kind.DIRECTORY)
             return {drop.path: drop.was.content for drop in drops}
-        paths = (step.path for step in self._plan.remove if step.here.kind is not Kind.DIRECTORY)
+        paths = (step.path for step in self._plan.local_deletes if step.here.kind is not Kind.DIRECTORY)
         return {path: was.content if (was := self._ledger.agreed(path)) else b"" for path in paths}
 
     def _written(self, side: Side) -> list[str]:
@@ -408,7 +408,7 @@ class DeletionGuard:
 
     def _planned_paths(self) -> set[str]:
         plan = self._plan
-        lists = plan.take, plan.give, plan.remove, plan.drop
+        lists = plan.take, plan.give, plan.local_deletes, plan.drop
         return {step.path for steps in lists for step in steps}
 
     def _total(self) -> int:
@@ -437,7 +437,7 @@ class DeletionGuard:
         if hold is None or hold.is_restored or not held:
             return False
         recent = self._ledger.recent
-        additions = filter(None, (recent.addition(step.path) for step in self._plan.remove))
+        additions = filter(None, (recent.addition(step.path) for step in self._plan.local_deletes))
         since = hold.before_ms - _BURST_MS
         if any(one.side == Side.REMOTE.value and one.added_ms >= since for one in additions):
             return True
@@ -624,7 +624,7 @@ class DeletionGuard:
 def _keep_files(plan: Plan, held: Collection[str]) -> None:
     """Remove the deletions of some files from a plan, with their folders and conflict copies."""
     kept = local.folders_above(held).union(held)
-    plan.remove = [step for step in plan.remove if step.path not in kept]
+    plan.local_deletes = [step for step in plan.local_deletes if step.path not in kept]
     plan.drop = [drop for drop in plan.drop if drop.path not in kept]
     plan.edits = [one for one in plan.edits if one.change.fingerprint or one.path not in kept]
 
@@ -633,7 +633,7 @@ def _restrict_to_deletions(plan: Plan, files: Collection[str]) -> None:
     """Reduce a plan to the deletions of some files, with their folders and conflict copies."""
     paths = local.folders_above(files).union(files)
     plan.take, plan.give, plan.settle = [], [], {}
-    plan.remove = [step for step in plan.remove if step.path in paths]
+    plan.local_deletes = [step for step in plan.local_deletes if step.path in paths]
     plan.drop = [drop for drop in plan.drop if drop.path in paths]
     plan.edits = [one for one in plan.edits if not one.change.fingerprint and one.path in files]
     plan.show = {path: state for path, state in plan.show.items() if path in files}

@@ -14,11 +14,11 @@ def report_plan(work: PassContext, plan: Plan) -> None:
     for give in plan.give:
         act = Act.CONFLICT if give.is_conflict else Act.UPLOAD
         work.report(Planned(give.path, act, give.here.size))
-    for step in plan.remove:
+    for step in plan.local_deletes:
         work.report(Planned(step.path, Act.DELETE_LOCAL))
     for drop in plan.drop:
         work.report(Planned(drop.path, Act.DELETE_REMOTE))
     stats.downloaded += len(plan.take)
     stats.uploaded += len(plan.give)
-    stats.deleted_local += len(plan.remove)
+    stats.deleted_local += len(plan.local_deletes)
     stats.deleted_remote += len(plan.drop)

@@ -57,7 +57,7 @@ def put_first(plan: Plan, ledger: Ledger) -> bool:
     coming += [path for path, told in plan.show.items() if _lacks_copies(ledger, path, told)]
     folders = {local.parent(path) for path in coming if _is_ignore_file(path)}
     if not folders:
-        return any(_is_ignore_file(step.path) for step in plan.remove)
+        return any(_is_ignore_file(step.path) for step in plan.local_deletes)
     ways = {way for folder in folders for way in local.ways(folder)}
 
     def waits(path: str) -> bool:
@@ -66,7 +66,7 @@ def put_first(plan: Plan, ledger: Ledger) -> bool:
 
     plan.take = [step for step in plan.take if not waits(step.path)]
     plan.give = [step for step in plan.give if not waits(step.path)]
-    plan.remove = [step for step in plan.remove if not waits(step.path)]
+    plan.local_deletes = [step for step in plan.local_deletes if not waits(step.path)]
     plan.drop = [step for step in plan.drop if not waits(step.path)]
     plan.edits = [step for step in plan.edits if not waits(step.path)]
     # Recording such a path as equal would drop the server's change before its copies are updated.

@@ -212,7 +212,7 @@ class Planner:
             case Verb.UPLOAD:
                 plan.give.append(facts.give(path, decision))
             case Verb.DELETE_LOCAL:
-                plan.remove.append(DeleteLocal(path, facts.here))
+                plan.local_deletes.append(DeleteLocal(path, facts.here))
             case Verb.DELETE_REMOTE:
                 plan.drop.append(facts.drop(path, decision))
             case Verb.KEEP:
@@ -333,13 +333,13 @@ def _keep_needed_folders(plan: Plan) -> None:
     for drop in plan.drop:
         if drop.path in needed_here and drop.kind is Kind.DIRECTORY:
             plan.take.append(Download(drop.path, RemoteState(Kind.DIRECTORY), None, None))
-    for remove in plan.remove:
+    for remove in plan.local_deletes:
         if remove.path in needed_there and remove.here.kind is Kind.DIRECTORY:
             plan.give.append(Upload(remove.path, remove.here, None, "", "", None))
     taken = {take.path for take in plan.take}
     given = {give.path for give in plan.give}
     plan.drop = [drop for drop in plan.drop if drop.path not in taken]
-    plan.remove = [remove for remove in plan.remove if remove.path not in given]
+    plan.local_deletes = [remove for remove in plan.local_deletes if remove.path not in given]
     plan.take.sort(key=_path)
     plan.give.sort(key=_path)
 

@@ -71,11 +71,11 @@ def keep_unseen(work: PassContext, plan: Plan, unseen: Container[str]) -> None:
     if not work.ledger.journal.doubt:
         return
     replaced = [take.path for take in plan.take if take.here and not take.has_same_content]
-    kept = {path for path in (*replaced, *(one.path for one in plan.remove)) if path in unseen}
+    kept = {path for path in (*replaced, *(one.path for one in plan.local_deletes)) if path in unseen}
     for path in sorted(kept):
         work.trouble(path, Why.LOCAL_CHANGE, "the server has never seen the version that is here")
     above = local.folders_above(kept)
-    plan.remove = [step for step in plan.remove if not (step.path in kept or step.path in above)]
+    plan.local_deletes = [step for step in plan.local_deletes if not (step.path in kept or step.path in above)]
     plan.take = [step for step in plan.take if step.path not in kept]
 
 
@@ -91,18 +91,18 @@ def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
     rules = {step.path for step in plan.take if _has_rules(restore, step.path)}
     rules |= local.folders_above(rules)
     plan.take = [step for step in plan.take if step.path in rules]
-    plan.remove = []
+    plan.local_deletes = []
 
 
 def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
     plan.give, plan.drop, plan.edits = [], [], []
     plan.take = [step for step in plan.take if _needs(restore, step.path)]
     if restore.step is RestoreStep.REFILL:
-        plan.take, plan.remove = [step for step in plan.take if step.here is None], []
+        plan.take, plan.local_deletes = [step for step in plan.take if step.here is None], []
     above_spared = local.folders_above(restore.spared)
-    plan.remove = [
+    plan.local_deletes = [
         step
-        for step in plan.remove
+        for step in plan.local_deletes
         if _covers(restore, step.path) and step.path not in above_spared
     ]
 
