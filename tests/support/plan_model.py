@@ -126,7 +126,7 @@ class Client:
         """One pass; returns whether it changed nothing."""
         before = self._seen()
         plan = self.plan()
-        for path, agreed in plan.settle.items():
+        for path, agreed in plan.state_updates.items():
             self._agree(path, agreed)
         if self.chance.random() < 0.5:
             self._push(plan)

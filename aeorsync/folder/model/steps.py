@@ -197,7 +197,7 @@ class Plan(msgspec.Struct):
     give: list[Upload] = msgspec.field(default_factory=list)
     local_deletes: list[DeleteLocal] = msgspec.field(default_factory=list)
     drop: list[DeleteRemote] = msgspec.field(default_factory=list)
-    settle: dict[str, Agreed | None] = msgspec.field(default_factory=dict)
+    state_updates: dict[str, Agreed | None] = msgspec.field(default_factory=dict)
     show: dict[str, RemoteState | None] = msgspec.field(default_factory=dict)
     edits: list[EditCopy] = msgspec.field(default_factory=list)
     problems: list[Problem] = msgspec.field(default_factory=list)

@@ -413,13 +413,13 @@ class DeletionGuard:
 
     def _total(self) -> int:
         """Return how many files both sides have, with those that this pass first finds equal."""
-        settled = self._plan.settle.items()
+        settled = self._plan.state_updates.items()
         equal = (path for path, now in settled if now and now.kind is not Kind.DIRECTORY)
         return self._ledger.count() + sum(self._ledger.agreed(path) is None for path in equal)
 
     def _unchecked(self, paths: set[str]) -> set[str]:
         """Return those of some paths without a planned deletion that may still be missing."""
-        paths = paths - {""} - self._plan.settle.keys()
+        paths = paths - {""} - self._plan.state_updates.keys()
         if self._work.rest.is_all or not paths:  # then a part of the plan may have been put off
             return paths
         if self._scanned is None:
@@ -632,7 +632,7 @@ def _keep_files(plan: Plan, held: Collection[str]) -> None:
 def _restrict_to_deletions(plan: Plan, files: Collection[str]) -> None:
     """Reduce a plan to the deletions of some files, with their folders and conflict copies."""
     paths = local.folders_above(files).union(files)
-    plan.take, plan.give, plan.settle = [], [], {}
+    plan.take, plan.give, plan.state_updates = [], [], {}
     plan.local_deletes = [step for step in plan.local_deletes if step.path in paths]
     plan.drop = [drop for drop in plan.drop if drop.path in paths]
     plan.edits = [one for one in plan.edits if not one.change.fingerprint and one.path in files]

@@ -71,7 +71,7 @@ def put_first(plan: Plan, ledger: Ledger) -> bool:
     plan.edits = [step for step in plan.edits if not waits(step.path)]
     # Recording such a path as equal would drop the server's change before its copies are updated.
     postponed = set(filter(waits, plan.show))
-    plan.settle = {path: one for path, one in plan.settle.items() if path not in postponed}
+    plan.state_updates = {path: one for path, one in plan.state_updates.items() if path not in postponed}
     plan.show = {path: told for path, told in plan.show.items() if path not in postponed}
     return True
 

@@ -202,9 +202,9 @@ class Planner:
         plan = self._plan
         match decision.verb:
             case Verb.NOTHING | Verb.RECORD:
-                plan.settle[path] = keep_mode(facts.settled(), facts.agreed, facts.found)
+                plan.state_updates[path] = keep_mode(facts.settled(), facts.agreed, facts.found)
             case Verb.FORGET:
-                plan.settle[path] = None
+                plan.state_updates[path] = None
             case Verb.DOWNLOAD:
                 plan.take.append(facts.take(path))
             case Verb.UPLOAD if path in self._not_to_upload:

@@ -58,7 +58,7 @@ def restrict(work: PassContext, restore: RestorePass, plan: Plan) -> None:
         _keep_downloads(restore, plan)
     # Recording such a path as equal would drop the server's change before its copies are updated.
     postponed = {path for path in plan.show if not _shows(restore, path)}
-    plan.settle = {path: one for path, one in plan.settle.items() if path not in postponed}
+    plan.state_updates = {path: one for path, one in plan.state_updates.items() if path not in postponed}
     plan.show = {path: state for path, state in plan.show.items() if path not in postponed}
 
 
