@@ -330,7 +330,7 @@ class Pass:
         # Most passes find nothing to do.
         context = self._work
         context.troubles(plan.problems)
-        context.shows.update(plan.show)
+        context.shows.update(plan.conflict_updates)
         await bridge.run(self._record_equal, plan)
         first, last = deleted_directories.split_at_conflicts(plan)
         if first.take or first.local_deletes:
@@ -342,8 +342,8 @@ class Pass:
         if plan.edits:
             deletes = self._sends and self._options.delete_remote
             await push_edits(context, plan.edits, pushes=self._sends, deletes=deletes)
-        if plan.show:
-            await show(context, Placer(context, self._pair.clock), plan.show, pushes=self._sends)
+        if plan.conflict_updates:
+            await show(context, Placer(context, self._pair.clock), plan.conflict_updates, pushes=self._sends)
         if last.take or last.local_deletes:
             await pull(context, last, self._pair.clock)
 

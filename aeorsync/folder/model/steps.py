@@ -198,7 +198,7 @@ class Plan(msgspec.Struct):
     local_deletes: list[DeleteLocal] = msgspec.field(default_factory=list)
     drop: list[DeleteRemote] = msgspec.field(default_factory=list)
     state_updates: dict[str, Agreed | None] = msgspec.field(default_factory=dict)
-    show: dict[str, RemoteState | None] = msgspec.field(default_factory=dict)
+    conflict_updates: dict[str, RemoteState | None] = msgspec.field(default_factory=dict)
     edits: list[EditCopy] = msgspec.field(default_factory=list)
     problems: list[Problem] = msgspec.field(default_factory=list)
 

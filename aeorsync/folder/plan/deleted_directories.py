@@ -98,7 +98,7 @@ def plan_local(root: SafeRoot, ledger: Ledger, selection: Selection, plan: Plan)
     """Also delete the system files that alone would keep a deleted directory here. Blocking."""
     directories = [step.path for step in plan.local_deletes if step.here.kind is Kind.DIRECTORY]
     deleted = {step.path for step in plan.local_deletes}
-    if directories and plan.show:
+    if directories and plan.conflict_updates:
         deleted.update(at for at, copy in ledger.copies().items() if copy.path in deleted)
     for path in sorted(directories, reverse=True):  # a directory comes after its contents
         deleted.remove(path)
@@ -123,7 +123,7 @@ def split_at_conflicts(plan: Plan) -> tuple[Plan, Plan]:
 
     A directory can be deleted or replaced only when the conflict copies in it are gone.
     """
-    above = local.folders_above(plan.show)
+    above = local.folders_above(plan.conflict_updates)
     first, last = Plan(), Plan()
     for step in plan.local_deletes:
         (last if step.path in above else first).local_deletes.append(step)

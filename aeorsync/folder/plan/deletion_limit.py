@@ -636,4 +636,4 @@ def _restrict_to_deletions(plan: Plan, files: Collection[str]) -> None:
     plan.local_deletes = [step for step in plan.local_deletes if step.path in paths]
     plan.drop = [drop for drop in plan.drop if drop.path in paths]
     plan.edits = [one for one in plan.edits if not one.change.fingerprint and one.path in files]
-    plan.show = {path: state for path, state in plan.show.items() if path in files}
+    plan.conflict_updates = {path: state for path, state in plan.conflict_updates.items() if path in files}

@@ -136,7 +136,7 @@ class Planner:
         # After an upload the server has more to report; a change that is kept out waits.
         is_done = is_shown and decision.verb not in {Verb.UPLOAD, Verb.KEEP}
         if is_done and not (is_deleted or reported is UNTOLD):
-            self._plan.show[path] = known
+            self._plan.conflict_updates[path] = known
 
     def _is_deleted(self, path: str, reported: RemoteState | None) -> bool:
         """Whether the server shows a version whose conflict copy was deleted here."""

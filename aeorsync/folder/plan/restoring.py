@@ -57,9 +57,9 @@ def restrict(work: PassContext, restore: RestorePass, plan: Plan) -> None:
     else:
         _keep_downloads(restore, plan)
     # Recording such a path as equal would drop the server's change before its copies are updated.
-    postponed = {path for path in plan.show if not _shows(restore, path)}
+    postponed = {path for path in plan.conflict_updates if not _shows(restore, path)}
     plan.state_updates = {path: one for path, one in plan.state_updates.items() if path not in postponed}
-    plan.show = {path: state for path, state in plan.show.items() if path not in postponed}
+    plan.conflict_updates = {path: state for path, state in plan.conflict_updates.items() if path not in postponed}
 
 
 def keep_unseen(work: PassContext, plan: Plan, unseen: Container[str]) -> None:
