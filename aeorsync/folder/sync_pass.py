@@ -339,9 +339,9 @@ class Pass:
             await push(context, plan)
         # An edited copy is committed together with the version that readers see, which `push` may
         # replace: so `push` comes first.
-        if plan.edits:
+        if plan.copy_edits:
             deletes = self._sends and self._options.delete_remote
-            await push_edits(context, plan.edits, pushes=self._sends, deletes=deletes)
+            await push_edits(context, plan.copy_edits, pushes=self._sends, deletes=deletes)
         if plan.conflict_updates:
             await show(context, Placer(context, self._pair.clock), plan.conflict_updates, pushes=self._sends)
         if last.take or last.local_deletes:

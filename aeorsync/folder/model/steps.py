@@ -199,7 +199,7 @@ class Plan(msgspec.Struct):
     drop: list[DeleteRemote] = msgspec.field(default_factory=list)
     state_updates: dict[str, Agreed | None] = msgspec.field(default_factory=dict)
     conflict_updates: dict[str, RemoteState | None] = msgspec.field(default_factory=dict)
-    edits: list[EditCopy] = msgspec.field(default_factory=list)
+    copy_edits: list[EditCopy] = msgspec.field(default_factory=list)
     problems: list[Problem] = msgspec.field(default_factory=list)
 
     def moves(self) -> dict[str, DeleteRemote]:

@@ -626,7 +626,7 @@ def _keep_files(plan: Plan, held: Collection[str]) -> None:
     kept = local.folders_above(held).union(held)
     plan.local_deletes = [step for step in plan.local_deletes if step.path not in kept]
     plan.drop = [drop for drop in plan.drop if drop.path not in kept]
-    plan.edits = [one for one in plan.edits if one.change.fingerprint or one.path not in kept]
+    plan.copy_edits = [one for one in plan.copy_edits if one.change.fingerprint or one.path not in kept]
 
 
 def _restrict_to_deletions(plan: Plan, files: Collection[str]) -> None:
@@ -635,5 +635,5 @@ def _restrict_to_deletions(plan: Plan, files: Collection[str]) -> None:
     plan.take, plan.give, plan.state_updates = [], [], {}
     plan.local_deletes = [step for step in plan.local_deletes if step.path in paths]
     plan.drop = [drop for drop in plan.drop if drop.path in paths]
-    plan.edits = [one for one in plan.edits if not one.change.fingerprint and one.path in files]
+    plan.copy_edits = [one for one in plan.copy_edits if not one.change.fingerprint and one.path in files]
     plan.conflict_updates = {path: state for path, state in plan.conflict_updates.items() if path in files}

@@ -68,7 +68,7 @@ def put_first(plan: Plan, ledger: Ledger) -> bool:
     plan.give = [step for step in plan.give if not waits(step.path)]
     plan.local_deletes = [step for step in plan.local_deletes if not waits(step.path)]
     plan.drop = [step for step in plan.drop if not waits(step.path)]
-    plan.edits = [step for step in plan.edits if not waits(step.path)]
+    plan.copy_edits = [step for step in plan.copy_edits if not waits(step.path)]
     # Recording such a path as equal would drop the server's change before its copies are updated.
     postponed = set(filter(waits, plan.conflict_updates))
     plan.state_updates = {path: one for path, one in plan.state_updates.items() if path not in postponed}

@@ -171,7 +171,7 @@ class Planner:
         return replace(reported, losers=())
 
     def _give_up(self, path: str, loser: Loser, look: Fingerprint) -> None:
-        self._plan.edits.append(EditCopy(path, Found(path, None), loser.copy(path, look)))
+        self._plan.copy_edits.append(EditCopy(path, Found(path, None), loser.copy(path, look)))
 
     def _choose_notes(self) -> None:
         """Choose one version of each git record: ours if HEAD moved here, else the server's."""
@@ -185,7 +185,7 @@ class Planner:
 
     def add_copy(self, found: Found, copy: Copy) -> None:
         """Plan what to do about a conflict copy that was edited or deleted."""
-        self._plan.edits.append(EditCopy(copy.path, found, copy))
+        self._plan.copy_edits.append(EditCopy(copy.path, found, copy))
         travels = self._policy.direction is not Direction.PULL and self._policy.delete_remote
         if found.fingerprint is None and travels:
             self._deleted.add((copy.path, copy.version))

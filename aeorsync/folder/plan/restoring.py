@@ -48,7 +48,7 @@ def forget_missing(ledger: Ledger, restore: RestorePass | None, founds: Iterable
 def restrict(work: PassContext, restore: RestorePass, plan: Plan) -> None:
     """Remove the steps from a plan that a pass of a restore must not make."""
     if restore.step is RestoreStep.COMPARE:
-        for edit in plan.edits:  # an ordinary dry run does not list conflict copies
+        for edit in plan.copy_edits:  # an ordinary dry run does not list conflict copies
             act = Act.DELETE_REMOTE if edit.change.fingerprint is None else Act.UPLOAD
             work.report(Planned(edit.change.path, act))
         return
@@ -83,8 +83,8 @@ def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
     plan.give = [step for step in plan.give if _needs(restore, step.path)]
     files = {step.path for step in plan.give if step.here.kind is not Kind.DIRECTORY}
     plan.drop = [step for step in plan.drop if not files.isdisjoint(local.ways(step.path))]
-    plan.edits = [
-        one for one in plan.edits if one.change.fingerprint and _covers(restore, one.path)
+    plan.copy_edits = [
+        one for one in plan.copy_edits if one.change.fingerprint and _covers(restore, one.path)
     ]
     # The server's ignore files come first, as in every pass. Nothing else is replaced yet: this
     # disk may have the last good copy of a file.
@@ -95,7 +95,7 @@ def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
 
 
 def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
-    plan.give, plan.drop, plan.edits = [], [], []
+    plan.give, plan.drop, plan.copy_edits = [], [], []
     plan.take = [step for step in plan.take if _needs(restore, step.path)]
     if restore.step is RestoreStep.REFILL:
         plan.take, plan.local_deletes = [step for step in plan.take if step.here is None], []
