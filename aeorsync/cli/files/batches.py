@@ -183,7 +183,7 @@ def _folders(plan: Plan) -> set[str]:
 
 
 def _size(plan: Plan) -> int:
-    return plan.unsent(()) + sum(take.told.size for take in plan.take)
+    return plan.upload_bytes(()) + sum(take.told.size for take in plan.take)
 
 
 async def listed(client: AsyncClient, scope: Scope) -> dict[str, RemoteState]:

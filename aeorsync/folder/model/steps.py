@@ -227,7 +227,7 @@ class Plan(msgspec.Struct):
                 sources[new] = dropped[old]
         return sources
 
-    def unsent(self, moves: Container[str]) -> int:
+    def upload_bytes(self, moves: Container[str]) -> int:
         """Return the bytes of the files to send; moved files need not be sent."""
         files = (upload for upload in self.give if upload.here.kind is Kind.FILE)
         return sum(upload.here.size for upload in files if upload.path not in moves)

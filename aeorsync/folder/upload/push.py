@@ -167,7 +167,7 @@ class _Push:
         self._paths = {give.path for give in plan.give} | {drop.path for drop in plan.drop}
         self._moves = plan.moves()
         self._sources = plan.move_sources(self._moves)
-        self._progress = ProgressCount(Phase.PUSH, work.report, total, plan.unsent(self._moves))
+        self._progress = ProgressCount(Phase.PUSH, work.report, total, plan.upload_bytes(self._moves))
         self._whole: set[str] = set()
         self._modes: dict[str, int] = {}  # of the files that were read, until they are committed
         self._reads = asyncio.Lock()
