@@ -196,13 +196,13 @@ class _Showing:
             for loser in filter(_is_visible, self._losers)
         ]
         is_done = await bridge.run(self._drop, obsolete) and all(names)
-        was_noted = await bridge.run(self._note, is_done=is_done)
+        was_noted = await bridge.run(self._record_conflict, is_done=is_done)
         if self._losers:
             self._work.report(Conflicted(self._path, tuple(sorted(filter(None, names)))))
         elif was_noted:
             self._work.report(Settled(self._path))
 
-    def _note(self, *, is_done: bool) -> bool:
+    def _record_conflict(self, *, is_done: bool) -> bool:
         """Record whether the path is in conflict. Return whether it was in conflict before."""
         conflicts = self._work.ledger.journal.conflicts
         was_noted = self._path in conflicts
