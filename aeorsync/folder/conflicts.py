@@ -247,7 +247,7 @@ class _Showing:
 
     async def _write(self, loser: Loser) -> str | None:
         """Write the copy of a version, and return its path; None when that failed."""
-        taken = await bridge.run(self._taken)
+        taken = await bridge.run(self._used_names)
         if taken is None:
             return None
         name = copy_name(local.name(self._path), loser.version, loser.updated, taken)
@@ -278,7 +278,7 @@ class _Showing:
             return (await bridge.run(self._placer.make_links, [download])).get(download.path)
         return await fetch_file(self._work, self._placer, download)
 
-    def _taken(self) -> set[str] | None:
+    def _used_names(self) -> set[str] | None:
         try:
             with self._work.root.at(self._path) as (folder, original):
                 fingerprint = set(_entries(folder.handle, original))
