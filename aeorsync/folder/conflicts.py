@@ -195,7 +195,7 @@ class _Showing:
             or await self._write(loser)
             for loser in filter(_is_visible, self._losers)
         ]
-        is_done = await bridge.run(self._drop, obsolete) and all(names)
+        is_done = await bridge.run(self._delete_obsolete_copies, obsolete) and all(names)
         was_noted = await bridge.run(self._record_conflict, is_done=is_done)
         if self._losers:
             self._work.report(Conflicted(self._path, tuple(sorted(filter(None, names)))))
@@ -288,7 +288,7 @@ class _Showing:
         written = _written(self._work.ledger.copies_in(self._folder))
         return fingerprint | {local.name(path) for path in written}
 
-    def _drop(self, obsolete: dict[str, Copy]) -> bool:
+    def _delete_obsolete_copies(self, obsolete: dict[str, Copy]) -> bool:
         """Delete the copies of versions that no longer exist, unless they were edited.
 
         Returns:
