@@ -41,7 +41,7 @@ class Urgency(msgspec.Struct):
         self.is_set = False
         self.touched.clear()
 
-    def hear(self, paths: Iterable[str] | None) -> None:
+    def register_changes(self, paths: Iterable[str] | None) -> None:
         """Register changed paths. None means that the paths are unknown."""
         if paths is None or any(path not in self.touched for path in paths):
             self.is_set = True

@@ -119,7 +119,7 @@ class Reasons:
         else:
             some = list(paths)
             self._add(some)
-            self.urgency.hear(some)
+            self.urgency.register_changes(some)
         self.rung.set()
 
     def remote(self, paths: Iterable[str] | None = None, root_hash: str = "") -> None:
@@ -128,7 +128,7 @@ class Reasons:
             self._told = root_hash
         else:
             self._has_news = True
-        self.urgency.hear(paths)
+        self.urgency.register_changes(paths)
         self.rung.set()
 
     def failed(self, look: LookScope) -> None:
