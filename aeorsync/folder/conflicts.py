@@ -314,7 +314,7 @@ class _Showing:
                 continue
             self._work.ledger.drop_copy(path)
         if changed:
-            self._work.rest.again.update(changed, (self._path,))
+            self._work.rest.retry_paths.update(changed, (self._path,))
         return not (changed or refused)
 
     def _require_as_written(
@@ -363,7 +363,7 @@ async def push_edits(
             else:
                 await _edit(context, edit)
         except StaleError:
-            context.rest.again.add(edit.change.path)
+            context.rest.retry_paths.add(edit.change.path)
         except _REFUSALS as error:
             tell_refused(context, edit.change.path, error)
 
@@ -385,7 +385,7 @@ async def _give_up(context: PassContext, edit: EditCopy) -> None:
     context.rest.has_news = True
     if await bridge.run(context.ledger.change_of, edit.change.path):
         # The server has an ordinary file under the copy's name, which can be downloaded now.
-        context.rest.again.add(edit.change.path)
+        context.rest.retry_paths.add(edit.change.path)
 
 
 async def _drop(context: PassContext, path: str, edit: EditCopy) -> None:

@@ -59,7 +59,7 @@ class Rest(msgspec.Struct):
         root_hash: The server state up to which all changes were read. Empty if there is none.
     """
 
-    again: set[str] = msgspec.field(default_factory=set)
+    retry_paths: set[str] = msgspec.field(default_factory=set)
     left: list[str] = msgspec.field(default_factory=list)
     has_news: bool = False
     is_all: bool = False

@@ -231,7 +231,7 @@ class FolderSync:
     async def _following(self, scan_scope: LookScope, remaining: Rest, passes: int) -> LookScope | None:
         """Return the scope of the next pass, or None if only large transfers are left."""
         tries, has_news = self._opened.tries, remaining.has_news
-        again = frozenset(path for path in remaining.again if tries[path] < MAX_TRIES)
+        again = frozenset(path for path in remaining.retry_paths if tries[path] < MAX_TRIES)
         if self.options.dry_run:
             # A dry run reports everything in one pass. Only paths that changed get a second.
             again, has_news = again if passes == 1 else frozenset(), False

@@ -195,7 +195,7 @@ class Pass:
 
     def _count_tries(self) -> None:
         """Report paths that keep changing."""
-        again, tries = self._work.rest.again, self._pair.tries
+        again, tries = self._work.rest.retry_paths, self._pair.tries
         for path in self._work.stats.solved - again:
             tries.pop(path, None)
         for path in again:
@@ -580,7 +580,7 @@ class Pass:
     def _postpone_recognised(self, local_changes: dict[str, Found]) -> frozenset[str]:
         """Defer paths whose synced state was recorded after the scan, and return them."""
         recognised = frozenset(self._work.recognised)
-        self._work.rest.again |= recognised
+        self._work.rest.retry_paths |= recognised
         for path in recognised:
             local_changes.pop(path, None)
         return recognised
@@ -630,7 +630,7 @@ def read_told(
     for path, error in fresh.spoiled.items():
         del local_changes[path]
         if isinstance(error, StaleError):
-            context.rest.again.add(path)
+            context.rest.retry_paths.add(path)
         else:
             context.trouble(path, Why.UNREADABLE, error.message)
     return frozenset(fresh.spoiled)

@@ -133,7 +133,7 @@ class BatchTransfer:
                 left = _paths(plan) - stats.solved
             else:
                 traffic.forget(arrived)
-                again = work.rest.again - work.shows
+                again = work.rest.retry_paths - work.shows
                 tries.update(again)
                 left = {path for path in again if tries[path] < MAX_TRIES}
                 await asyncio.sleep(_PAUSE_S * max((tries[path] for path in left), default=0))

@@ -74,7 +74,7 @@ async def set_aside(
             work.trouble(path, Why.MISSING_CONTENT, f"{NO_SEAL}; it is tried again")
         else:
             work.trouble(path, Why.FORGED, f"{forged[path]}. {advice}")
-    work.rest.again |= first | released
+    work.rest.retry_paths |= first | released
     if first:
         work.rest.has_news = True
         await asyncio.sleep(PAUSE_S)
@@ -157,7 +157,7 @@ async def _look_closer(
             state = remote.state_of(entry)
             if state != shown[path]:
                 await bridge.run(work.ledger.postpone, {path: remote.encode(state)})
-                work.rest.again.add(path)
+                work.rest.retry_paths.add(path)
 
 
 def _note(
@@ -198,7 +198,7 @@ def _take_releases(
             for at, copy in ledger.copies_of(path).items():
                 if not covers(history, Marked.parse(copy.version).history):
                     ledger.drop_copy(at)  # it is a file like any other from now on
-                    work.rest.again.add(at)
+                    work.rest.retry_paths.add(at)
             if not sends:
                 if agreed is not None:
                     ledger.record([(path, replace(agreed, version=""))])

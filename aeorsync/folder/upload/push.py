@@ -452,7 +452,7 @@ class _Push:
         # version, nothing has changed on the server, and it reports nothing.
         for done in (*reply.files, *reply.links, *reply.deletes):
             if done.conflict and (path := work.scope.relative(done.path)) is not None:
-                work.rest.again.add(path)
+                work.rest.retry_paths.add(path)
                 work.shows.add(path)
 
     def _tell(self, batch: Batch) -> None:
@@ -493,7 +493,7 @@ class _Push:
         self._work.rest.has_news = True
         if drop and drop.kind is Kind.DIRECTORY and isinstance(error, BadRequestError):
             # It is not empty there. If looking at it again changed nothing, it stays.
-            self._work.rest.again.add(path)
+            self._work.rest.retry_paths.add(path)
             if path in self._work.tries:
                 self._denied.add(path)
                 self._work.report(Noted(path, _HOLDS_MORE))
@@ -510,7 +510,7 @@ class _Push:
 
     def _look_again(self, batch: Batch, path: str) -> None:
         """Have the next pass look at a path, and at the path it was moved from."""
-        self._work.rest.again |= {path, batch.moves.get(path, path)}
+        self._work.rest.retry_paths |= {path, batch.moves.get(path, path)}
 
     def _give_up(self, batch: Batch) -> None:
         text = f"it was not sent: the server refused {MAX_REFUSED} others before it"

@@ -149,7 +149,7 @@ class Reasons:
         """
         self._known = rest.root_hash
         self._is_full |= rest.is_all
-        for path in rest.again:
+        for path in rest.retry_paths:
             self._later[path] = now + backoff(tries[path], _AGAIN_S, MAX_AGAIN_S, jitter=1)
         for path, seconds in rest.settling.items():
             self._later[path] = min(now + seconds, self._later.get(path, math.inf))

@@ -120,7 +120,7 @@ def test_after_a_failure_the_same_is_tried_again_and_the_server_is_asked_what_it
 
 def test_what_is_open_for_days_is_looked_at_again_every_half_minute() -> None:
     reasons = Reasons()
-    reasons.ended(Rest(again={"x"}), {"x": 5000}, 100, is_much=False)
+    reasons.ended(Rest(retry_paths={"x"}), {"x": 5000}, 100, is_much=False)
     assert reasons.next_at() == 100 + MAX_AGAIN_S
     assert reasons.next(100) is None
     assert reasons.next(100 + MAX_AGAIN_S) == LookScope("local", SOME, remote=False)
