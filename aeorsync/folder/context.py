@@ -60,7 +60,7 @@ class Rest(msgspec.Struct):
     """
 
     retry_paths: set[str] = msgspec.field(default_factory=set)
-    left: list[str] = msgspec.field(default_factory=list)
+    deferred: list[str] = msgspec.field(default_factory=list)
     has_news: bool = False
     is_all: bool = False
     root_hash: str = ""

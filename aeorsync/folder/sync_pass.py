@@ -186,7 +186,7 @@ class Pass:
             traffic.put_back(arrived)
             raise
         # A pass that requests a full pass has planned nothing, so finished transfers must wait.
-        left = arrived if remaining.is_all else arrived.intersection(remaining.left)
+        left = arrived if remaining.is_all else arrived.intersection(remaining.deferred)
         traffic.put_back(left)
         traffic.forget(arrived - left)
         self._count_tries()
@@ -324,7 +324,7 @@ class Pass:
             return
         paths = [step.path for step in plan.local_deletes if step.path in stats.problems]
         paths += sorted(stats.solved & self._pair.troubled)
-        self._work.rest.left += [path for path in paths if scanned.isdisjoint(local.ways(path))]
+        self._work.rest.deferred += [path for path in paths if scanned.isdisjoint(local.ways(path))]
 
     async def _carry_out(self, plan: Plan) -> None:
         # Most passes find nothing to do.

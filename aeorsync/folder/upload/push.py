@@ -237,7 +237,7 @@ class _Push:
 
     def _leave_rest(self, waiting: Iterator[Batch]) -> None:
         """Leave the rest to later passes; a moved file is left together with its old path."""
-        left = self._work.rest.left
+        left = self._work.rest.deferred
         for batch in (*self._begun, *waiting):
             for give in batch.gives:
                 left.append(give.path)

@@ -153,7 +153,7 @@ class Reasons:
             self._later[path] = now + backoff(tries[path], _AGAIN_S, MAX_AGAIN_S, jitter=1)
         for path, seconds in rest.settling.items():
             self._later[path] = min(now + seconds, self._later.get(path, math.inf))
-        self._left.extend(rest.left)
+        self._left.extend(rest.deferred)
         self._has_news |= rest.has_news
         if rest.has_news and is_much:
             self._echo_at, self._echo_end = now + _ECHO_S, now + MAX_ECHO_S

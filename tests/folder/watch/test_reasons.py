@@ -92,7 +92,7 @@ def test_news_do_not_wait_for_edits_for_ever() -> None:
 
 def test_what_was_left_for_something_urgent_goes_on_once_there_is_nothing_else() -> None:
     reasons = Reasons()
-    reasons.ended(Rest(left=["x"]), {}, 0, is_much=False)
+    reasons.ended(Rest(deferred=["x"]), {}, 0, is_much=False)
     reasons.local(["urgent"])
     assert reasons.next(0) == LookScope("local", frozenset({"urgent"}), remote=False)
     assert reasons.next(0) == LookScope("local", SOME, remote=False)
