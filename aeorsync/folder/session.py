@@ -230,7 +230,7 @@ class FolderSync:
 
     async def _following(self, scan_scope: LookScope, remaining: Rest, passes: int) -> LookScope | None:
         """Return the scope of the next pass, or None if only large transfers are left."""
-        tries, has_news = self._opened.tries, remaining.has_news
+        tries, has_news = self._opened.tries, remaining.has_remote_changes
         again = frozenset(path for path in remaining.retry_paths if tries[path] < MAX_TRIES)
         if self.options.dry_run:
             # A dry run reports everything in one pass. Only paths that changed get a second.

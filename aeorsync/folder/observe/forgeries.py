@@ -76,7 +76,7 @@ async def set_aside(
             work.trouble(path, Why.FORGED, f"{forged[path]}. {advice}")
     work.rest.retry_paths |= first | released
     if first:
-        work.rest.has_news = True
+        work.rest.has_remote_changes = True
         await asyncio.sleep(PAUSE_S)
     # A folder that is gone, or a file now, would take along what has to stay in it.
     above = {path for path in local.folders_above(forged) if not is_folder(shown.get(path))}

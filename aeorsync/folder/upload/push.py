@@ -447,7 +447,7 @@ class _Push:
             return
         # The cursor lies before this commit, so an older copy of the server, which lacks the
         # commit, accepts it, too. By `Journal.made` the next pass finds out what is missing.
-        work.rest.has_news = True
+        work.rest.has_remote_changes = True
         # Conflicts are looked at again: if an earlier run was killed before it recorded the same
         # version, nothing has changed on the server, and it reports nothing.
         for done in (*reply.files, *reply.links, *reply.deletes):
@@ -490,7 +490,7 @@ class _Push:
     def _refuse(self, batch: Batch, path: str, error: AeorError) -> None:
         self._refused += 1
         drop = batch.drop_at(path)
-        self._work.rest.has_news = True
+        self._work.rest.has_remote_changes = True
         if drop and drop.kind is Kind.DIRECTORY and isinstance(error, BadRequestError):
             # It is not empty there. If looking at it again changed nothing, it stays.
             self._work.rest.retry_paths.add(path)

@@ -154,8 +154,8 @@ class Reasons:
         for path, seconds in rest.settling.items():
             self._later[path] = min(now + seconds, self._later.get(path, math.inf))
         self._left.extend(rest.deferred)
-        self._has_news |= rest.has_news
-        if rest.has_news and is_much:
+        self._has_news |= rest.has_remote_changes
+        if rest.has_remote_changes and is_much:
             self._echo_at, self._echo_end = now + _ECHO_S, now + MAX_ECHO_S
 
     def refused(self, look: LookScope, problems: Iterable[Problem], now: float) -> None:

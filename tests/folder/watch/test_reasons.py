@@ -65,7 +65,7 @@ def test_news_wait_for_an_edit_only_after_much_was_sent() -> None:
     reasons.remote()
     reasons.local(["x"])
     assert reasons.next(0) == LookScope("local", SOME)
-    reasons.ended(Rest(has_news=True), {}, 0, is_much=True)
+    reasons.ended(Rest(has_remote_changes=True), {}, 0, is_much=True)
     reasons.remote()
     assert reasons.next(0) is None
     reasons.local(["x"])
@@ -73,14 +73,14 @@ def test_news_wait_for_an_edit_only_after_much_was_sent() -> None:
     at = reasons.next_at()
     assert at
     assert reasons.next(at) == LookScope("remote", frozenset())
-    reasons.ended(Rest(has_news=True), {}, 0, is_much=True)
+    reasons.ended(Rest(has_remote_changes=True), {}, 0, is_much=True)
     reasons.local(None)
     assert reasons.next(0) == LookScope("interval", None)
 
 
 def test_news_do_not_wait_for_edits_for_ever() -> None:
     reasons = Reasons()
-    reasons.ended(Rest(has_news=True), {}, 0, is_much=True)
+    reasons.ended(Rest(has_remote_changes=True), {}, 0, is_much=True)
     now = 0.0
     while now < MAX_ECHO_S:
         reasons.local(["x"])
