@@ -62,7 +62,7 @@ class Rest(msgspec.Struct):
     retry_paths: set[str] = msgspec.field(default_factory=set)
     deferred: list[str] = msgspec.field(default_factory=list)
     has_remote_changes: bool = False
-    is_all: bool = False
+    needs_full_pass: bool = False
     root_hash: str = ""
     settling: dict[str, float] = msgspec.field(default_factory=dict)
 

@@ -215,7 +215,7 @@ class FolderSync:
             remaining = await self._pass(following, report, run)
             passes += 1
             following = await self._following(scan_scope, remaining, passes)
-            if following is None and remaining.is_all and not self.options.dry_run:
+            if following is None and remaining.needs_full_pass and not self.options.dry_run:
                 run.stats.problems.setdefault("", _UNFINISHED)
                 report(_UNFINISHED)
             settling |= remaining.settling
@@ -223,7 +223,7 @@ class FolderSync:
                 await asyncio.sleep(max(settling.values()))
                 following, passes = replace(scan_scope, paths=frozenset(settling), remote=True), 0
                 settling.clear()
-            if following is None and not (remaining.is_all or traffic.is_idle):
+            if following is None and not (remaining.needs_full_pass or traffic.is_idle):
                 await traffic.arrived()
                 following, passes = replace(scan_scope, paths=frozenset(), remote=True), 0
         return await self._end(run, report)
@@ -237,8 +237,8 @@ class FolderSync:
             again, has_news = again if passes == 1 else frozenset(), False
         if again and passes > 1:
             await asyncio.sleep(_PATIENCE_S * min(passes - 1, MAX_TRIES))
-        if again or ((remaining.is_all or has_news) and passes < MAX_TRIES):
-            return replace(scan_scope, paths=None if remaining.is_all else again, remote=True)
+        if again or ((remaining.needs_full_pass or has_news) and passes < MAX_TRIES):
+            return replace(scan_scope, paths=None if remaining.needs_full_pass else again, remote=True)
         return None
 
     # While watching

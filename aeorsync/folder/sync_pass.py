@@ -186,7 +186,7 @@ class Pass:
             traffic.put_back(arrived)
             raise
         # A pass that requests a full pass has planned nothing, so finished transfers must wait.
-        left = arrived if remaining.is_all else arrived.intersection(remaining.deferred)
+        left = arrived if remaining.needs_full_pass else arrived.intersection(remaining.deferred)
         traffic.put_back(left)
         traffic.forget(arrived - left)
         self._count_tries()
@@ -212,7 +212,7 @@ class Pass:
         if await bridge.run(self._takes_other_part, local_changes) or await bridge.run(
             restoring.forget_missing, self._ledger, self._options.restore, local_changes.values()
         ):
-            self._work.rest.is_all = True
+            self._work.rest.needs_full_pass = True
             return
         local_changes, waiting, response = await self._ask_about(local_changes, new_remote_paths)
         plan = await bridge.run(self._plan, local_changes, waiting, response)
@@ -221,7 +221,7 @@ class Pass:
             await bridge.run(read_moved, self._work.root, plan)
         is_dry = self._options.dry_run
         if not is_dry and plan.local_deletes and await bridge.run(respell_folders, self._work, plan):
-            self._work.rest.is_all = True
+            self._work.rest.needs_full_pass = True
             return
         scanned, is_watching = self._look.paths, self._pair.is_watching
         guard = DeletionGuard(
@@ -304,7 +304,7 @@ class Pass:
 
     async def _tell_troubles(self) -> None:
         """Report the skipped paths, unless a full pass follows that will report them."""
-        if not self._work.rest.is_all:
+        if not self._work.rest.needs_full_pass:
             self._work.troubles(self._troubles)
         if self._look.paths is None:
             rules = self._rules.without(())
@@ -349,7 +349,7 @@ class Pass:
 
     async def _stop_unwanted(self, plan: Plan) -> None:
         """Stop transfers of large files that were deleted, moved or ignored meanwhile."""
-        if self._work.rest.is_all:
+        if self._work.rest.needs_full_pass:
             return
         scanned, traffic = self._look.paths, self._pair.traffic
         traffic.uploads.keep({upload.path for upload in plan.give}, scanned)
@@ -546,7 +546,7 @@ class Pass:
         for path, found in local_changes.items():
             planner.add(path, found.was or response.ended.get(path), found, UNTOLD)
         plan = self._finish(planner)
-        if not self._work.rest.is_all:  # else the next pass reports them
+        if not self._work.rest.needs_full_pass:  # else the next pass reports them
             withheld.report(self._work, (notes[path] for path in planner.skipped & notes.keys()))
         return plan
 
@@ -591,7 +591,7 @@ class Pass:
             restoring.restrict(self._work, self._options.restore, plan)
         if not self._options.dry_run and ignore_files_first.put_first(plan, self._ledger):
             self._ledger.journal.cursor = None
-            self._work.rest.is_all = True
+            self._work.rest.needs_full_pass = True
         if plan.give:
             withhold_hidden(self._work, plan)
         if plan.give or plan.problems:

@@ -148,7 +148,7 @@ class Reasons:
         much, reading the server's report takes a while.
         """
         self._known = rest.root_hash
-        self._is_full |= rest.is_all
+        self._is_full |= rest.needs_full_pass
         for path in rest.retry_paths:
             self._later[path] = now + backoff(tries[path], _AGAIN_S, MAX_AGAIN_S, jitter=1)
         for path, seconds in rest.settling.items():
