@@ -87,7 +87,7 @@ class PassStats(msgspec.Struct):
     commits: int = 0
     problems: dict[str, Problem] = msgspec.field(default_factory=dict)
     retried: set[str] = msgspec.field(default_factory=set)
-    solved: set[str] = msgspec.field(default_factory=set)
+    synced_paths: set[str] = msgspec.field(default_factory=set)
     unscanned: set[str] = msgspec.field(default_factory=set)
 
     def outcome(self, seconds: float, conflicts: int, *, is_dry: bool) -> Outcome:
@@ -272,7 +272,7 @@ class PassContext(msgspec.Struct):
         confirm = self.root.confirm_permissions
         states = {path: one and confirm(path, one) for path, one in states.items()}
         with self.ledger.transaction(lasts=False):
-            self.stats.solved.update(states)
+            self.stats.synced_paths.update(states)
             for path in self.stats.problems.keys() & states.keys():
                 # The directory may be in sync while the problem concerns its local contents.
                 is_inside = self.stats.problems[path].why in {Why.UNREADABLE, Why.WITHHELD}

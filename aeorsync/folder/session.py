@@ -277,7 +277,7 @@ class FolderSync:
         report(PassStarted(scan_scope.reason, scan_scope.paths is None))
         remaining = await self._pass(scan_scope, report, run)
         # Before the end is reported, so that no report says that nothing is left.
-        is_much = len(run.stats.solved) >= MANY
+        is_much = len(run.stats.synced_paths) >= MANY
         reasons.ended(remaining, self._opened.tries, _now(), is_much=is_much)
         outcome = await self._end(run, report)
         reasons.refused(scan_scope, outcome.problems, _now())
@@ -332,7 +332,7 @@ class FolderSync:
 
     def _record_end(self, run: "_Run") -> Outcome:
         pair, stats, is_dry = self._opened, run.stats, self.options.dry_run
-        pair.has_grown = pair.has_grown and not stats.solved
+        pair.has_grown = pair.has_grown and not stats.synced_paths
         if self._clock.monotonic() >= self._grew_at + _GROWS_S:
             self._grow()
         seconds = self._clock.monotonic() - run.began
@@ -455,7 +455,7 @@ class _Run(msgspec.Struct):
         """Return a test of whether the run would have reported the problem at a path again."""
         if self.paths is None:
             return lambda _: True
-        solved = set(map(local.printable, self.stats.solved))
+        solved = set(map(local.printable, self.stats.synced_paths))
         scanned = set(map(local.printable, self.paths))
 
         def was_rechecked(path: str) -> bool:

@@ -196,7 +196,7 @@ class Pass:
     def _count_tries(self) -> None:
         """Report paths that keep changing."""
         again, tries = self._work.rest.retry_paths, self._pair.tries
-        for path in self._work.stats.solved - again:
+        for path in self._work.stats.synced_paths - again:
             tries.pop(path, None)
         for path in again:
             tries[path] = tries.get(path, 0) + 1
@@ -323,7 +323,7 @@ class Pass:
         if scanned is None:
             return
         paths = [step.path for step in plan.local_deletes if step.path in stats.problems]
-        paths += sorted(stats.solved & self._pair.troubled)
+        paths += sorted(stats.synced_paths & self._pair.troubled)
         self._work.rest.deferred += [path for path in paths if scanned.isdisjoint(local.ways(path))]
 
     async def _carry_out(self, plan: Plan) -> None:

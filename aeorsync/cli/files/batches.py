@@ -130,7 +130,7 @@ class BatchTransfer:
                 raise
             except UnavailableError as error:
                 await patience.rest(self._client, error, self._steps)
-                left = _paths(plan) - stats.solved
+                left = _paths(plan) - stats.synced_paths
             else:
                 traffic.forget(arrived)
                 again = work.rest.retry_paths - work.shows

@@ -211,7 +211,7 @@ class Observer:
             if waits:
                 # The problem of a change that waited ends with it.
                 ended = [path for path in settled if self._ledger.change_of(path) is not None]
-                self._work.stats.solved.update(ended)
+                self._work.stats.synced_paths.update(ended)
                 self._ledger.clear_pending(ended)
             self._ledger.postpone(news)
             if is_doubtful:

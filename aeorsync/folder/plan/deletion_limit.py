@@ -238,7 +238,7 @@ class DeletionGuard:
 
     def _finish(self) -> None:
         held = self._journal.held.all()
-        self._journal.held.remove(x for x in held.keys() & self._work.stats.solved if held[x])
+        self._journal.held.remove(x for x in held.keys() & self._work.stats.synced_paths if held[x])
         if all(held.values()):
             return
         # The second half of a rename, or the pack of ``git gc``, may come after the deletions.
@@ -424,7 +424,7 @@ class DeletionGuard:
             return paths
         if self._scanned is None:
             return set()
-        paths -= self._planned_paths().union(self._work.stats.solved)
+        paths -= self._planned_paths().union(self._work.stats.synced_paths)
         return {x for x in paths if not any(way in self._scanned for way in local.ways(x))}
 
     def _is_restored(self) -> bool:

@@ -350,7 +350,7 @@ def report_removed(work: PassContext) -> None:
     ledger.journal.stale.remove(ended)
     removed = [
         path
-        for path in sorted(ended.keys() & work.stats.solved)
+        for path in sorted(ended.keys() & work.stats.synced_paths)
         if ended[path] != _NO_VERSION and ledger.agreed(path) is None
     ]
     if removed:

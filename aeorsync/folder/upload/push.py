@@ -201,7 +201,7 @@ class _Push:
             # The same holds for every path, and what others write still comes.
             self._refuse_rest(error)
         except AeorError:
-            self._large.put_back(self._large.there.keys() - self._work.stats.solved)
+            self._large.put_back(self._large.there.keys() - self._work.stats.synced_paths)
             raise
         finally:
             await end(ahead)
@@ -225,7 +225,7 @@ class _Push:
 
     def _refuse_rest(self, error: ReadOnlyError) -> None:
         """Report all that was not sent, since the server takes changes from nobody."""
-        left = self._paths - self._work.stats.solved
+        left = self._paths - self._work.stats.synced_paths
         self._large.put_back(left)
         for path in sorted(left):
             tell_refused(self._work, path, error)
