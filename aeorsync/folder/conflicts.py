@@ -107,7 +107,7 @@ async def _merge(context: PassContext, path: str, remote_state: RemoteState) -> 
         pass  # another client resolved it first, or has written since
     except (BadRequestError, DeniedError):
         return False
-    context.rest.has_remote_changes = True
+    context.remaining.has_remote_changes = True
     return True
 
 
@@ -314,7 +314,7 @@ class _Showing:
                 continue
             self._work.ledger.drop_copy(path)
         if changed:
-            self._work.rest.retry_paths.update(changed, (self._path,))
+            self._work.remaining.retry_paths.update(changed, (self._path,))
         return not (changed or refused)
 
     def _require_as_written(
@@ -363,7 +363,7 @@ async def push_edits(
             else:
                 await _edit(context, edit)
         except StaleError:
-            context.rest.retry_paths.add(edit.change.path)
+            context.remaining.retry_paths.add(edit.change.path)
         except _REFUSALS as error:
             tell_refused(context, edit.change.path, error)
 
@@ -382,10 +382,10 @@ async def _give_up(context: PassContext, edit: EditCopy) -> None:
         await _drop(context, path, edit)
         context.stats.deleted_remote += 1
     await bridge.run(context.ledger.drop_copy, edit.change.path)
-    context.rest.has_remote_changes = True
+    context.remaining.has_remote_changes = True
     if await bridge.run(context.ledger.change_of, edit.change.path):
         # The server has an ordinary file under the copy's name, which can be downloaded now.
-        context.rest.retry_paths.add(edit.change.path)
+        context.remaining.retry_paths.add(edit.change.path)
 
 
 async def _drop(context: PassContext, path: str, edit: EditCopy) -> None:
@@ -430,7 +430,7 @@ async def _edit(context: PassContext, edit: EditCopy) -> None:
         links.append(CommitLink(path=path, target=winner.content.decode(), base=winner.base))
     await context.server.commit(CommitRequest(files=files, links=links))
     context.stats.uploaded += 1
-    context.rest.has_remote_changes = True
+    context.remaining.has_remote_changes = True
     context.report(Uploaded(edit.path, fingerprint.size, is_new=False))
     # The server reports the new version's id next; until then the copy is known by its content.
     copy = Copy(edit.path, "", edit.copy.etag, found.content.hash, fingerprint)

@@ -158,7 +158,7 @@ class PassContext(msgspec.Struct):
     stats: PassStats = msgspec.field(default_factory=PassStats)
     urgency: Urgency = msgspec.field(default_factory=Urgency)
     tries: dict[str, int] = msgspec.field(default_factory=dict)
-    rest: Rest = msgspec.field(default_factory=Rest)
+    remaining: Rest = msgspec.field(default_factory=Rest)
     shows: set[str] = msgspec.field(default_factory=set)
     reborn: set[str] = msgspec.field(default_factory=set)
     sent: dict[str, list[Sent]] = msgspec.field(default_factory=dict)

@@ -176,7 +176,7 @@ class Pass:
 
         Raises the same errors as `FolderSync.run_once`.
         """
-        traffic, remaining = self._pair.traffic, self._work.rest
+        traffic, remaining = self._pair.traffic, self._work.remaining
         arrived = traffic.take()
         if self._look.paths is not None:
             self._look = replace(self._look, paths=self._look.paths | arrived)
@@ -195,7 +195,7 @@ class Pass:
 
     def _count_tries(self) -> None:
         """Report paths that keep changing."""
-        again, tries = self._work.rest.retry_paths, self._pair.tries
+        again, tries = self._work.remaining.retry_paths, self._pair.tries
         for path in self._work.stats.synced_paths - again:
             tries.pop(path, None)
         for path in again:
@@ -212,7 +212,7 @@ class Pass:
         if await bridge.run(self._takes_other_part, local_changes) or await bridge.run(
             restoring.forget_missing, self._ledger, self._options.restore, local_changes.values()
         ):
-            self._work.rest.needs_full_pass = True
+            self._work.remaining.needs_full_pass = True
             return
         local_changes, waiting, response = await self._ask_about(local_changes, new_remote_paths)
         plan = await bridge.run(self._plan, local_changes, waiting, response)
@@ -221,7 +221,7 @@ class Pass:
             await bridge.run(read_moved, self._work.root, plan)
         is_dry = self._options.dry_run
         if not is_dry and plan.local_deletes and await bridge.run(respell_folders, self._work, plan):
-            self._work.rest.needs_full_pass = True
+            self._work.remaining.needs_full_pass = True
             return
         scanned, is_watching = self._look.paths, self._pair.is_watching
         guard = DeletionGuard(
@@ -304,7 +304,7 @@ class Pass:
 
     async def _tell_troubles(self) -> None:
         """Report the skipped paths, unless a full pass follows that will report them."""
-        if not self._work.rest.needs_full_pass:
+        if not self._work.remaining.needs_full_pass:
             self._work.troubles(self._troubles)
         if self._look.paths is None:
             rules = self._rules.without(())
@@ -324,7 +324,7 @@ class Pass:
             return
         paths = [step.path for step in plan.local_deletes if step.path in stats.problems]
         paths += sorted(stats.synced_paths & self._pair.troubled)
-        self._work.rest.deferred += [path for path in paths if scanned.isdisjoint(local.ways(path))]
+        self._work.remaining.deferred += [path for path in paths if scanned.isdisjoint(local.ways(path))]
 
     async def _carry_out(self, plan: Plan) -> None:
         # Most passes find nothing to do.
@@ -349,7 +349,7 @@ class Pass:
 
     async def _stop_unwanted(self, plan: Plan) -> None:
         """Stop transfers of large files that were deleted, moved or ignored meanwhile."""
-        if self._work.rest.needs_full_pass:
+        if self._work.remaining.needs_full_pass:
             return
         scanned, traffic = self._look.paths, self._pair.traffic
         traffic.uploads.keep({upload.path for upload in plan.give}, scanned)
@@ -546,7 +546,7 @@ class Pass:
         for path, found in local_changes.items():
             planner.add(path, found.was or response.ended.get(path), found, UNTOLD)
         plan = self._finish(planner)
-        if not self._work.rest.needs_full_pass:  # else the next pass reports them
+        if not self._work.remaining.needs_full_pass:  # else the next pass reports them
             withheld.report(self._work, (notes[path] for path in planner.skipped & notes.keys()))
         return plan
 
@@ -580,7 +580,7 @@ class Pass:
     def _postpone_recognised(self, local_changes: dict[str, Found]) -> frozenset[str]:
         """Defer paths whose synced state was recorded after the scan, and return them."""
         recognised = frozenset(self._work.recognised)
-        self._work.rest.retry_paths |= recognised
+        self._work.remaining.retry_paths |= recognised
         for path in recognised:
             local_changes.pop(path, None)
         return recognised
@@ -591,7 +591,7 @@ class Pass:
             restoring.restrict(self._work, self._options.restore, plan)
         if not self._options.dry_run and ignore_files_first.put_first(plan, self._ledger):
             self._ledger.journal.cursor = None
-            self._work.rest.needs_full_pass = True
+            self._work.remaining.needs_full_pass = True
         if plan.give:
             withhold_hidden(self._work, plan)
         if plan.give or plan.problems:
@@ -630,7 +630,7 @@ def read_told(
     for path, error in fresh.spoiled.items():
         del local_changes[path]
         if isinstance(error, StaleError):
-            context.rest.retry_paths.add(path)
+            context.remaining.retry_paths.add(path)
         else:
             context.trouble(path, Why.UNREADABLE, error.message)
     return frozenset(fresh.spoiled)

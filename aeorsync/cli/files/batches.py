@@ -123,7 +123,7 @@ class BatchTransfer:
         tries: Counter[str] = Counter()
         while True:
             self._folders |= _folders(plan)
-            work.rest = Rest()
+            work.remaining = Rest()
             try:
                 await act(work, plan)
             except DiskError:
@@ -133,7 +133,7 @@ class BatchTransfer:
                 left = _paths(plan) - stats.synced_paths
             else:
                 traffic.forget(arrived)
-                again = work.rest.retry_paths - work.shows
+                again = work.remaining.retry_paths - work.shows
                 tries.update(again)
                 left = {path for path in again if tries[path] < MAX_TRIES}
                 await asyncio.sleep(_PAUSE_S * max((tries[path] for path in left), default=0))

@@ -293,7 +293,7 @@ class Placer:
     def failed(self, path: str, error: AeorError) -> None:
         """Report why a path stays as it is; if it has changed, have it looked at again."""
         if isinstance(error, StaleError):
-            self._work.rest.retry_paths.add(path)
+            self._work.remaining.retry_paths.add(path)
             if isinstance(error, ReplacedError):
                 self.replaced.add(path)
         elif isinstance(error, CorruptError):

@@ -161,7 +161,7 @@ class _Pull:
                 if self._work.urgency.is_set:
                     # Later passes fetch these: the server's changes wait in the ledger.
                     left = (take.path for some in waiting for take in some)
-                    self._work.rest.deferred += left
+                    self._work.remaining.deferred += left
 
         try:
             await task_group(*(work() for _ in range(IN_FLIGHT)))

@@ -74,9 +74,9 @@ async def set_aside(
             work.trouble(path, Why.MISSING_CONTENT, f"{NO_SEAL}; it is tried again")
         else:
             work.trouble(path, Why.FORGED, f"{forged[path]}. {advice}")
-    work.rest.retry_paths |= first | released
+    work.remaining.retry_paths |= first | released
     if first:
-        work.rest.has_remote_changes = True
+        work.remaining.has_remote_changes = True
         await asyncio.sleep(PAUSE_S)
     # A folder that is gone, or a file now, would take along what has to stay in it.
     above = {path for path in local.folders_above(forged) if not is_folder(shown.get(path))}
@@ -157,7 +157,7 @@ async def _look_closer(
             state = remote.state_of(entry)
             if state != shown[path]:
                 await bridge.run(work.ledger.postpone, {path: remote.encode(state)})
-                work.rest.retry_paths.add(path)
+                work.remaining.retry_paths.add(path)
 
 
 def _note(
@@ -198,7 +198,7 @@ def _take_releases(
             for at, copy in ledger.copies_of(path).items():
                 if not covers(history, Marked.parse(copy.version).history):
                     ledger.drop_copy(at)  # it is a file like any other from now on
-                    work.rest.retry_paths.add(at)
+                    work.remaining.retry_paths.add(at)
             if not sends:
                 if agreed is not None:
                     ledger.record([(path, replace(agreed, version=""))])

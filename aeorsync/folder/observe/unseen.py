@@ -110,7 +110,7 @@ async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> Seen
         work.trouble(path, Why.UNHEARD, _LATE)
     over = {path for path in ended.keys() - unheard if _is_over(rows[path], ended[path].version)}
     await bridge.run(work.ledger.postpone, dict.fromkeys(over, b""))  # it knows that they are gone
-    work.rest.retry_paths |= over
+    work.remaining.retry_paths |= over
     ended = {path: one for path, one in ended.items() if path in unheard}
     emptied = _emptied(rows, ended)
     emptied |= {path for path in bare if not emptied.isdisjoint(local.ways(path))}
@@ -206,7 +206,7 @@ def as_found(work: PassContext, path: str, agreed: Agreed, answer: SeenAnswer) -
         with work.root.at(path) as (folder, name):
             seen, data = file_content.read_file(folder, name)
     except AeorError:
-        work.rest.retry_paths.add(path)
+        work.remaining.retry_paths.add(path)
         return None
     return Found(path, seen, agreed, data, is_racy=seen.is_racy(work.began_ns))
 

@@ -185,7 +185,7 @@ class DeletionGuard:
         # A plan that was put off, as for a new ignore file, leaves the decision to the next pass.
         is_put_off = (
             not self._is_watching
-            and self._work.rest.needs_full_pass
+            and self._work.remaining.needs_full_pass
             and all(one.held.isdisjoint(self._deleted(one.side)) for one in decisions)
         )
         stops = bool(summaries) and not (self._is_watching or is_put_off)
@@ -231,7 +231,7 @@ class DeletionGuard:
         held = {path for one in decisions for path in one.held}
         _keep_files(self._plan, held)
         if self._scanned is not None and self._stored.keys().isdisjoint(held):
-            self._work.rest.needs_full_pass = True  # the other half of a rename may be on its way
+            self._work.remaining.needs_full_pass = True  # the other half of a rename may be on its way
         else:
             message = holds.describe(self._work.root.path, summaries)
             self._work.trouble("", Why.HELD, f"{message} Everything else is still synced")
@@ -247,7 +247,7 @@ class DeletionGuard:
             if agreed is not None and agreed.fingerprint.size:
                 copies = (copy for copy, _ in self._ledger.by_content(agreed.content, FEW))
                 if routine_deletions.is_pack(path) or not held.keys().isdisjoint(copies):
-                    self._work.rest.needs_full_pass = True
+                    self._work.remaining.needs_full_pass = True
                     return
 
     # Deciding
@@ -420,7 +420,7 @@ class DeletionGuard:
     def _unchecked(self, paths: set[str]) -> set[str]:
         """Return those of some paths without a planned deletion that may still be missing."""
         paths = paths - {""} - self._plan.state_updates.keys()
-        if self._work.rest.needs_full_pass or not paths:  # then a part of the plan may have been put off
+        if self._work.remaining.needs_full_pass or not paths:  # then a part of the plan may have been put off
             return paths
         if self._scanned is None:
             return set()
@@ -568,7 +568,7 @@ class DeletionGuard:
             waiting = holds.held_paths(self._ledger)
             kept = {side: hold for side, hold in self._summaries.items() if waiting[side]}
             journal.holds = [*(kept | {hold.side: hold for hold in summaries}).values()] or None
-            if stops or not self._work.rest.needs_full_pass:
+            if stops or not self._work.remaining.needs_full_pass:
                 journal.limit = str(self._options.max_delete)
             for decision in () if stops or self._ledger.is_empty() else decisions:
                 added = self._added(decision.side)
@@ -601,7 +601,7 @@ class DeletionGuard:
         was_holding = not all(stored.values())
         is_holding = any(decision.held for decision in decisions)
         if self._scanned is not None and was_holding and not is_holding:
-            self._work.rest.needs_full_pass = True  # only a full pass withdraws the reported problem
+            self._work.remaining.needs_full_pass = True  # only a full pass withdraws the reported problem
 
     async def _share_confirmation(self, decision: _Decision) -> None:
         """Tell the server of this machine's confirmation, so that no other machine asks."""

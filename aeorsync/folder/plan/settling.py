@@ -72,9 +72,9 @@ class Settling:
                     wait = QUIET_S  # it may be growing elsewhere
             if wait > 0 and not moves.end_in(entries):
                 self._since.setdefault(top, now)
-                work.rest.settling[top] = wait
+                work.remaining.settling[top] = wait
                 postponed.update(entries)
-        for top in self._since.keys() - work.rest.settling.keys():
+        for top in self._since.keys() - work.remaining.settling.keys():
             if is_whole(top):
                 del self._since[top]
         return postponed

@@ -214,7 +214,7 @@ class StaleCopies:
             self._founds.pop(path, None)
         if not self._options.dry_run:
             await bridge.run(self._forget, lost)
-            self._work.rest.needs_full_pass = True
+            self._work.remaining.needs_full_pass = True
 
     def _forget(self, paths: Collection[str]) -> None:
         with self._work.ledger.transaction():

@@ -285,7 +285,7 @@ class LargeUploads:
         self.there[give.path] = done
         if here != give.here:
             # It has changed since: this pass commits what was sent, the next one the new content.
-            self._work.rest.retry_paths.add(give.path)
+            self._work.remaining.retry_paths.add(give.path)
         return give._replace(here=here).with_content(content)
 
     def put_back(self, paths: Iterable[str]) -> None:
@@ -299,7 +299,7 @@ class LargeUploads:
         try:
             done: LargeUpload | None = lane.claim(give.path)
         except StaleError:
-            work.rest.retry_paths.add(give.path)
+            work.remaining.retry_paths.add(give.path)
             return None
         except DiskError as error:
             work.trouble(give.path, Why.UNREADABLE, error.message)

@@ -237,7 +237,7 @@ class _Push:
 
     def _leave_rest(self, waiting: Iterator[Batch]) -> None:
         """Leave the rest to later passes; a moved file is left together with its old path."""
-        left = self._work.rest.deferred
+        left = self._work.remaining.deferred
         for batch in (*self._begun, *waiting):
             for give in batch.gives:
                 left.append(give.path)
@@ -447,12 +447,12 @@ class _Push:
             return
         # The cursor lies before this commit, so an older copy of the server, which lacks the
         # commit, accepts it, too. By `Journal.made` the next pass finds out what is missing.
-        work.rest.has_remote_changes = True
+        work.remaining.has_remote_changes = True
         # Conflicts are looked at again: if an earlier run was killed before it recorded the same
         # version, nothing has changed on the server, and it reports nothing.
         for done in (*reply.files, *reply.links, *reply.deletes):
             if done.conflict and (path := work.scope.relative(done.path)) is not None:
-                work.rest.retry_paths.add(path)
+                work.remaining.retry_paths.add(path)
                 work.shows.add(path)
 
     def _tell(self, batch: Batch) -> None:
@@ -490,10 +490,10 @@ class _Push:
     def _refuse(self, batch: Batch, path: str, error: AeorError) -> None:
         self._refused += 1
         drop = batch.drop_at(path)
-        self._work.rest.has_remote_changes = True
+        self._work.remaining.has_remote_changes = True
         if drop and drop.kind is Kind.DIRECTORY and isinstance(error, BadRequestError):
             # It is not empty there. If looking at it again changed nothing, it stays.
-            self._work.rest.retry_paths.add(path)
+            self._work.remaining.retry_paths.add(path)
             if path in self._work.tries:
                 self._denied.add(path)
                 self._work.report(Noted(path, _HOLDS_MORE))
@@ -510,7 +510,7 @@ class _Push:
 
     def _look_again(self, batch: Batch, path: str) -> None:
         """Have the next pass look at a path, and at the path it was moved from."""
-        self._work.rest.retry_paths |= {path, batch.moves.get(path, path)}
+        self._work.remaining.retry_paths |= {path, batch.moves.get(path, path)}
 
     def _give_up(self, batch: Batch) -> None:
         text = f"it was not sent: the server refused {MAX_REFUSED} others before it"
