@@ -393,7 +393,7 @@ async def _drop(context: PassContext, path: str, edit: EditCopy) -> None:
         await context.server.give_up(path, edit.copy.version)
     except NotFoundError:
         # Another client discarded it, or this key may not. In that case, download the copy again.
-        if edit.path not in context.shows and not edit.copy.is_provisional:
+        if edit.path not in context.conflict_updates and not edit.copy.is_provisional:
             await bridge.run(setattr, context.ledger.journal, "cursor", None)
     except ConflictError:
         # The previously visible version is gone, so this version is the visible one now.

@@ -159,7 +159,7 @@ class PassContext(msgspec.Struct):
     urgency: Urgency = msgspec.field(default_factory=Urgency)
     tries: dict[str, int] = msgspec.field(default_factory=dict)
     remaining: Rest = msgspec.field(default_factory=Rest)
-    shows: set[str] = msgspec.field(default_factory=set)
+    conflict_updates: set[str] = msgspec.field(default_factory=set)
     reborn: set[str] = msgspec.field(default_factory=set)
     sent: dict[str, list[Sent]] = msgspec.field(default_factory=dict)
     recognised: set[str] = msgspec.field(default_factory=set)
@@ -280,7 +280,7 @@ class PassContext(msgspec.Struct):
                 if not (is_inside and is_folder(states[path])):
                     del self.stats.problems[path]
             if self.ledger.has_pending():
-                self.ledger.clear_pending(states.keys() - self.shows)
+                self.ledger.clear_pending(states.keys() - self.conflict_updates)
             gone = [path for path, synced in states.items() if synced is None]
             were = [(path, was) for path in gone if (was := self.ledger.agreed(path)) is not None]
             self.ledger.journal.tombstones.add(were, self.began_ns)

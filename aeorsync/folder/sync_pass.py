@@ -330,7 +330,7 @@ class Pass:
         # Most passes find nothing to do.
         context = self._work
         context.troubles(plan.problems)
-        context.shows.update(plan.conflict_updates)
+        context.conflict_updates.update(plan.conflict_updates)
         await bridge.run(self._record_equal, plan)
         first, last = deleted_directories.split_at_conflicts(plan)
         if first.take or first.local_deletes:

@@ -133,7 +133,7 @@ class BatchTransfer:
                 left = _paths(plan) - stats.synced_paths
             else:
                 traffic.forget(arrived)
-                again = work.remaining.retry_paths - work.shows
+                again = work.remaining.retry_paths - work.conflict_updates
                 tries.update(again)
                 left = {path for path in again if tries[path] < MAX_TRIES}
                 await asyncio.sleep(_PAUSE_S * max((tries[path] for path in left), default=0))

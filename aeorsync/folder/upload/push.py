@@ -453,7 +453,7 @@ class _Push:
         for done in (*reply.files, *reply.links, *reply.deletes):
             if done.conflict and (path := work.scope.relative(done.path)) is not None:
                 work.remaining.retry_paths.add(path)
-                work.shows.add(path)
+                work.conflict_updates.add(path)
 
     def _tell(self, batch: Batch) -> None:
         work, stats = self._work, self._work.stats
