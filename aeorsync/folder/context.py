@@ -160,7 +160,7 @@ class PassContext(msgspec.Struct):
     tries: dict[str, int] = msgspec.field(default_factory=dict)
     remaining: Rest = msgspec.field(default_factory=Rest)
     conflict_updates: set[str] = msgspec.field(default_factory=set)
-    reborn: set[str] = msgspec.field(default_factory=set)
+    recreated: set[str] = msgspec.field(default_factory=set)
     sent: dict[str, list[Sent]] = msgspec.field(default_factory=dict)
     recognised: set[str] = msgspec.field(default_factory=set)
     placed: dict[str, Agreed] = msgspec.field(default_factory=dict)

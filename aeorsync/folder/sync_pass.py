@@ -528,7 +528,7 @@ class Pass:
             if path in left or path in copies:
                 continue
             found = local_changes.pop(path, None)
-            found = None if path in self._work.reborn else found
+            found = None if path in self._work.recreated else found
             synced = None if is_new else self._ledger.agreed(path) if found is None else found.was
             synced = synced or response.ended.get(path)
             state = remote.decode(row)

@@ -201,7 +201,7 @@ class Observer:
                     agreed = self._work.placed.get(path)  # it is here, and has to go
                 if agreed and state and waits and self._is_reborn(path, agreed, state):
                     self._ledger.forget([path])
-                    self._work.reborn.add(path)
+                    self._work.recreated.add(path)
                     agreed = None
                 if self._is_known(path, agreed, state):
                     settled.append(path)

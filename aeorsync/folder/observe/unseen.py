@@ -175,7 +175,7 @@ def _held(
             if gone is not None:
                 ended[path] = gone
                 held[path] = Held(gone.version, gone.base, deleted=True)
-        elif path not in work.reborn and _is_asked(agreed, row):
+        elif path not in work.recreated and _is_asked(agreed, row):
             held[path] = Held(agreed.version, agreed.base)
     shown = {path for path, one in held.items() if _has(remote.decode(rows[path]), one.version)}
     return {path: one for path, one in held.items() if path not in shown - ended.keys()}, ended
