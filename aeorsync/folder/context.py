@@ -164,7 +164,7 @@ class PassContext(msgspec.Struct):
     sent: dict[str, list[Sent]] = msgspec.field(default_factory=dict)
     recognised: set[str] = msgspec.field(default_factory=set)
     placed: dict[str, Agreed] = msgspec.field(default_factory=dict)
-    undone: set[str] = msgspec.field(default_factory=set)
+    unreported_edits: set[str] = msgspec.field(default_factory=set)
 
     @property
     def line(self) -> Line:

@@ -523,7 +523,7 @@ class Pass:
             planner.add_copy(local_changes.pop(path), copy)
         self._add_gone_copies(planner, remote_changes, copies)
         # Our own edits that the server has never seen count as if it had deleted the paths.
-        lost = (self._work.undone & response.unseen).difference(path for path, _ in remote_changes)
+        lost = (self._work.unreported_edits & response.unseen).difference(path for path, _ in remote_changes)
         for path, row in (*remote_changes, *((path, b"") for path in sorted(lost))):
             if path in left or path in copies:
                 continue

@@ -276,13 +276,13 @@ class Observer:
         made = self._journal.made.all()
         for path, what in made.items():
             if what is ChangeKind.EDITED:
-                self._work.undone.add(path)
+                self._work.unreported_edits.add(path)
             elif what is ChangeKind.DELETED:
                 self._has_lost_deletions = True
             elif self._ledger.change_of(path) is None:
                 # Else it was reported before, as when the server had the same version already.
                 gone.append(path)
-        self._journal.made.remove(made.keys() - self._work.undone)
+        self._journal.made.remove(made.keys() - self._work.unreported_edits)
         self._ledger.postpone(dict.fromkeys(gone, b""))
         return gone
 

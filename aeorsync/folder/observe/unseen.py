@@ -78,12 +78,12 @@ class SeenAnswer(msgspec.Struct, frozen=True):
 async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> SeenAnswer:
     """Ask about all versions that the server's changes would delete, replace or bring back.
 
-    Our own edits that the server does not report are asked about, too (`PassContext.undone`).
+    Our own edits that the server does not report are asked about, too (`PassContext.unreported_edits`).
 
     Raises:
         UnavailableError: The server cannot say; it is too old.
     """
-    rows = {**dict.fromkeys(work.undone, b""), **dict(waiting)}
+    rows = {**dict.fromkeys(work.unreported_edits, b""), **dict(waiting)}
     held, ended = await bridge.run(_held, work, rows) if rows else ({}, {})
     bare = await bridge.run(_deleted_folders, work.ledger, rows, ended) if rows else set[str]()
     held |= dict.fromkeys(bare, Held("", "", deleted=True))
@@ -105,7 +105,7 @@ async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> Seen
     # Folders have no versions: a missing one was deleted, unless the node lags behind.
     folders = {path for path, one in held.items() if not one.version}
     unheard = held.keys() - stands - set(map(relative, reply.past)) - (folders - late)
-    await bridge.run(work.ledger.journal.made.remove, work.undone - unheard)  # edits that it knows
+    await bridge.run(work.ledger.journal.made.remove, work.unreported_edits - unheard)  # edits that it knows
     for path in sorted(late):
         work.trouble(path, Why.UNHEARD, _LATE)
     over = {path for path in ended.keys() - unheard if _is_over(rows[path], ended[path].version)}
