@@ -171,7 +171,7 @@ class PassContext(msgspec.Struct):
         """How many bytes one request carries."""
         return self.traffic.line
 
-    def apart(self) -> "PassContext":
+    def for_background_transfer(self) -> "PassContext":
         """Return a context with its own statistics, for a transfer that outlives the pass."""
         return PassContext(
             self.root,

@@ -215,7 +215,7 @@ class _Pull:
         lane.send(
             take.path,
             lambda running: running.take.told.content == take.told.content,
-            lambda: LargeDownload(work.apart(), take),
+            lambda: LargeDownload(work.for_background_transfer(), take),
         )
 
     async def _place_large(self, download: LargeDownload, take: Download) -> None:

@@ -312,7 +312,7 @@ class LargeUploads:
             lane.send(
                 give.path,
                 lambda running: _goes_on(running.give, give),
-                lambda: kind(work.apart(), give),
+                lambda: kind(work.for_background_transfer(), give),
             )
             self._progress.leave_out(give.here.size)
         return done
