@@ -184,7 +184,7 @@ class PassContext(msgspec.Struct):
             tries=self.tries,
         )
 
-    def is_restless(self, path: str) -> bool:
+    def keeps_changing(self, path: str) -> bool:
         """Whether a path has been changing all the time for some seconds."""
         return self.tries.get(path, 0) >= MAX_TRIES
 

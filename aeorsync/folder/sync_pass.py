@@ -200,7 +200,7 @@ class Pass:
             tries.pop(path, None)
         for path in again:
             tries[path] = tries.get(path, 0) + 1
-            if self._work.is_restless(path):
+            if self._work.keeps_changing(path):
                 text = "it is being changed or used by a program; it will be checked again"
                 self._work.trouble(path, Why.CHANGING, text)
 

@@ -9,7 +9,7 @@ A new file is read once, whatever its size: a piece stays in memory until the se
 holds a few pieces. The server makes the chunks durable with the commit, and now and then before:
 a crash of the server costs about `UNSYNCED` bytes of each file, which are sent again.
 
-Of a file that has been changing all the time for some seconds (`PassContext.is_restless`), the
+Of a file that has been changing all the time for some seconds (`PassContext.keeps_changing`), the
 client uploads as many bytes as it had at the scan, if the file still begins with them: it really
 had that state at one moment. The next pass uploads the rest.
 
@@ -162,7 +162,7 @@ class LargeUpload:
     async def _look(self) -> deque[ChunkRange]:
         """Read the file if that was not done, and return the chunks that the server lacks."""
         if self.give.is_unread:
-            may_grow = self.work.is_restless(self.path)
+            may_grow = self.work.keeps_changing(self.path)
             content = await bridge.run(read_edited, self.work.root, self.give, may_grow=may_grow)
             self.give = self.give.with_content(content)
         first = {place.id: place for place in _places(self.give)}
@@ -229,7 +229,7 @@ class NewUpload(LargeUpload):
     def _window(self) -> dict[bytes, memoryview | bytes]:
         """Return the next chunks, about a portion, without those that came before. Blocking."""
         if self._cutting is None:
-            self._may_grow = self.work.is_restless(self.path)
+            self._may_grow = self.work.keeps_changing(self.path)
             with self.work.root.at(self.path) as (folder, name):
                 self._handle = folder.open_whole(name)
             self._cutting = Cutting(self._handle, self.work.root.chunking, self.size)
