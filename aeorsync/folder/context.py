@@ -188,7 +188,7 @@ class PassContext(msgspec.Struct):
         """Whether a path has been changing all the time for some seconds."""
         return self.tries.get(path, 0) >= MAX_TRIES
 
-    def trouble(self, path: str, reason: Why, message: str) -> None:
+    def report_problem(self, path: str, reason: Why, message: str) -> None:
         """Report a path that could not be synced."""
         problem, before = Problem(path, reason, message), self.stats.problems.get(path)
         if reason is Why.NOT_EMPTY and before is not None and before.why in _UNREAD:
@@ -200,7 +200,7 @@ class PassContext(msgspec.Struct):
     def troubles(self, problems: Iterable[Problem]) -> None:
         """Report several problems."""
         for problem in problems:
-            self.trouble(problem.path, problem.why, problem.message)
+            self.report_problem(problem.path, problem.why, problem.message)
 
     def seen(self, synced: Agreed) -> Agreed:
         """Return the synced state, marked racy if the file changed just before the scan.

@@ -202,7 +202,7 @@ class Pass:
             tries[path] = tries.get(path, 0) + 1
             if self._work.keeps_changing(path):
                 text = "it is being changed or used by a program; it will be checked again"
-                self._work.trouble(path, Why.CHANGING, text)
+                self._work.report_problem(path, Why.CHANGING, text)
 
     async def _run(self) -> None:
         await bridge.run(self._prepare)
@@ -632,7 +632,7 @@ def read_told(
         if isinstance(error, StaleError):
             context.remaining.retry_paths.add(path)
         else:
-            context.trouble(path, Why.UNREADABLE, error.message)
+            context.report_problem(path, Why.UNREADABLE, error.message)
     return frozenset(fresh.spoiled)
 
 

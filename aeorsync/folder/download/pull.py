@@ -88,7 +88,7 @@ class _Pull:
         if flaw is None and take.told.kind == Kind.SYMLINK:
             flaw = names.target_flaw(take.told.content.decode())
         if flaw is not None:
-            self._work.trouble(take.path, Why.NAME, f"{flaw} It stays on the server.")
+            self._work.report_problem(take.path, Why.NAME, f"{flaw} It stays on the server.")
         return flaw is None
 
     async def _in_reach(self, takes: list[Download]) -> list[Download]:
@@ -253,7 +253,7 @@ class _Pull:
             return
         text = "the server does not have all of it (any more); it is tried again"
         for take in writing.lacking:
-            self._work.trouble(take.path, Why.MISSING_CONTENT, text)
+            self._work.report_problem(take.path, Why.MISSING_CONTENT, text)
 
     async def _put(self, writing: Writing) -> None:
         """Put the staged files in their places; many are recorded together with the next batch."""

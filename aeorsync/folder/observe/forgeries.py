@@ -71,9 +71,9 @@ async def set_aside(
     advice = _ADVICE.format(local.printable(release))
     for path in sorted(forged.keys() - first - released):
         if forged[path] == NO_SEAL:
-            work.trouble(path, Why.MISSING_CONTENT, f"{NO_SEAL}; it is tried again")
+            work.report_problem(path, Why.MISSING_CONTENT, f"{NO_SEAL}; it is tried again")
         else:
-            work.trouble(path, Why.FORGED, f"{forged[path]}. {advice}")
+            work.report_problem(path, Why.FORGED, f"{forged[path]}. {advice}")
     work.remaining.retry_paths |= first | released
     if first:
         work.remaining.has_remote_changes = True

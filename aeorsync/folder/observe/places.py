@@ -277,4 +277,4 @@ def withhold_at_signs(work: PassContext, plan: Plan) -> None:
     plan.give = [give for give in plan.give if met.isdisjoint(local.ways(give.path))]
     plan.problems = [problem for problem in plan.problems if problem.path not in met]
     for path in sorted(met):
-        work.trouble(path, Why.CLASH, _NOW_PRIVATE)
+        work.report_problem(path, Why.CLASH, _NOW_PRIVATE)

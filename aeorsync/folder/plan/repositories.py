@@ -76,7 +76,7 @@ async def meet(
         except (StaleError, DiskError, BadNameError, DamagedError) as error:
             why = Why.MISSING_CONTENT if isinstance(error, DamagedError) else Why.DISK
             text = f"its branches cannot be compared with the server's, so it waits: {error}"
-            work.trouble(head.rstrip("/"), why, text)
+            work.report_problem(head.rstrip("/"), why, text)
             for some in (founds, rows):
                 for path in [path for path in some if path.startswith(head)]:
                     del some[path]

@@ -73,7 +73,7 @@ def keep_unseen(work: PassContext, plan: Plan, unseen: Container[str]) -> None:
     replaced = [take.path for take in plan.take if take.here and not take.has_same_content]
     kept = {path for path in (*replaced, *(one.path for one in plan.local_deletes)) if path in unseen}
     for path in sorted(kept):
-        work.trouble(path, Why.LOCAL_CHANGE, "the server has never seen the version that is here")
+        work.report_problem(path, Why.LOCAL_CHANGE, "the server has never seen the version that is here")
     above = local.folders_above(kept)
     plan.local_deletes = [step for step in plan.local_deletes if not (step.path in kept or step.path in above)]
     plan.take = [step for step in plan.take if step.path not in kept]

@@ -295,7 +295,7 @@ class StaleCopies:
                 if not options.dry_run:
                     self._journal.held.update({"": False})  # the empty path stands for all
                     raise MassDeletionError(message, files)
-                work.trouble("", Why.HELD, message)
+                work.report_problem("", Why.HELD, message)
         agreed = [(path, _agreed(self._founds.pop(path))) for path in sorted(stale)]
         if options.dry_run:
             for path in sorted(stale) if self._deletes else ():

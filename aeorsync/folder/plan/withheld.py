@@ -218,7 +218,7 @@ def report(work: PassContext, notes: Iterable[str]) -> None:
         target = str(work.root.path.absolute() / path)
         command = shlex.join(["aeorsync", "sync", "release", "--withheld", target])
         text = _MESSAGE.format(file=FILE_NAME, command=local.printable(command))
-        work.trouble(path, Why.WITHHELD, text)
+        work.report_problem(path, Why.WITHHELD, text)
 
 
 def release(ledger: Ledger, path: str) -> list[str]:
