@@ -211,7 +211,7 @@ class PassContext(msgspec.Struct):
             return synced
         return replace(synced, is_racy=True)
 
-    def record_seen(self, states: Mapping[str, Agreed | None]) -> None:
+    def record_scanned(self, states: Mapping[str, Agreed | None]) -> None:
         """Record paths at which the scan found both sides equal. Blocking."""
         self.record_agreed({path: one and self.seen(one) for path, one in states.items()})
 
@@ -235,7 +235,7 @@ class PassContext(msgspec.Struct):
         with self.ledger.transaction(lasts=False):
             made = self._made(sent, reply, states) if cursor is None else {}
             journal.made.update({path: made.get(path) for path in states})
-            self.record_seen(states)
+            self.record_scanned(states)
             journal.sent.remove([op])
             if cursor is not None:
                 journal.cursor = cursor

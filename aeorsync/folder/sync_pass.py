@@ -364,7 +364,7 @@ class Pass:
         """Record paths at which both sides are equal."""
         # Mark the folder before recording any state, so no other folder is mistaken for it.
         identity.remember(self._ledger, self._pair.root.mark())
-        self._work.record_seen(plan.state_updates)
+        self._work.record_scanned(plan.state_updates)
 
     # Scanning
 

@@ -209,7 +209,7 @@ class _Push:
             if self._denied:
                 await bridge.run(self._take_back, self._denied)
             if self._large.untouched:
-                await bridge.run(self._work.record_seen, self._large.untouched)
+                await bridge.run(self._work.record_scanned, self._large.untouched)
 
     def _batches(self) -> Iterator[Batch]:
         """Yield the changes of the plan, commit by commit."""
