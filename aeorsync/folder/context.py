@@ -233,14 +233,14 @@ class PassContext(msgspec.Struct):
         journal, states = self.ledger.journal, agreed_by(sent, reply, self.scope, is_racy=is_racy)
         # If a power failure undoes this, the next pass queries the result of the commit.
         with self.ledger.transaction(lasts=False):
-            made = self._made(sent, reply, states) if cursor is None else {}
+            made = self._expected_changes(sent, reply, states) if cursor is None else {}
             journal.made.update({path: made.get(path) for path in states})
             self.record_scanned(states)
             journal.sent.remove([op])
             if cursor is not None:
                 journal.cursor = cursor
 
-    def _made(
+    def _expected_changes(
         self, sent: Iterable[Sent], reply: CommitReply, states: Mapping[str, Agreed | None]
     ) -> dict[str, ChangeKind]:
         """Return the changes of a commit that the server will report."""
