@@ -213,7 +213,7 @@ class PassContext(msgspec.Struct):
 
     def record_scanned(self, states: Mapping[str, Agreed | None]) -> None:
         """Record paths at which the scan found both sides equal. Blocking."""
-        self.record_agreed({path: one and self.seen(one) for path, one in states.items()})
+        self.record_synced({path: one and self.seen(one) for path, one in states.items()})
 
     def record_commit(
         self,
@@ -261,7 +261,7 @@ class PassContext(msgspec.Struct):
                     made[row.path] = ChangeKind.EDITED
         return made
 
-    def record_agreed(self, states: Mapping[str, Agreed | None]) -> None:
+    def record_synced(self, states: Mapping[str, Agreed | None]) -> None:
         """Record new synced states in one transaction. Blocking.
 
         The transaction becomes durable with the next durable one. If a power failure undoes it,

@@ -117,7 +117,7 @@ class _Pull:
         for at in range(0, len(moves), MAX_FILES):
             some = moves[at : at + MAX_FILES]
             settled = await bridge.run(self._placer.move, some)
-            await bridge.run(self._work.record_agreed, settled)
+            await bridge.run(self._work.record_synced, settled)
             # If a move fails, the file is fetched, and the old one deleted.
             here = [step for step in some if step.path in settled]
             for step in here:
@@ -311,7 +311,7 @@ class _Pull:
     async def _remove(self) -> None:
         removes = list(self._removes.values())
         settled = await bridge.run(self._placer.remove, removes)
-        await bridge.run(self._work.record_agreed, settled)
+        await bridge.run(self._work.record_synced, settled)
         for path in settled:
             self._work.stats.deleted_local += 1
             self._work.report(Deleted(path, Side.LOCAL))
@@ -333,7 +333,7 @@ class _Pull:
 
     def _record_done(self, takes: list[Download], settled: Settled) -> None:
         with self._work.ledger.transaction():
-            self._work.record_agreed(settled)
+            self._work.record_synced(settled)
             # Of what was replaced at once, nothing is agreed any more: the note stays.
             ended = {take.path for take in takes} - self._placer.replaced
             self._work.ledger.journal.placing.remove(ended)

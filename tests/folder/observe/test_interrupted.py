@@ -140,14 +140,14 @@ def test_a_kill_in_the_middle_of_a_deletion_does_not_delete_what_was_made_again(
     shutil.copytree(a.path / "d", a.path.parent / "d")
     a.delete("d")
     a.sync()
-    record = PassContext.record_agreed
+    record = PassContext.record_synced
 
     def killed(work: PassContext, settled: Mapping[str, Agreed | None]) -> None:
         if None in settled.values():
             raise KeyboardInterrupt
         record(work, settled)
 
-    with patch.object(PassContext, "record_agreed", killed), pytest.raises(KeyboardInterrupt):
+    with patch.object(PassContext, "record_synced", killed), pytest.raises(KeyboardInterrupt):
         b.sync()
     assert b.names == []
     (a.path.parent / "d").rename(a.path / "d")  # with the same times
