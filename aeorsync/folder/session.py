@@ -123,7 +123,7 @@ class FolderSync:
         self.ledger = ledger
         self._clock = SystemClock() if clock is None else clock
         self._pair: Pair | None = None
-        self._grew_at = -_GROWS_S
+        self._generation_incremented_at = -_GROWS_S
         """Monotonic time of the last increment of the folder's generation."""
         self._held = ExitStack()
 
@@ -333,7 +333,7 @@ class FolderSync:
     def _record_end(self, run: "_Run") -> Outcome:
         pair, stats, is_dry = self._opened, run.stats, self.options.dry_run
         pair.has_grown = pair.has_grown and not stats.synced_paths
-        if self._clock.monotonic() >= self._grew_at + _GROWS_S:
+        if self._clock.monotonic() >= self._generation_incremented_at + _GROWS_S:
             self._grow()
         seconds = self._clock.monotonic() - run.began
         outcome = stats.outcome(seconds, len(pair.ledger.journal.conflicts), is_dry=is_dry)
@@ -382,7 +382,7 @@ class FolderSync:
         if key := generation_key(pair.ledger, pair.scope):
             with suppress(AeorError, OSError):
                 renewal.grow_generation(pair.root, pair.ledger, key)
-                pair.has_grown, self._grew_at = True, self._clock.monotonic()
+                pair.has_grown, self._generation_incremented_at = True, self._clock.monotonic()
 
     # Opening
 
