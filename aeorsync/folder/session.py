@@ -214,7 +214,7 @@ class FolderSync:
         while following is not None:
             remaining = await self._pass(following, report, run)
             passes += 1
-            following = await self._following(scan_scope, remaining, passes)
+            following = await self._follow_up_scope(scan_scope, remaining, passes)
             if following is None and remaining.needs_full_pass and not self.options.dry_run:
                 run.stats.problems.setdefault("", _UNFINISHED)
                 report(_UNFINISHED)
@@ -228,7 +228,7 @@ class FolderSync:
                 following, passes = replace(scan_scope, paths=frozenset(), remote=True), 0
         return await self._end(run, report)
 
-    async def _following(self, scan_scope: LookScope, remaining: Rest, passes: int) -> LookScope | None:
+    async def _follow_up_scope(self, scan_scope: LookScope, remaining: Rest, passes: int) -> LookScope | None:
         """Return the scope of the next pass, or None if only large transfers are left."""
         tries, has_news = self._opened.tries, remaining.has_remote_changes
         again = frozenset(path for path in remaining.retry_paths if tries[path] < MAX_TRIES)
