@@ -182,7 +182,7 @@ class FolderSync:
                 hear_server(self.client, pair.scope, reasons),
                 self._hear_release(reasons),
                 poll_confirmations(pair, reasons),
-                self._keep_equal(reasons, meter, retry or Retry(report)),
+                self._sync_continuously(reasons, meter, retry or Retry(report)),
             )
 
     def status(self) -> Status:
@@ -243,7 +243,7 @@ class FolderSync:
 
     # While watching
 
-    async def _keep_equal(self, reasons: Reasons, meter: ProgressMeter, retry: Retry) -> None:
+    async def _sync_continuously(self, reasons: Reasons, meter: ProgressMeter, retry: Retry) -> None:
         async with meter.running() as metered:
 
             def report(event: Event) -> None:
