@@ -255,7 +255,7 @@ class FolderSync:
             scan_scope = LookScope()
             while True:
                 try:
-                    await self._pass_for(reasons, scan_scope, report)
+                    await self._run_triggered_pass(reasons, scan_scope, report)
                 except MassDeletionError as error:
                     report(PassEnded(Outcome(problems=(Problem("", Why.HELD, error.message),))))
                     await bridge.run(self._opened.ledger.journal.held.update, {"": False})
@@ -271,7 +271,7 @@ class FolderSync:
                     await retry.wait(seconds, partial(_until_news, reasons))
                 scan_scope = await self._next(reasons)
 
-    async def _pass_for(self, reasons: Reasons, scan_scope: LookScope, report: Report) -> None:
+    async def _run_triggered_pass(self, reasons: Reasons, scan_scope: LookScope, report: Report) -> None:
         """Run one pass and schedule its remaining work for later passes."""
         run = _Run(self._clock.monotonic(), reasons.urgency)
         report(PassStarted(scan_scope.reason, scan_scope.paths is None))
