@@ -269,7 +269,7 @@ class FolderSync:
                     reasons.failed(scan_scope)
                     meter.failed()
                     await retry.wait(seconds, partial(_until_news, reasons))
-                scan_scope = await self._next(reasons)
+                scan_scope = await self._wait_for_trigger(reasons)
 
     async def _run_triggered_pass(self, reasons: Reasons, scan_scope: LookScope, report: Report) -> None:
         """Run one pass and schedule its remaining work for later passes."""
@@ -282,7 +282,7 @@ class FolderSync:
         outcome = await self._end(run, report)
         reasons.refused(scan_scope, outcome.problems, _now())
 
-    async def _next(self, reasons: Reasons) -> LookScope:
+    async def _wait_for_trigger(self, reasons: Reasons) -> LookScope:
         """Wait for a trigger and return the scope of the next pass."""
         traffic = self._opened.traffic
         while (scan_scope := reasons.next(_now(), has_arrived=traffic.has_arrived)) is None:
