@@ -180,7 +180,7 @@ class FolderSync:
             await task_group(
                 hear_folder(watch, pair.root, pair.ledger, reasons),
                 hear_server(self.client, pair.scope, reasons),
-                self._hear_release(reasons),
+                self._watch_releases(reasons),
                 poll_confirmations(pair, reasons),
                 self._sync_continuously(reasons, meter, retry or Retry(report)),
             )
@@ -292,7 +292,7 @@ class FolderSync:
                     await reasons.rung.wait()
         return scan_scope
 
-    async def _hear_release(self, reasons: Reasons) -> None:
+    async def _watch_releases(self, reasons: Reasons) -> None:
         """Request a full scan whenever the user releases held deletions or withheld paths."""
         while True:
             await self._released()
