@@ -259,7 +259,7 @@ class FolderSync:
                 except MassDeletionError as error:
                     report(PassEnded(Outcome(problems=(Problem("", Why.HELD, error.message),))))
                     await bridge.run(self._opened.ledger.journal.held.update, {"": False})
-                    await self._released()
+                    await self._wait_for_release()
                     scan_scope = LookScope()
                     continue
                 except AeorError as error:
@@ -295,10 +295,10 @@ class FolderSync:
     async def _watch_releases(self, reasons: Reasons) -> None:
         """Request a full scan whenever the user releases held deletions or withheld paths."""
         while True:
-            await self._released()
+            await self._wait_for_release()
             reasons.local(None)
 
-    async def _released(self) -> None:
+    async def _wait_for_release(self) -> None:
         """Wait until the user releases deletions or withheld paths (``sync release``)."""
         ledger = self._opened.ledger
 
