@@ -334,7 +334,7 @@ class FolderSync:
         pair, stats, is_dry = self._opened, run.stats, self.options.dry_run
         pair.has_grown = pair.has_grown and not stats.synced_paths
         if self._clock.monotonic() >= self._generation_incremented_at + _GROWS_S:
-            self._grow()
+            self._increment_generation()
         seconds = self._clock.monotonic() - run.began
         outcome = stats.outcome(seconds, len(pair.ledger.journal.conflicts), is_dry=is_dry)
         if not is_dry:
@@ -370,7 +370,7 @@ class FolderSync:
             if run.paths is None:
                 journal.ended = self._clock.now_ms()
 
-    def _grow(self) -> None:
+    def _increment_generation(self) -> None:
         """Increment the generation of the folder and its ledger if anything was synced. Blocking.
 
         Without this, the next run could mistake an older state of either one for the current
@@ -434,7 +434,7 @@ class FolderSync:
     def _close(self) -> None:
         with self._held:
             if self._pair is not None:
-                self._grow()
+                self._increment_generation()
         self._pair = None
 
 
