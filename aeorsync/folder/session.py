@@ -324,7 +324,7 @@ class FolderSync:
 
     async def _end(self, run: "_Run", report: Report) -> Outcome:
         """Record and report the outcome of a run."""
-        for path in run.mended(self._opened.troubled):
+        for path in run.fixed_paths(self._opened.troubled):
             report(Mended(path))
         outcome = await bridge.run(self._record_end, run)
         report(PassEnded(outcome))
@@ -464,7 +464,7 @@ class _Run(msgspec.Struct):
 
         return was_rechecked
 
-    def mended(self, problem_paths: set[str]) -> list[str]:
+    def fixed_paths(self, problem_paths: set[str]) -> list[str]:
         """Return the paths whose problems are gone, and update the set of problem paths."""
         absent = sorted(problem_paths - self.stats.problems.keys())
         mended = list(filter(self.rechecked(), absent)) if absent else []
