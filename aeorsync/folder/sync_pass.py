@@ -123,7 +123,7 @@ class Pair(msgspec.Struct):
     private: "PrivateServer | None" = None
     private_folders: PrivateFolders = msgspec.field(default_factory=PrivateFolders)
     is_watching: bool = False
-    swept: bool = False
+    temps_cleaned: bool = False
     renewed: bool = False
     is_behind: bool = False
     has_grown: bool = True
@@ -252,7 +252,7 @@ class Pass:
         await interrupted.ask_about_commits(self._work)
         if self._look.paths is None:
             await look_at_hidden(self._work)
-        if (self._look.waiting or not self._pair.swept) and not self._options.dry_run:
+        if (self._look.waiting or not self._pair.temps_cleaned) and not self._options.dry_run:
             self._work.placed = await bridge.run(interrupted.find_placed, self._work)
         # The scan forgets newly ignored paths; only then does a listing store them as pending.
         scans_first = self._is_anew and not await bridge.run(self._ledger.is_empty)
@@ -442,8 +442,8 @@ class Pass:
             self._ledger.doubt(self._look.paths)
         scan, found = self._run_scan()
         is_swept = False
-        if not pair.swept and self._look.paths is None:
-            pair.swept = True
+        if not pair.temps_cleaned and self._look.paths is None:
+            pair.temps_cleaned = True
             if scan.temps and not self._options.dry_run:
                 self._sweep(scan)
                 is_swept = True
