@@ -124,7 +124,7 @@ class Pair(msgspec.Struct):
     private_folders: PrivateFolders = msgspec.field(default_factory=PrivateFolders)
     is_watching: bool = False
     temps_cleaned: bool = False
-    renewed: bool = False
+    ledger_checked: bool = False
     is_behind: bool = False
     has_grown: bool = True
     tries: dict[str, int] = msgspec.field(default_factory=dict)
@@ -382,9 +382,9 @@ class Pass:
         self._places = places.look(self._pair.root, self._ledger, private_folders.is_private)
         rules = replace(self._rules, is_private=private_folders.is_private)
         self._rules = rules.without(self._places)
-        if not self._pair.renewed:
+        if not self._pair.ledger_checked:
             self._renew()
-            self._pair.renewed = True
+            self._pair.ledger_checked = True
         self._conflicted = self._ledger.conflicted()
         self._rules = replace(self._rules, copies=ignore_files_first.copies(self._ledger))
         salt = self._rules.salt.hex()
