@@ -125,7 +125,7 @@ class Pair(msgspec.Struct):
     is_watching: bool = False
     temps_cleaned: bool = False
     ledger_checked: bool = False
-    is_behind: bool = False
+    is_rolled_back: bool = False
     has_grown: bool = True
     tries: dict[str, int] = msgspec.field(default_factory=dict)
     troubled: set[str] = msgspec.field(default_factory=set)
@@ -277,18 +277,18 @@ class Pass:
         """
         waiting, pair = await bridge.run(self._pending, local_changes, new_remote_paths), self._pair
         await bridge.run(take_up, self._work, local_changes, waiting)
-        if pair.is_behind or self._options.direction is not Direction.PUSH:
-            gone = await renewal.recall(self._work, local_changes, waiting, is_behind=pair.is_behind)
+        if pair.is_rolled_back or self._options.direction is not Direction.PUSH:
+            gone = await renewal.recall(self._work, local_changes, waiting, is_behind=pair.is_rolled_back)
             waiting = sorted([*waiting, *gone.items()])
         stale = stale_copies.StaleCopies(self._work, self._options, local_changes, waiting)
         waiting = await stale.find(is_full=self._look.paths is None)
         if self._options.direction is Direction.BOTH:
             writes = not self._options.dry_run
             waiting = await repositories.meet(
-                self._work, local_changes, waiting, is_behind=pair.is_behind, writes=writes
+                self._work, local_changes, waiting, is_behind=pair.is_rolled_back, writes=writes
             )
-        if pair.is_behind:
-            pair.is_behind = pair.has_grown = False
+        if pair.is_rolled_back:
+            pair.is_rolled_back = pair.has_grown = False
         response = await judge(self._work, waiting)
         if response.hidden:  # these paths no longer have a synced state
             local_changes = await bridge.run(self._scan)
@@ -414,8 +414,8 @@ class Pass:
             self._troubles[:] = problems
         if not self._options.dry_run:
             ledger.journal.deletions = renewal.deletions(self._options)
-        pair.is_behind = age is not Age.SAME
-        if pair.is_behind:
+        pair.is_rolled_back = age is not Age.SAME
+        if pair.is_rolled_back:
             text = f"{age.value}: both sides will be compared again"
             self._work.report(Noted("", text))
 
