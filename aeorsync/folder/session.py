@@ -332,7 +332,7 @@ class FolderSync:
 
     def _record_end(self, run: "_Run") -> Outcome:
         pair, stats, is_dry = self._opened, run.stats, self.options.dry_run
-        pair.has_grown = pair.has_grown and not stats.synced_paths
+        pair.is_generation_current = pair.is_generation_current and not stats.synced_paths
         if self._clock.monotonic() >= self._generation_incremented_at + _GROWS_S:
             self._increment_generation()
         seconds = self._clock.monotonic() - run.began
@@ -377,12 +377,12 @@ class FolderSync:
         state.
         """
         pair = self._opened
-        if pair.has_grown or self.options.dry_run:
+        if pair.is_generation_current or self.options.dry_run:
             return
         if key := generation_key(pair.ledger, pair.scope):
             with suppress(AeorError, OSError):
                 renewal.grow_generation(pair.root, pair.ledger, key)
-                pair.has_grown, self._generation_incremented_at = True, self._clock.monotonic()
+                pair.is_generation_current, self._generation_incremented_at = True, self._clock.monotonic()
 
     # Opening
 

@@ -126,7 +126,7 @@ class Pair(msgspec.Struct):
     temps_cleaned: bool = False
     ledger_checked: bool = False
     is_rolled_back: bool = False
-    has_grown: bool = True
+    is_generation_current: bool = True
     tries: dict[str, int] = msgspec.field(default_factory=dict)
     troubled: set[str] = msgspec.field(default_factory=set)
     waiting: set[str] = msgspec.field(default_factory=set)
@@ -288,7 +288,7 @@ class Pass:
                 self._work, local_changes, waiting, is_behind=pair.is_rolled_back, writes=writes
             )
         if pair.is_rolled_back:
-            pair.is_rolled_back = pair.has_grown = False
+            pair.is_rolled_back = pair.is_generation_current = False
         response = await judge(self._work, waiting)
         if response.hidden:  # these paths no longer have a synced state
             local_changes = await bridge.run(self._scan)
