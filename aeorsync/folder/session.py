@@ -324,7 +324,7 @@ class FolderSync:
 
     async def _end(self, run: "_Run", report: Report) -> Outcome:
         """Record and report the outcome of a run."""
-        for path in run.fixed_paths(self._opened.troubled):
+        for path in run.fixed_paths(self._opened.problem_paths):
             report(Mended(path))
         outcome = await bridge.run(self._record_end, run)
         report(PassEnded(outcome))

@@ -128,7 +128,7 @@ class Pair(msgspec.Struct):
     is_rolled_back: bool = False
     is_generation_current: bool = True
     tries: dict[str, int] = msgspec.field(default_factory=dict)
-    troubled: set[str] = msgspec.field(default_factory=set)
+    problem_paths: set[str] = msgspec.field(default_factory=set)
     waiting: set[str] = msgspec.field(default_factory=set)
     settling: Settling = msgspec.field(default_factory=Settling)
 
@@ -323,7 +323,7 @@ class Pass:
         if scanned is None:
             return
         paths = [step.path for step in plan.local_deletes if step.path in stats.problems]
-        paths += sorted(stats.synced_paths & self._pair.troubled)
+        paths += sorted(stats.synced_paths & self._pair.problem_paths)
         self._work.remaining.deferred += [path for path in paths if scanned.isdisjoint(local.ways(path))]
 
     async def _carry_out(self, plan: Plan) -> None:
