@@ -142,7 +142,7 @@ class Pass:
         self, pair: Pair, scan_scope: LookScope, report: Report, stats: PassStats, urgency: Urgency
     ) -> None:
         self._pair = pair
-        self._look = scan_scope
+        self._scan_scope = scan_scope
         self._work = PassContext(
             pair.root,
             pair.ledger,
@@ -178,8 +178,8 @@ class Pass:
         """
         traffic, remaining = self._pair.traffic, self._work.remaining
         arrived = traffic.take()
-        if self._look.paths is not None:
-            self._look = replace(self._look, paths=self._look.paths | arrived)
+        if self._scan_scope.paths is not None:
+            self._scan_scope = replace(self._scan_scope, paths=self._scan_scope.paths | arrived)
         try:
             await self._run()
         except BaseException:
@@ -223,7 +223,7 @@ class Pass:
         if not is_dry and plan.local_deletes and await bridge.run(respell_folders, self._work, plan):
             self._work.remaining.needs_full_pass = True
             return
-        scanned, is_watching = self._look.paths, self._pair.is_watching
+        scanned, is_watching = self._scan_scope.paths, self._pair.is_watching
         guard = DeletionGuard(
             self._work, self._options, plan, response, scanned=scanned, is_watching=is_watching
         )
@@ -241,18 +241,18 @@ class Pass:
         await bridge.run(stale_copies.report_removed, self._work)
         await bridge.run(self._remove_stale_temps)
         self._rescan_kept_folders(plan)
-        if self._look.paths is None:
+        if self._scan_scope.paths is None:
             await bridge.run(directory_ids.store_missing_ids, self._pair.root, self._ledger)
 
     async def _look_at_both(self) -> tuple[dict[str, Found], set[str]]:
         """Return the local changes and the paths that the server reports as changed."""
-        if not self._look.remote:
+        if not self._scan_scope.remote:
             return await bridge.run(self._scan), set()
         # This must precede the scan, which compares the disk with the synced state.
         await interrupted.ask_about_commits(self._work)
-        if self._look.paths is None:
+        if self._scan_scope.paths is None:
             await look_at_hidden(self._work)
-        if (self._look.waiting or not self._pair.temps_cleaned) and not self._options.dry_run:
+        if (self._scan_scope.waiting or not self._pair.temps_cleaned) and not self._options.dry_run:
             self._work.placed = await bridge.run(interrupted.find_placed, self._work)
         # The scan forgets newly ignored paths; only then does a listing store them as pending.
         scans_first = self._is_anew and not await bridge.run(self._ledger.is_empty)
@@ -281,7 +281,7 @@ class Pass:
             gone = await renewal.recall(self._work, local_changes, waiting, is_behind=pair.is_rolled_back)
             waiting = sorted([*waiting, *gone.items()])
         stale = stale_copies.StaleCopies(self._work, self._options, local_changes, waiting)
-        waiting = await stale.find(is_full=self._look.paths is None)
+        waiting = await stale.find(is_full=self._scan_scope.paths is None)
         if self._options.direction is Direction.BOTH:
             writes = not self._options.dry_run
             waiting = await repositories.meet(
@@ -306,7 +306,7 @@ class Pass:
         """Report the skipped paths, unless a full pass follows that will report them."""
         if not self._work.remaining.needs_full_pass:
             self._work.troubles(self._troubles)
-        if self._look.paths is None:
+        if self._scan_scope.paths is None:
             rules = self._rules.without(())
             here = await bridge.run(places.problems, self._pair.root, self._places, rules)
             self._work.troubles(here + places.problems_there(self._own_there))
@@ -319,7 +319,7 @@ class Pass:
 
     def _rescan_kept_folders(self, plan: Plan) -> None:
         """Have folders scanned whose status depends on contents that this pass has not seen."""
-        scanned, stats = self._look.paths, self._work.stats
+        scanned, stats = self._scan_scope.paths, self._work.stats
         if scanned is None:
             return
         paths = [step.path for step in plan.local_deletes if step.path in stats.problems]
@@ -351,11 +351,11 @@ class Pass:
         """Stop transfers of large files that were deleted, moved or ignored meanwhile."""
         if self._work.remaining.needs_full_pass:
             return
-        scanned, traffic = self._look.paths, self._pair.traffic
+        scanned, traffic = self._scan_scope.paths, self._pair.traffic
         traffic.uploads.keep({upload.path for upload in plan.give}, scanned)
         if scanned is None:
             traffic.downloads.keep({download.path for download in plan.take})
-        elif self._look.remote and traffic.downloads:
+        elif self._scan_scope.remote and traffic.downloads:
             paths, change_of = [one.path for one in traffic.downloads], self._ledger.change_of
             waiting = await bridge.run(lambda: {at for at in paths if change_of(at) is not None})
             traffic.downloads.keep(waiting)
@@ -428,7 +428,7 @@ class Pass:
         places.note(self._ledger, found)
         if self._has_lost:
             self._ledger.journal.cursor = None
-        files, paths, is_anew = self._rules.files, self._look.paths, self._is_anew
+        files, paths, is_anew = self._rules.files, self._scan_scope.paths, self._is_anew
         if ignore_files_first.has_new_rules(self._ledger, files, paths, is_anew=is_anew):
             return True
         # Paths that are synced again are listed again, and a partial scan may miss them.
@@ -437,12 +437,12 @@ class Pass:
 
     def _scan(self) -> dict[str, Found]:
         pair = self._pair
-        if self._look.paths and not pair.root.has_sure_dates:
+        if self._scan_scope.paths and not pair.root.has_sure_dates:
             # These files may have been written without a change to their timestamps.
-            self._ledger.doubt(self._look.paths)
+            self._ledger.doubt(self._scan_scope.paths)
         scan, found = self._run_scan()
         is_swept = False
-        if not pair.temps_cleaned and self._look.paths is None:
+        if not pair.temps_cleaned and self._scan_scope.paths is None:
             pair.temps_cleaned = True
             if scan.temps and not self._options.dry_run:
                 self._sweep(scan)
@@ -456,7 +456,7 @@ class Pass:
         return found
 
     def _run_scan(self) -> tuple[Scan, dict[str, Found]]:
-        scan, paths = self._new_scan(), self._look.paths
+        scan, paths = self._new_scan(), self._scan_scope.paths
         local_changes = scan.all() if paths is None else scan.some(paths)
         found = {found.path: found for found in local_changes}
         self._apart, self._last_scan = scan.apart, scan
@@ -503,7 +503,7 @@ class Pass:
         planner = Planner(policy, self._conflicted, notes.keys() | growing)
         selection = Selection(self._pair.root, self._rules)
         elsewhere = stand_ins.StandIns(self._pair.root)
-        is_all = self._look.paths is None or self._look.waiting
+        is_all = self._scan_scope.paths is None or self._scan_scope.waiting
         self._own_there = places.own_there(self._ledger, dict(remote_changes), is_all=is_all)
         is_new = self._ledger.is_empty()
         if is_all:
@@ -552,7 +552,7 @@ class Pass:
 
     def _not_to_upload(self, local_changes: dict[str, Found]) -> tuple[dict[str, str], set[str]]:
         """Return the withheld paths with their notes, and the paths in growing directories."""
-        pair, context, scanned = self._pair, self._work, self._look.paths
+        pair, context, scanned = self._pair, self._work, self._scan_scope.paths
         withholding = withheld.Withholding(context, self._options, self._last_scan, local_changes)
         notes = withholding.find(is_full=scanned is None)
         if self._options.dry_run or not self._sends:
@@ -599,9 +599,9 @@ class Pass:
         return plan
 
     def _pending(self, local_changes: dict[str, Found], new_remote_paths: set[str]) -> list[tuple[str, bytes]]:
-        if self._look.paths is None or self._look.waiting:
+        if self._scan_scope.paths is None or self._scan_scope.waiting:
             return self._ledger.pending()
-        scanned = self._look.paths
+        scanned = self._scan_scope.paths
         # A remote directory deletion may have been waiting for its last local entry to go.
         paths = new_remote_paths | local_changes.keys() | scanned | local.folders_above(scanned)
         if self._ledger.has_pending():
