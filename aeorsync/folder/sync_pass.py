@@ -143,7 +143,7 @@ class Pass:
     ) -> None:
         self._pair = pair
         self._scan_scope = scan_scope
-        self._work = PassContext(
+        self._context = PassContext(
             pair.root,
             pair.ledger,
             pair.server,
@@ -176,7 +176,7 @@ class Pass:
 
         Raises the same errors as `FolderSync.run_once`.
         """
-        traffic, remaining = self._pair.traffic, self._work.remaining
+        traffic, remaining = self._pair.traffic, self._context.remaining
         arrived = traffic.take()
         if self._scan_scope.paths is not None:
             self._scan_scope = replace(self._scan_scope, paths=self._scan_scope.paths | arrived)
@@ -195,50 +195,50 @@ class Pass:
 
     def _count_tries(self) -> None:
         """Report paths that keep changing."""
-        again, tries = self._work.remaining.retry_paths, self._pair.tries
-        for path in self._work.stats.synced_paths - again:
+        again, tries = self._context.remaining.retry_paths, self._pair.tries
+        for path in self._context.stats.synced_paths - again:
             tries.pop(path, None)
         for path in again:
             tries[path] = tries.get(path, 0) + 1
-            if self._work.keeps_changing(path):
+            if self._context.keeps_changing(path):
                 text = "it is being changed or used by a program; it will be checked again"
-                self._work.report_problem(path, Why.CHANGING, text)
+                self._context.report_problem(path, Why.CHANGING, text)
 
     async def _run(self) -> None:
         await bridge.run(self._prepare)
         local_changes, new_remote_paths = await self._look_at_both()
         if self._pair.private is None:
-            await places.require_not_converted(self._work)
+            await places.require_not_converted(self._context)
         if await bridge.run(self._takes_other_part, local_changes) or await bridge.run(
             restoring.forget_missing, self._ledger, self._options.restore, local_changes.values()
         ):
-            self._work.remaining.needs_full_pass = True
+            self._context.remaining.needs_full_pass = True
             return
         local_changes, waiting, response = await self._ask_about(local_changes, new_remote_paths)
         plan = await bridge.run(self._plan, local_changes, waiting, response)
         await self._tell_troubles()
         if plan.drop:
-            await bridge.run(read_moved, self._work.root, plan)
+            await bridge.run(read_moved, self._context.root, plan)
         is_dry = self._options.dry_run
-        if not is_dry and plan.local_deletes and await bridge.run(respell_folders, self._work, plan):
-            self._work.remaining.needs_full_pass = True
+        if not is_dry and plan.local_deletes and await bridge.run(respell_folders, self._context, plan):
+            self._context.remaining.needs_full_pass = True
             return
         scanned, is_watching = self._scan_scope.paths, self._pair.is_watching
         guard = DeletionGuard(
-            self._work, self._options, plan, response, scanned=scanned, is_watching=is_watching
+            self._context, self._options, plan, response, scanned=scanned, is_watching=is_watching
         )
         may_continue = await guard.check()
         if may_continue:
             await bridge.run(self._plan_deleted_directories, plan)
         if is_dry:
-            report_plan(self._work, plan)
+            report_plan(self._context, plan)
         if is_dry or not may_continue:
             return
         await self._stop_unwanted(plan)
         with self._pair.traffic.first():
             await self._carry_out(plan)
         await guard.finish()
-        await bridge.run(stale_copies.report_removed, self._work)
+        await bridge.run(stale_copies.report_removed, self._context)
         await bridge.run(self._remove_stale_temps)
         self._rescan_kept_folders(plan)
         if self._scan_scope.paths is None:
@@ -249,15 +249,15 @@ class Pass:
         if not self._scan_scope.remote:
             return await bridge.run(self._scan), set()
         # This must precede the scan, which compares the disk with the synced state.
-        await interrupted.ask_about_commits(self._work)
+        await interrupted.ask_about_commits(self._context)
         if self._scan_scope.paths is None:
-            await look_at_hidden(self._work)
+            await look_at_hidden(self._context)
         if (self._scan_scope.waiting or not self._pair.temps_cleaned) and not self._options.dry_run:
-            self._work.placed = await bridge.run(interrupted.find_placed, self._work)
+            self._context.placed = await bridge.run(interrupted.find_placed, self._context)
         # The scan forgets newly ignored paths; only then does a listing store them as pending.
         scans_first = self._is_anew and not await bridge.run(self._ledger.is_empty)
         local_changes = await bridge.run(self._scan) if scans_first else None
-        observer = Observer(self._work, self._conflicted, sends=self._sends)
+        observer = Observer(self._context, self._conflicted, sends=self._sends)
         observing = asyncio.create_task(observer.run())
         try:
             local_changes = await bridge.run(self._scan) if local_changes is None else local_changes
@@ -276,40 +276,40 @@ class Pass:
             The updated local changes, the pending remote changes and the server's response.
         """
         waiting, pair = await bridge.run(self._pending, local_changes, new_remote_paths), self._pair
-        await bridge.run(take_up, self._work, local_changes, waiting)
+        await bridge.run(take_up, self._context, local_changes, waiting)
         if pair.is_rolled_back or self._options.direction is not Direction.PUSH:
-            gone = await renewal.recall(self._work, local_changes, waiting, is_behind=pair.is_rolled_back)
+            gone = await renewal.recall(self._context, local_changes, waiting, is_behind=pair.is_rolled_back)
             waiting = sorted([*waiting, *gone.items()])
-        stale = stale_copies.StaleCopies(self._work, self._options, local_changes, waiting)
+        stale = stale_copies.StaleCopies(self._context, self._options, local_changes, waiting)
         waiting = await stale.find(is_full=self._scan_scope.paths is None)
         if self._options.direction is Direction.BOTH:
             writes = not self._options.dry_run
             waiting = await repositories.meet(
-                self._work, local_changes, waiting, is_behind=pair.is_rolled_back, writes=writes
+                self._context, local_changes, waiting, is_behind=pair.is_rolled_back, writes=writes
             )
         if pair.is_rolled_back:
             pair.is_rolled_back = pair.is_generation_current = False
-        response = await judge(self._work, waiting)
+        response = await judge(self._context, waiting)
         if response.hidden:  # these paths no longer have a synced state
             local_changes = await bridge.run(self._scan)
-            await bridge.run(take_up, self._work, local_changes, waiting)
+            await bridge.run(take_up, self._context, local_changes, waiting)
         if pair.private is not None:
             from aeorsync.folder.observe import forgeries  # noqa: PLC0415  # loads the ciphers
 
             sends = self._sends and not self._options.dry_run
             response = await forgeries.set_aside(
-                self._work, pair.private, waiting, response, sends=sends
+                self._context, pair.private, waiting, response, sends=sends
             )
         return local_changes, waiting, response
 
     async def _tell_troubles(self) -> None:
         """Report the skipped paths, unless a full pass follows that will report them."""
-        if not self._work.remaining.needs_full_pass:
-            self._work.troubles(self._troubles)
+        if not self._context.remaining.needs_full_pass:
+            self._context.troubles(self._troubles)
         if self._scan_scope.paths is None:
             rules = self._rules.without(())
             here = await bridge.run(places.problems, self._pair.root, self._places, rules)
-            self._work.troubles(here + places.problems_there(self._own_there))
+            self._context.troubles(here + places.problems_there(self._own_there))
 
     def _plan_deleted_directories(self, plan: Plan) -> None:
         """Add steps for the ignored files in deleted directories."""
@@ -319,16 +319,16 @@ class Pass:
 
     def _rescan_kept_folders(self, plan: Plan) -> None:
         """Have folders scanned whose status depends on contents that this pass has not seen."""
-        scanned, stats = self._scan_scope.paths, self._work.stats
+        scanned, stats = self._scan_scope.paths, self._context.stats
         if scanned is None:
             return
         paths = [step.path for step in plan.local_deletes if step.path in stats.problems]
         paths += sorted(stats.synced_paths & self._pair.problem_paths)
-        self._work.remaining.deferred += [path for path in paths if scanned.isdisjoint(local.ways(path))]
+        self._context.remaining.deferred += [path for path in paths if scanned.isdisjoint(local.ways(path))]
 
     async def _carry_out(self, plan: Plan) -> None:
         # Most passes find nothing to do.
-        context = self._work
+        context = self._context
         context.troubles(plan.problems)
         context.conflict_updates.update(plan.conflict_updates)
         await bridge.run(self._record_equal, plan)
@@ -349,7 +349,7 @@ class Pass:
 
     async def _stop_unwanted(self, plan: Plan) -> None:
         """Stop transfers of large files that were deleted, moved or ignored meanwhile."""
-        if self._work.remaining.needs_full_pass:
+        if self._context.remaining.needs_full_pass:
             return
         scanned, traffic = self._scan_scope.paths, self._pair.traffic
         traffic.uploads.keep({upload.path for upload in plan.give}, scanned)
@@ -364,7 +364,7 @@ class Pass:
         """Record paths at which both sides are equal."""
         # Mark the folder before recording any state, so no other folder is mistaken for it.
         identity.remember(self._ledger, self._pair.root.mark())
-        self._work.record_scanned(plan.state_updates)
+        self._context.record_scanned(plan.state_updates)
 
     # Scanning
 
@@ -373,7 +373,7 @@ class Pass:
 
         With different patterns other paths are synced, so the server must list everything again.
         """
-        self._work.began_ns = self._pair.clock.now_ns()
+        self._context.began_ns = self._pair.clock.now_ns()
         self._ledger.hear_others()
         private_folders = self._pair.private_folders
         private_folders.refresh()
@@ -417,7 +417,7 @@ class Pass:
         pair.is_rolled_back = age is not Age.SAME
         if pair.is_rolled_back:
             text = f"{age.value}: both sides will be compared again"
-            self._work.report(Noted("", text))
+            self._context.report(Noted("", text))
 
     def _takes_other_part(self, local_changes: dict[str, Found]) -> bool:
         """Whether the set of synced paths changed during this pass, so that it must restart.
@@ -448,7 +448,7 @@ class Pass:
                 self._sweep(scan)
                 is_swept = True
         # This must follow the cleanup, which identifies temporary files by the synced state.
-        placed = self._work.placed
+        placed = self._context.placed
         if placed:
             self._ledger.record(placed.items())
         if interrupted.forget_replaced(self._ledger, pair.root) or is_swept or placed:
@@ -460,7 +460,7 @@ class Pass:
         local_changes = scan.all() if paths is None else scan.some(paths)
         found = {found.path: found for found in local_changes}
         self._apart, self._last_scan = scan.apart, scan
-        self._work.stats.unscanned |= scan.unread
+        self._context.stats.unscanned |= scan.unread
         places.keep_above(self._ledger, self._places, found)
         self._has_lost |= stand_ins.set_aside(self._pair.root, self._ledger, found)
         return scan, found
@@ -516,19 +516,19 @@ class Pass:
         aside = response.late | response.hidden
         remote_changes = [(path, row) for path, row in remote_changes if path not in aside]
         left = self._postpone_recognised(local_changes)
-        left |= read_told(self._work, local_changes, remote_changes) | response.stands
+        left |= read_told(self._context, local_changes, remote_changes) | response.stands
         left |= deleted_directories.in_moved_stores(local_changes, (path for path, _ in remote_changes))
         copies = {path: found.copy for path, found in local_changes.items() if found.copy is not None}
         for path, copy in copies.items():
             planner.add_copy(local_changes.pop(path), copy)
         self._add_gone_copies(planner, remote_changes, copies)
         # Our own edits that the server has never seen count as if it had deleted the paths.
-        lost = (self._work.unreported_edits & response.unseen).difference(path for path, _ in remote_changes)
+        lost = (self._context.unreported_edits & response.unseen).difference(path for path, _ in remote_changes)
         for path, row in (*remote_changes, *((path, b"") for path in sorted(lost))):
             if path in left or path in copies:
                 continue
             found = local_changes.pop(path, None)
-            found = None if path in self._work.recreated else found
+            found = None if path in self._context.recreated else found
             synced = None if is_new else self._ledger.agreed(path) if found is None else found.was
             synced = synced or response.ended.get(path)
             state = remote.decode(row)
@@ -538,7 +538,7 @@ class Pass:
             if is_selected and not elsewhere.keep_out(path, state):
                 is_unseen = path in response.unseen
                 if is_unseen and synced is not None:
-                    found = found or as_found(self._work, path, synced, response)
+                    found = found or as_found(self._context, path, synced, response)
                 planner.add(path, synced, found, state, is_unseen=is_unseen)
             else:
                 self._left_out.add(path)
@@ -546,13 +546,13 @@ class Pass:
         for path, found in local_changes.items():
             planner.add(path, found.was or response.ended.get(path), found, UNTOLD)
         plan = self._finish(planner)
-        if not self._work.remaining.needs_full_pass:  # else the next pass reports them
-            withheld.report(self._work, (notes[path] for path in planner.skipped & notes.keys()))
+        if not self._context.remaining.needs_full_pass:  # else the next pass reports them
+            withheld.report(self._context, (notes[path] for path in planner.skipped & notes.keys()))
         return plan
 
     def _not_to_upload(self, local_changes: dict[str, Found]) -> tuple[dict[str, str], set[str]]:
         """Return the withheld paths with their notes, and the paths in growing directories."""
-        pair, context, scanned = self._pair, self._work, self._scan_scope.paths
+        pair, context, scanned = self._pair, self._context, self._scan_scope.paths
         withholding = withheld.Withholding(context, self._options, self._last_scan, local_changes)
         notes = withholding.find(is_full=scanned is None)
         if self._options.dry_run or not self._sends:
@@ -574,13 +574,13 @@ class Pass:
         for at, copy in copies.items():
             shown = remote.decode(rows.get(copy.path, b""))
             is_shown = shown is not None and copy.version == shown.version
-            if is_shown and not copy.is_provisional and self._work.root.look(at) is None:
+            if is_shown and not copy.is_provisional and self._context.root.look(at) is None:
                 planner.add_copy(Found(at, None, copy=copy), copy)
 
     def _postpone_recognised(self, local_changes: dict[str, Found]) -> frozenset[str]:
         """Defer paths whose synced state was recorded after the scan, and return them."""
-        recognised = frozenset(self._work.recognised)
-        self._work.remaining.retry_paths |= recognised
+        recognised = frozenset(self._context.recognised)
+        self._context.remaining.retry_paths |= recognised
         for path in recognised:
             local_changes.pop(path, None)
         return recognised
@@ -588,14 +588,14 @@ class Pass:
     def _finish(self, planner: Planner) -> Plan:
         plan = planner.finish()
         if self._options.restore is not None:
-            restoring.restrict(self._work, self._options.restore, plan)
+            restoring.restrict(self._context, self._options.restore, plan)
         if not self._options.dry_run and ignore_files_first.put_first(plan, self._ledger):
             self._ledger.journal.cursor = None
-            self._work.remaining.needs_full_pass = True
+            self._context.remaining.needs_full_pass = True
         if plan.give:
-            withhold_hidden(self._work, plan)
+            withhold_hidden(self._context, plan)
         if plan.give or plan.problems:
-            places.withhold_at_signs(self._work, plan)
+            places.withhold_at_signs(self._context, plan)
         return plan
 
     def _pending(self, local_changes: dict[str, Found], new_remote_paths: set[str]) -> list[tuple[str, bytes]]:

@@ -266,7 +266,7 @@ def test_a_single_run_waits_for_a_directory_that_grows_during_the_run(
     plan = Pass._plan
 
     def copy_on(self: Pass, *given: object) -> object:
-        while RULES not in a.names or (a.path / "shop").stat().st_ctime_ns <= self._work.began_ns:
+        while RULES not in a.names or (a.path / "shop").stat().st_ctime_ns <= self._context.began_ns:
             a.write("rules", ".env\n")
             a.move("rules", RULES)
         monkeypatch.setattr(Pass, "_plan", plan)
