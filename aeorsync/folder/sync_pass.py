@@ -158,7 +158,7 @@ class Pass:
         self._ledger = pair.ledger
         self._options = pair.options
         self._sends = pair.options.direction is not Direction.PULL
-        self._troubles: list[Problem] = []
+        self._problems: list[Problem] = []
         self._conflicted: set[str] = set()
         self._is_anew = False
         self._places: dict[str, str] = {}
@@ -168,7 +168,7 @@ class Pass:
         self._has_listed = False
         self._left_out: set[str] = set()
         self._rules = Ignore.parse(
-            pair.options.include, pair.options.exclude, self._troubles.append
+            pair.options.include, pair.options.exclude, self._problems.append
         )
 
     async def run(self) -> Rest:
@@ -305,7 +305,7 @@ class Pass:
     async def _tell_troubles(self) -> None:
         """Report the skipped paths, unless a full pass follows that will report them."""
         if not self._context.remaining.needs_full_pass:
-            self._context.troubles(self._troubles)
+            self._context.troubles(self._problems)
         if self._scan_scope.paths is None:
             rules = self._rules.without(())
             here = await bridge.run(places.problems, self._pair.root, self._places, rules)
@@ -408,10 +408,10 @@ class Pass:
             if scan.temps and not self._options.dry_run:
                 # The cleanup needs the synced state to identify files that were moved aside.
                 self._sweep(scan)
-                problems = list(self._troubles)
+                problems = list(self._problems)
                 local_changes = list(self._new_scan().all())
             renewal.forget(ledger, needed, local_changes)
-            self._troubles[:] = problems
+            self._problems[:] = problems
         if not self._options.dry_run:
             ledger.journal.deletions = renewal.deletions(self._options)
         pair.is_rolled_back = age is not Age.SAME
@@ -468,7 +468,7 @@ class Pass:
     def _sweep(self, scan: Scan) -> None:
         self._end_needless()
         # Another scan follows, so only the problems of the cleanup are kept.
-        self._troubles[:] = sweep(self._pair.root, self._ledger, scan.temps, self._pair.clock)
+        self._problems[:] = sweep(self._pair.root, self._ledger, scan.temps, self._pair.clock)
 
     def _end_needless(self) -> None:
         end_needless(self._pair.root, self._ledger, self._pair.traffic.downloads.__contains__)
@@ -490,7 +490,7 @@ class Pass:
 
     def _new_scan(self) -> Scan:
         pair = self._pair
-        return Scan(pair.root, self._ledger, self._rules, pair.clock, self._troubles.append)
+        return Scan(pair.root, self._ledger, self._rules, pair.clock, self._problems.append)
 
     # Planning
 
