@@ -160,7 +160,7 @@ class Pass:
         self._sends = pair.options.direction is not Direction.PULL
         self._problems: list[Problem] = []
         self._conflicted: set[str] = set()
-        self._is_anew = False
+        self._needs_listing = False
         self._places: dict[str, str] = {}
         self._apart: dict[str, str] = {}
         self._has_lost = False
@@ -255,7 +255,7 @@ class Pass:
         if (self._scan_scope.waiting or not self._pair.temps_cleaned) and not self._options.dry_run:
             self._context.placed = await bridge.run(interrupted.find_placed, self._context)
         # The scan forgets newly ignored paths; only then does a listing store them as pending.
-        scans_first = self._is_anew and not await bridge.run(self._ledger.is_empty)
+        scans_first = self._needs_listing and not await bridge.run(self._ledger.is_empty)
         local_changes = await bridge.run(self._scan) if scans_first else None
         observer = Observer(self._context, self._conflicted, sends=self._sends)
         observing = asyncio.create_task(observer.run())
@@ -393,7 +393,7 @@ class Pass:
             with self._ledger.transaction():
                 journal.cursor, journal.rules = None, salt
                 renewal.begin_fresh_start(self._ledger)
-        self._is_anew = journal.cursor is None
+        self._needs_listing = journal.cursor is None
 
     def _renew(self) -> None:
         pair, ledger = self._pair, self._ledger
@@ -428,7 +428,7 @@ class Pass:
         places.note(self._ledger, found)
         if self._has_lost:
             self._ledger.journal.cursor = None
-        files, paths, is_anew = self._rules.files, self._scan_scope.paths, self._is_anew
+        files, paths, is_anew = self._rules.files, self._scan_scope.paths, self._needs_listing
         if ignore_files_first.has_new_rules(self._ledger, files, paths, is_anew=is_anew):
             return True
         # Paths that are synced again are listed again, and a partial scan may miss them.
