@@ -161,7 +161,7 @@ class Pass:
         self._problems: list[Problem] = []
         self._conflicted: set[str] = set()
         self._needs_listing = False
-        self._places: dict[str, str] = {}
+        self._excluded_subtrees: dict[str, str] = {}
         self._apart: dict[str, str] = {}
         self._has_lost = False
         self._own_there: dict[str, str] = {}
@@ -308,7 +308,7 @@ class Pass:
             self._context.troubles(self._problems)
         if self._scan_scope.paths is None:
             rules = self._rules.without(())
-            here = await bridge.run(places.problems, self._pair.root, self._places, rules)
+            here = await bridge.run(places.problems, self._pair.root, self._excluded_subtrees, rules)
             self._context.troubles(here + places.problems_there(self._own_there))
 
     def _plan_deleted_directories(self, plan: Plan) -> None:
@@ -379,9 +379,9 @@ class Pass:
         private_folders.refresh()
         if self._pair.private is None:
             private_folders.require_outside(self._pair.root.path)
-        self._places = places.look(self._pair.root, self._ledger, private_folders.is_private)
+        self._excluded_subtrees = places.look(self._pair.root, self._ledger, private_folders.is_private)
         rules = replace(self._rules, is_private=private_folders.is_private)
-        self._rules = rules.without(self._places)
+        self._rules = rules.without(self._excluded_subtrees)
         if not self._pair.ledger_checked:
             self._renew()
             self._pair.ledger_checked = True
@@ -461,7 +461,7 @@ class Pass:
         found = {found.path: found for found in local_changes}
         self._apart, self._last_scan = scan.apart, scan
         self._context.stats.unscanned |= scan.unread
-        places.keep_above(self._ledger, self._places, found)
+        places.keep_above(self._ledger, self._excluded_subtrees, found)
         self._has_lost |= stand_ins.set_aside(self._pair.root, self._ledger, found)
         return scan, found
 
