@@ -162,7 +162,7 @@ class Pass:
         self._conflicted: set[str] = set()
         self._needs_listing = False
         self._excluded_subtrees: dict[str, str] = {}
-        self._apart: dict[str, str] = {}
+        self._new_excluded_subtrees: dict[str, str] = {}
         self._has_lost = False
         self._own_there: dict[str, str] = {}
         self._has_listed = False
@@ -424,7 +424,7 @@ class Pass:
 
         Newly found excluded subtrees are recorded, and the next pass compares without them.
         """
-        found = self._apart | places.recognise(self._pair.root, self._ledger, local_changes.values())
+        found = self._new_excluded_subtrees | places.recognise(self._pair.root, self._ledger, local_changes.values())
         places.note(self._ledger, found)
         if self._has_lost:
             self._ledger.journal.cursor = None
@@ -459,7 +459,7 @@ class Pass:
         scan, paths = self._new_scan(), self._scan_scope.paths
         local_changes = scan.all() if paths is None else scan.some(paths)
         found = {found.path: found for found in local_changes}
-        self._apart, self._last_scan = scan.apart, scan
+        self._new_excluded_subtrees, self._last_scan = scan.apart, scan
         self._context.stats.unscanned |= scan.unread
         places.keep_above(self._ledger, self._excluded_subtrees, found)
         self._has_lost |= stand_ins.set_aside(self._pair.root, self._ledger, found)
