@@ -164,7 +164,7 @@ class Pass:
         self._excluded_subtrees: dict[str, str] = {}
         self._new_excluded_subtrees: dict[str, str] = {}
         self._has_lost = False
-        self._own_there: dict[str, str] = {}
+        self._remote_excluded_subtrees: dict[str, str] = {}
         self._has_listed = False
         self._left_out: set[str] = set()
         self._rules = Ignore.parse(
@@ -309,7 +309,7 @@ class Pass:
         if self._scan_scope.paths is None:
             rules = self._rules.without(())
             here = await bridge.run(places.problems, self._pair.root, self._excluded_subtrees, rules)
-            self._context.troubles(here + places.problems_there(self._own_there))
+            self._context.troubles(here + places.problems_there(self._remote_excluded_subtrees))
 
     def _plan_deleted_directories(self, plan: Plan) -> None:
         """Add steps for the ignored files in deleted directories."""
@@ -504,7 +504,7 @@ class Pass:
         selection = Selection(self._pair.root, self._rules)
         elsewhere = stand_ins.StandIns(self._pair.root)
         is_all = self._scan_scope.paths is None or self._scan_scope.waiting
-        self._own_there = places.own_there(self._ledger, dict(remote_changes), is_all=is_all)
+        self._remote_excluded_subtrees = places.own_there(self._ledger, dict(remote_changes), is_all=is_all)
         is_new = self._ledger.is_empty()
         if is_all:
             self._pair.waiting.clear()
@@ -533,7 +533,7 @@ class Pass:
             synced = synced or response.ended.get(path)
             state = remote.decode(row)
             is_selected = selection.takes(path, is_folder=remote.is_folder(state or synced))
-            if self._own_there and not self._own_there.keys().isdisjoint(local.ways(path)):
+            if self._remote_excluded_subtrees and not self._remote_excluded_subtrees.keys().isdisjoint(local.ways(path)):
                 is_selected = False
             if is_selected and not elsewhere.keep_out(path, state):
                 is_unseen = path in response.unseen
