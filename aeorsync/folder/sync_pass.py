@@ -163,7 +163,7 @@ class Pass:
         self._needs_listing = False
         self._excluded_subtrees: dict[str, str] = {}
         self._new_excluded_subtrees: dict[str, str] = {}
-        self._has_lost = False
+        self._has_new_placeholders = False
         self._remote_excluded_subtrees: dict[str, str] = {}
         self._has_listed = False
         self._left_out: set[str] = set()
@@ -426,14 +426,14 @@ class Pass:
         """
         found = self._new_excluded_subtrees | places.recognise(self._pair.root, self._ledger, local_changes.values())
         places.note(self._ledger, found)
-        if self._has_lost:
+        if self._has_new_placeholders:
             self._ledger.journal.cursor = None
         files, paths, is_anew = self._rules.files, self._scan_scope.paths, self._needs_listing
         if ignore_files_first.has_new_rules(self._ledger, files, paths, is_anew=is_anew):
             return True
         # Paths that are synced again are listed again, and a partial scan may miss them.
         needs_all = is_anew or self._has_listed or bool(self._ledger.journal.remote_gone)
-        return bool(found) or self._has_lost or (needs_all and paths is not None)
+        return bool(found) or self._has_new_placeholders or (needs_all and paths is not None)
 
     def _scan(self) -> dict[str, Found]:
         pair = self._pair
@@ -462,7 +462,7 @@ class Pass:
         self._new_excluded_subtrees, self._last_scan = scan.apart, scan
         self._context.stats.unscanned |= scan.unread
         places.keep_above(self._ledger, self._excluded_subtrees, found)
-        self._has_lost |= stand_ins.set_aside(self._pair.root, self._ledger, found)
+        self._has_new_placeholders |= stand_ins.set_aside(self._pair.root, self._ledger, found)
         return scan, found
 
     def _sweep(self, scan: Scan) -> None:
