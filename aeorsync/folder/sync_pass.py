@@ -166,7 +166,7 @@ class Pass:
         self._has_new_placeholders = False
         self._remote_excluded_subtrees: dict[str, str] = {}
         self._has_listed = False
-        self._left_out: set[str] = set()
+        self._skipped: set[str] = set()
         self._rules = Ignore.parse(
             pair.options.include, pair.options.exclude, self._problems.append
         )
@@ -480,7 +480,7 @@ class Pass:
         if pair.traffic.downloads:
             return
         for part in ledger.parts():
-            if part.path in self._left_out:
+            if part.path in self._skipped:
                 ledger.end_part(part.path)
                 temps.append(local.join(local.parent(part.path), part.temp))
         ours = temp_names.Temp(pair.root.tag, "s")
@@ -541,8 +541,8 @@ class Pass:
                     found = found or as_found(self._context, path, synced, response)
                 planner.add(path, synced, found, state, is_unseen=is_unseen)
             else:
-                self._left_out.add(path)
-        self._pair.waiting -= self._left_out
+                self._skipped.add(path)
+        self._pair.waiting -= self._skipped
         for path, found in local_changes.items():
             planner.add(path, found.was or response.ended.get(path), found, UNTOLD)
         plan = self._finish(planner)
