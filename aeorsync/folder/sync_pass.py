@@ -206,7 +206,7 @@ class Pass:
 
     async def _run(self) -> None:
         await bridge.run(self._prepare)
-        local_changes, new_remote_paths = await self._look_at_both()
+        local_changes, new_remote_paths = await self._collect_changes()
         if self._pair.private is None:
             await places.require_not_converted(self._context)
         if await bridge.run(self._takes_other_part, local_changes) or await bridge.run(
@@ -244,7 +244,7 @@ class Pass:
         if self._scan_scope.paths is None:
             await bridge.run(directory_ids.store_missing_ids, self._pair.root, self._ledger)
 
-    async def _look_at_both(self) -> tuple[dict[str, Found], set[str]]:
+    async def _collect_changes(self) -> tuple[dict[str, Found], set[str]]:
         """Return the local changes and the paths that the server reports as changed."""
         if not self._scan_scope.remote:
             return await bridge.run(self._scan), set()
