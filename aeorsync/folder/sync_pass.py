@@ -214,7 +214,7 @@ class Pass:
         ):
             self._context.remaining.needs_full_pass = True
             return
-        local_changes, waiting, response = await self._ask_about(local_changes, new_remote_paths)
+        local_changes, waiting, response = await self._verify_with_server(local_changes, new_remote_paths)
         plan = await bridge.run(self._plan, local_changes, waiting, response)
         await self._tell_troubles()
         if plan.drop:
@@ -267,7 +267,7 @@ class Pass:
         finally:
             await end([observing])
 
-    async def _ask_about(
+    async def _verify_with_server(
         self, local_changes: dict[str, Found], new_remote_paths: set[str]
     ) -> tuple[dict[str, Found], list[tuple[str, bytes]], SeenAnswer]:
         """Ask the server about versions that may be stale, lost or hidden from this user.
