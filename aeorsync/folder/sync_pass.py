@@ -216,7 +216,7 @@ class Pass:
             return
         local_changes, waiting, response = await self._verify_with_server(local_changes, new_remote_paths)
         plan = await bridge.run(self._plan, local_changes, waiting, response)
-        await self._tell_troubles()
+        await self._report_problems()
         if plan.drop:
             await bridge.run(read_moved, self._context.root, plan)
         is_dry = self._options.dry_run
@@ -302,7 +302,7 @@ class Pass:
             )
         return local_changes, waiting, response
 
-    async def _tell_troubles(self) -> None:
+    async def _report_problems(self) -> None:
         """Report the skipped paths, unless a full pass follows that will report them."""
         if not self._context.remaining.needs_full_pass:
             self._context.troubles(self._problems)
