@@ -236,7 +236,7 @@ class Pass:
             return
         await self._stop_unwanted(plan)
         with self._pair.traffic.first():
-            await self._carry_out(plan)
+            await self._execute_plan(plan)
         await guard.finish()
         await bridge.run(stale_copies.report_removed, self._context)
         await bridge.run(self._remove_stale_temps)
@@ -326,7 +326,7 @@ class Pass:
         paths += sorted(stats.synced_paths & self._pair.problem_paths)
         self._context.remaining.deferred += [path for path in paths if scanned.isdisjoint(local.ways(path))]
 
-    async def _carry_out(self, plan: Plan) -> None:
+    async def _execute_plan(self, plan: Plan) -> None:
         # Most passes find nothing to do.
         context = self._context
         context.troubles(plan.problems)
