@@ -234,7 +234,7 @@ class Pass:
             report_plan(self._context, plan)
         if is_dry or not may_continue:
             return
-        await self._stop_unwanted(plan)
+        await self._cancel_obsolete_transfers(plan)
         with self._pair.traffic.first():
             await self._execute_plan(plan)
         await guard.finish()
@@ -347,7 +347,7 @@ class Pass:
         if last.take or last.local_deletes:
             await pull(context, last, self._pair.clock)
 
-    async def _stop_unwanted(self, plan: Plan) -> None:
+    async def _cancel_obsolete_transfers(self, plan: Plan) -> None:
         """Stop transfers of large files that were deleted, moved or ignored meanwhile."""
         if self._context.remaining.needs_full_pass:
             return
