@@ -383,7 +383,7 @@ class Pass:
         rules = replace(self._rules, is_private=private_folders.is_private)
         self._rules = rules.without(self._excluded_subtrees)
         if not self._pair.ledger_checked:
-            self._renew()
+            self._discard_unreliable_state()
             self._pair.ledger_checked = True
         self._conflicted = self._ledger.conflicted()
         self._rules = replace(self._rules, copies=ignore_files_first.copies(self._ledger))
@@ -395,7 +395,7 @@ class Pass:
                 renewal.begin_fresh_start(self._ledger)
         self._needs_listing = journal.cursor is None
 
-    def _renew(self) -> None:
+    def _discard_unreliable_state(self) -> None:
         pair, ledger = self._pair, self._ledger
         key = renewal.generation_key(ledger, pair.scope)
         age = renewal.age_of(pair.root, ledger, key) if key else Age.SAME
