@@ -209,7 +209,7 @@ class Pass:
         local_changes, new_remote_paths = await self._collect_changes()
         if self._pair.private is None:
             await places.require_not_converted(self._context)
-        if await bridge.run(self._takes_other_part, local_changes) or await bridge.run(
+        if await bridge.run(self._selection_changed, local_changes) or await bridge.run(
             restoring.forget_missing, self._ledger, self._options.restore, local_changes.values()
         ):
             self._context.remaining.needs_full_pass = True
@@ -419,7 +419,7 @@ class Pass:
             text = f"{age.value}: both sides will be compared again"
             self._context.report(Noted("", text))
 
-    def _takes_other_part(self, local_changes: dict[str, Found]) -> bool:
+    def _selection_changed(self, local_changes: dict[str, Found]) -> bool:
         """Whether the set of synced paths changed during this pass, so that it must restart.
 
         Newly found excluded subtrees are recorded, and the next pass compares without them.

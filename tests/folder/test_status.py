@@ -32,7 +32,7 @@ from tests.support.loops import until
 
 def test_a_run_that_never_completes_a_full_pass_does_not_report_success(a: Person) -> None:
     a.make("new")
-    with patch.object(Pass, "_takes_other_part", return_value=True):
+    with patch.object(Pass, "_selection_changed", return_value=True):
         outcome = a.sync()
     assert told(outcome.problems) == [("", Why.CHANGING)]
 
