@@ -407,7 +407,7 @@ class Pass:
             problems: list[Problem] = []
             if scan.temps and not self._options.dry_run:
                 # The cleanup needs the synced state to identify files that were moved aside.
-                self._sweep(scan)
+                self._clean_temp_files(scan)
                 problems = list(self._problems)
                 local_changes = list(self._new_scan().all())
             renewal.forget(ledger, needed, local_changes)
@@ -445,7 +445,7 @@ class Pass:
         if not pair.temps_cleaned and self._scan_scope.paths is None:
             pair.temps_cleaned = True
             if scan.temps and not self._options.dry_run:
-                self._sweep(scan)
+                self._clean_temp_files(scan)
                 is_swept = True
         # This must follow the cleanup, which identifies temporary files by the synced state.
         placed = self._context.placed
@@ -465,7 +465,7 @@ class Pass:
         self._has_new_placeholders |= stand_ins.set_aside(self._pair.root, self._ledger, found)
         return scan, found
 
-    def _sweep(self, scan: Scan) -> None:
+    def _clean_temp_files(self, scan: Scan) -> None:
         self._end_needless()
         # Another scan follows, so only the problems of the cleanup are kept.
         self._problems[:] = sweep(self._pair.root, self._ledger, scan.temps, self._pair.clock)
