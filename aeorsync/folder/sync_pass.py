@@ -466,17 +466,17 @@ class Pass:
         return scan, found
 
     def _clean_temp_files(self, scan: Scan) -> None:
-        self._end_needless()
+        self._drop_obsolete_parts()
         # Another scan follows, so only the problems of the cleanup are kept.
         self._problems[:] = sweep(self._pair.root, self._ledger, scan.temps, self._pair.clock)
 
-    def _end_needless(self) -> None:
+    def _drop_obsolete_parts(self) -> None:
         end_needless(self._pair.root, self._ledger, self._pair.traffic.downloads.__contains__)
 
     def _remove_stale_temps(self) -> None:
         """Delete our partial downloads of ignored files, and those that moved with a folder."""
         pair, ledger, temps = self._pair, self._ledger, self._last_scan.temps
-        self._end_needless()
+        self._drop_obsolete_parts()
         if pair.traffic.downloads:
             return
         for part in ledger.parts():
