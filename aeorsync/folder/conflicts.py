@@ -45,7 +45,7 @@ from aeorsync.folder.download.large_files import fetch_file
 from aeorsync.folder.download.placing import Placer
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.events import Conflicted, Settled, Uploaded, Why
+from aeorsync.folder.model.events import Conflicted, Settled, Uploaded, ProblemReason
 from aeorsync.folder.model.local import NOWHERE, Agreed, Copy, Fingerprint, Found
 from aeorsync.folder.model.remote import Loser, RemoteState
 from aeorsync.folder.model.steps import Download, EditCopy, Upload
@@ -309,7 +309,7 @@ class _Showing:
                 changed.append(path)
                 continue
             except AeorError as error:
-                self._work.report_problem(path, Why.DISK, error.message)
+                self._work.report_problem(path, ProblemReason.DISK, error.message)
                 refused = True
                 continue
             self._work.ledger.drop_copy(path)
@@ -355,7 +355,7 @@ async def push_edits(
     for edit in edits:
         if not (deletes if edit.change.fingerprint is None else pushes):
             text = "this conflict copy was changed locally, but local changes are not uploaded"
-            context.report_problem(edit.change.path, Why.LOCAL_CHANGE, text)
+            context.report_problem(edit.change.path, ProblemReason.LOCAL_CHANGE, text)
             continue
         try:
             if edit.change.fingerprint is None:
@@ -410,7 +410,7 @@ async def _edit(context: PassContext, edit: EditCopy) -> None:
     fingerprint = found.fingerprint
     if fingerprint is None or fingerprint.kind is not Kind.FILE or found.content is None:
         text = "a conflict copy has to be a regular file; replace it with a file, or delete it"
-        context.report_problem(found.path, Why.CLASH, text)
+        context.report_problem(found.path, ProblemReason.CLASH, text)
         return
     upload = Upload(found.path, fingerprint, found.content, "", edit.copy.etag, None)
     await send_file(context, upload, at_once=True)

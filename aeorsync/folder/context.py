@@ -11,7 +11,7 @@ from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Outcome, Phase, Problem, Progress, Report, Why
+from aeorsync.folder.model.events import Outcome, Phase, Problem, Progress, Report, ProblemReason
 from aeorsync.folder.model.local import Agreed
 from aeorsync.folder.model.remote import Scope, Server, is_folder
 from aeorsync.folder.model.steps import Sent
@@ -21,7 +21,7 @@ from aeorsync.wire.blobs import CommitReply
 MAX_TRIES: Final = 5
 """A path that changes during this many consecutive passes is reported as changing."""
 _MAX_PROBLEMS: Final = 10_000
-_UNREAD: Final = frozenset((Why.UNREADABLE, Why.DISK))
+_UNREAD: Final = frozenset((ProblemReason.UNREADABLE, ProblemReason.DISK))
 """A directory with one of these problems may contain undetected changes."""
 
 
@@ -188,10 +188,10 @@ class PassContext(msgspec.Struct):
         """Whether a path has been changing all the time for some seconds."""
         return self.tries.get(path, 0) >= MAX_TRIES
 
-    def report_problem(self, path: str, reason: Why, message: str) -> None:
+    def report_problem(self, path: str, reason: ProblemReason, message: str) -> None:
         """Report a path that could not be synced."""
         problem, before = Problem(path, reason, message), self.stats.problems.get(path)
-        if reason is Why.NOT_EMPTY and before is not None and before.why in _UNREAD:
+        if reason is ProblemReason.NOT_EMPTY and before is not None and before.why in _UNREAD:
             return
         if len(self.stats.problems) < _MAX_PROBLEMS and before != problem:
             self.stats.problems[path] = problem
@@ -275,7 +275,7 @@ class PassContext(msgspec.Struct):
             self.stats.synced_paths.update(states)
             for path in self.stats.problems.keys() & states.keys():
                 # The directory may be in sync while the problem concerns its local contents.
-                is_inside = self.stats.problems[path].why in {Why.UNREADABLE, Why.WITHHELD}
+                is_inside = self.stats.problems[path].why in {ProblemReason.UNREADABLE, ProblemReason.WITHHELD}
                 is_inside |= path in self.stats.unscanned
                 if not (is_inside and is_folder(states[path])):
                     del self.stats.problems[path]

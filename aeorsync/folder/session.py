@@ -42,7 +42,7 @@ from aeorsync.folder.model.events import (
     Problem,
     Report,
     Uploaded,
-    Why,
+    ProblemReason,
     silent,
 )
 from aeorsync.folder.model.options import Options
@@ -72,7 +72,7 @@ _GROWS_S: Final = 60.0
 """The minimum interval between increments of the generation, except on closing."""
 _MAX_STORED_PROBLEMS: Final = 1000
 _UNFINISHED: Final = Problem(
-    "", Why.CHANGING, "the folder kept changing, so not all of it was compared; sync again"
+    "", ProblemReason.CHANGING, "the folder kept changing, so not all of it was compared; sync again"
 )
 
 
@@ -196,7 +196,7 @@ class FolderSync:
             return Status(
                 tuple(Conflicted(path, tuple(beside)) for path, beside in sorted(copies.items())),
                 tuple(
-                    Problem(at, Why.WITHHELD if at in withheld else Why(why), text)
+                    Problem(at, ProblemReason.WITHHELD if at in withheld else ProblemReason(why), text)
                     for at, why, text in ledger.journal.problems or []
                 ),
                 ledger.count_pending() if waiting is None else waiting,
@@ -257,7 +257,7 @@ class FolderSync:
                 try:
                     await self._run_triggered_pass(reasons, scan_scope, report)
                 except MassDeletionError as error:
-                    report(PassEnded(Outcome(problems=(Problem("", Why.HELD, error.message),))))
+                    report(PassEnded(Outcome(problems=(Problem("", ProblemReason.HELD, error.message),))))
                     await bridge.run(self._opened.ledger.journal.held.update, {"": False})
                     await self._wait_for_release()
                     scan_scope = LookScope()
@@ -347,14 +347,14 @@ class FolderSync:
         if pair.waiting:
             pair.waiting &= ledger.pending_paths()
             # Such a folder stays only for ignored files, so nothing is left to be applied.
-            pair.waiting -= {one.path for one in outcome.problems if one.why is Why.NOT_EMPTY}
+            pair.waiting -= {one.path for one in outcome.problems if one.why is ProblemReason.NOT_EMPTY}
         ledger.journal.waiting = len(pair.waiting)
 
     def _store_problems(self, outcome: Outcome, run: "_Run") -> None:
         ledger, journal = self._opened.ledger, self._opened.ledger.journal
         # Released clients cannot open a ledger with a reason that they do not know.
         problems = [
-            (one.path, (Why.REFUSED if one.why is Why.WITHHELD else one.why).value, one.message)
+            (one.path, (ProblemReason.REFUSED if one.why is ProblemReason.WITHHELD else one.why).value, one.message)
             for one in outcome.problems
         ]
         if run.paths is not None:

@@ -35,7 +35,7 @@ from aeorsync.folder.download.placing import Placer, respell_folders
 from aeorsync.folder.download.pull import pull
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.events import Noted, Problem, Report, Why
+from aeorsync.folder.model.events import Noted, Problem, Report, ProblemReason
 from aeorsync.folder.model.local import Content, Found
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import Scope, Server
@@ -202,7 +202,7 @@ class Pass:
             tries[path] = tries.get(path, 0) + 1
             if self._context.keeps_changing(path):
                 text = "it is being changed or used by a program; it will be checked again"
-                self._context.report_problem(path, Why.CHANGING, text)
+                self._context.report_problem(path, ProblemReason.CHANGING, text)
 
     async def _run(self) -> None:
         await bridge.run(self._prepare)
@@ -632,7 +632,7 @@ def read_told(
         if isinstance(error, StaleError):
             context.remaining.retry_paths.add(path)
         else:
-            context.report_problem(path, Why.UNREADABLE, error.message)
+            context.report_problem(path, ProblemReason.UNREADABLE, error.message)
     return frozenset(fresh.spoiled)
 
 

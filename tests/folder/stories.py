@@ -15,7 +15,7 @@ from aeorsync import AsyncClient
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import UnavailableError
-from aeorsync.folder.model.events import Outcome, PassEnded, Problem, Why
+from aeorsync.folder.model.events import Outcome, PassEnded, Problem, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.session import FolderSync
 from aeorsync.folder.sync_pass import LookScope
@@ -154,7 +154,7 @@ def on_server(person: Make, options: Options = PULL) -> set[str]:
     return set(other.names)
 
 
-def told(problems: Iterable[Problem]) -> list[tuple[str, Why]]:
+def told(problems: Iterable[Problem]) -> list[tuple[str, ProblemReason]]:
     return sorted((one.path, one.why) for one in problems)
 
 

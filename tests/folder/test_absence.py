@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import parse
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Why
+from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.observe import renewal
 from aeorsync.folder.scan import listing
@@ -390,7 +390,7 @@ def sync_seeing(who: Person, listed: set[str]) -> None:
         listing, "entries", lambda it: (one for one in real(it) if one.name in listed)
     ):
         outcome = who.sync()
-    assert (outcome.deleted_remote, {one.why for one in outcome.failures}) == (0, {Why.DISK})
+    assert (outcome.deleted_remote, {one.why for one in outcome.failures}) == (0, {ProblemReason.DISK})
 
 
 @pytest.mark.parametrize("listed", [set(), {"a"}], ids=["none", "one"])

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
-from aeorsync.folder.model.events import Why
+from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import is_young
 from aeorsync.folder.sync_pass import LookScope
 from aeorsync.runtime.disk import mounts
@@ -89,7 +89,7 @@ def test_what_a_disk_cannot_hold_is_told_and_stays_on_the_server(
         b.path = stick.path
         for _ in range(2):
             problems = {problem.path.lower(): problem.why for problem in b.sync().problems}
-            assert problems == {"a:b": Why.NAME, "case": Why.CLASH, "link": Why.DISK}
+            assert problems == {"a:b": ProblemReason.NAME, "case": ProblemReason.CLASH, "link": ProblemReason.DISK}
     assert (a.sync().changes, len(a.names)) == (0, 5)
 
 
@@ -106,7 +106,7 @@ def test_what_has_no_room_is_a_problem_and_is_not_fetched_before_there_is_some(
         home.write("empty", "")
         home.sync()
         outcome = b.sync()
-        assert told(outcome.problems) == [(name, Why.DISK) for name in "xyz"]
+        assert told(outcome.problems) == [(name, ProblemReason.DISK) for name in "xyz"]
         assert "No space left" in outcome.problems[0].message
         assert (outcome.bytes_received, b.read("empty")) == (0, "")
         (small / "others").unlink()
@@ -308,7 +308,7 @@ def test_a_folder_that_is_locked_is_deleted_for_nobody(a: Person, b: Person) -> 
     b.delete("secret/plan")
     b.sync()
     (problem,) = a.sync().problems
-    assert (problem.path, problem.why) == ("secret", Why.UNREADABLE)
+    assert (problem.path, problem.why) == ("secret", ProblemReason.UNREADABLE)
     assert "unlock" in problem.message
     b.sync()
     assert {path.name for path in (b.path / "secret").iterdir()} == {"deep", "link", "new"}

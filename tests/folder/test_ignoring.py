@@ -12,7 +12,7 @@ from aeorsync.core.private import layout
 from aeorsync.core.reconcile import Direction
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Why
+from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan import withheld
 from aeorsync.folder.scan import program_files
@@ -130,7 +130,7 @@ def test_patterns_that_are_not_certain_hold_all_back_until_they_are_mended_anywh
     a.write("café.txt", "secret")
     a.delete("x")
     (problem,) = a.sync().problems
-    assert (problem.path, problem.why) == ("", Why.UNREADABLE)
+    assert (problem.path, problem.why) == ("", ProblemReason.UNREADABLE)
     assert f"{FILE_NAME}: line 1" in problem.message
     assert "UTF-8" in problem.message
     b.sync()

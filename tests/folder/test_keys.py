@@ -3,7 +3,7 @@
 import pytest
 
 from aeorsync.errors import QuorumError
-from aeorsync.folder.model.events import Why
+from aeorsync.folder.model.events import ProblemReason
 from tests.folder.stories import PULL, Person, are_equal, contend, share, sync, told
 
 ALL, READING, NOTHING = "crudlify", "-r--l---", "--------"
@@ -43,7 +43,7 @@ def test_what_a_key_may_not_write_is_listed_and_the_rest_goes(a: Person, b: Pers
     share(a, b, "public/x")
     b.write("public/x", "not allowed")
     b.make("own")
-    assert told(b.sync().failures) == [("public/x", Why.REFUSED)]
+    assert told(b.sync().failures) == [("public/x", ProblemReason.REFUSED)]
     a.sync()
     assert a.held == ["own", "public/x"]
 
@@ -53,7 +53,7 @@ def test_what_may_not_be_moved_there_stays_where_it_was(a: Person, b: Person) ->
     share(a, b, "public/x", "one", "two")
     b.move("one", "public/one")
     b.move("two", "moved")
-    assert told(b.sync().failures) == [("public/one", Why.REFUSED)]
+    assert told(b.sync().failures) == [("public/one", ProblemReason.REFUSED)]
     a.sync()
     assert a.names == ["moved", "one", "public", "public/x"]
     b.move("public/one", "free")
@@ -71,7 +71,7 @@ def test_who_may_only_read_takes_all_and_hears_of_each_own_file_whatever_its_siz
     assert are_equal(a, b)
     b.make("small")
     b.write("large", big)
-    assert told(b.sync().failures) == [("large", Why.REFUSED), ("small", Why.REFUSED)]
+    assert told(b.sync().failures) == [("large", ProblemReason.REFUSED), ("small", ProblemReason.REFUSED)]
 
 
 def test_who_may_only_read_and_edits_a_conflict_copy_hears_of_it_and_keeps_it(
@@ -81,7 +81,7 @@ def test_who_may_only_read_and_edits_a_conflict_copy_hears_of_it_and_keeps_it(
     limit(b, READING)
     (copy,) = b.copies
     b.write(copy, "not allowed")
-    assert told(b.sync().failures) == [(copy, Why.REFUSED)]
+    assert told(b.sync().failures) == [(copy, ProblemReason.REFUSED)]
     assert b.read(copy) == "not allowed"
 
 
@@ -114,7 +114,7 @@ def test_what_a_key_may_not_see_is_deleted_nowhere(a: Person, b: Person, *, had_
         b.sync()
     limit(b, secret=NOTHING)
     for _ in range(2):
-        assert told(b.sync().failures) == [("secret/x", Why.REFUSED)] * had_it
+        assert told(b.sync().failures) == [("secret/x", ProblemReason.REFUSED)] * had_it
         assert b.held == ["open/y"] + ["secret/x"] * had_it
     assert a.sync().changes == 0
 
@@ -135,7 +135,7 @@ def test_from_a_node_that_takes_no_changes_all_comes_and_what_cannot_go_is_liste
     finally:
         a.ask("PATCH", member, json={"reject_local_writes": None})
     assert b.read("coming") == "coming"
-    assert told(failures) == [(name, Why.REFUSED) for name in ("large", "new", "old")]
+    assert told(failures) == [(name, ProblemReason.REFUSED) for name in ("large", "new", "old")]
     assert any("takes no changes from clients" in one.message for one in failures)
     sync_well(b, a)
     assert are_equal(a, b)

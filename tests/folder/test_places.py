@@ -10,7 +10,7 @@ import pytest
 
 from aeorsync.core import own_files
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Why
+from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.observe import places
 from aeorsync.folder.scan.scan import Scan
 from aeorsync.folder.sync_pass import LookScope
@@ -45,7 +45,7 @@ def test_a_disk_in_the_folder_that_is_not_mounted_today_deletes_nothing_for_othe
     with mounted(b.path / "films", source):
         b.make("films/own")
         (problem,) = b.sync().problems
-        assert (problem.path, problem.why) == ("films", Why.SPECIAL)
+        assert (problem.path, problem.why) == ("films", ProblemReason.SPECIAL)
         assert "sync that on its own" in problem.message
     a.make("films/two")
     a.sync()
@@ -78,7 +78,7 @@ def test_a_folder_with_a_disk_in_it_can_be_renamed(a: Person, b: Person) -> None
         a.sync()
         a.move("media", "video")
         for _ in range(2):
-            assert {problem.why for problem in a.sync().problems} == {Why.SPECIAL}
+            assert {problem.why for problem in a.sync().problems} == {ProblemReason.SPECIAL}
     b.sync()
     assert b.names == ["media", "media/films", "media/films/one", "video", "video/song"]
 
@@ -118,7 +118,7 @@ def test_a_folder_that_became_a_link_to_a_larger_disk_stays_for_others(
     (a.path / "films").rename(tmp_path / "large")
     (a.path / "films").symlink_to(tmp_path / "large")
     for _ in range(2):
-        assert told(a.sync().problems) == [("films", Why.CLASH)]
+        assert told(a.sync().problems) == [("films", ProblemReason.CLASH)]
     share(b, a, "films/two")
     assert b.held == ["docs/x", "films/one", "films/two"]
     assert [path.name for path in (tmp_path / "large").iterdir()] == ["one"]
@@ -138,7 +138,7 @@ def test_a_link_to_outside_that_is_a_folder_for_others_is_told_once(
     (b.path / "films").symlink_to(tmp_path / "large")
     for _ in range(2):
         outcome = b.sync()
-        assert (told(outcome.problems), outcome.bytes_received) == ([("films", Why.CLASH)], 0)
+        assert (told(outcome.problems), outcome.bytes_received) == ([("films", ProblemReason.CLASH)], 0)
     assert not list((tmp_path / "large").iterdir())
     a.sync()
     assert a.names == ["films", "films/one"]
@@ -251,7 +251,7 @@ def test_a_data_folder_that_an_older_client_sent_stays_here_when_it_is_deleted_t
         sync(a, b)
     a.make("data/other")
     a.sync()
-    assert told(c.sync().problems) == [("data.aeorsync", Why.REMOTE_CHANGE)]
+    assert told(c.sync().problems) == [("data.aeorsync", ProblemReason.REMOTE_CHANGE)]
     c.look(LookScope("remote", frozenset()))
     assert c.names == ["data", "data/other"]
     a.ask("DELETE", f"/files{a.remote}/data.aeorsync?recursive=true")

@@ -14,7 +14,7 @@ from aeorsync.core.private import layout
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import OtherFolderError
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Noted, Why
+from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.observe import forgeries
 from aeorsync.folder.plan.holds import release_forged
@@ -79,7 +79,7 @@ def test_a_path_that_is_too_long_once_encrypted_is_a_problem_of_its_name(diary):
     a = diary.home()
     a.write("d/" * 95 + "file", "deep")
     a.write("other", "goes on")
-    assert {problem.why for problem in a.sync().problems} == {Why.NAME}
+    assert {problem.why for problem in a.sync().problems} == {ProblemReason.NAME}
     b = diary.home()
     assert not b.sync().problems
     assert b.read("other") == "goes on"
@@ -327,7 +327,7 @@ def test_a_plain_home_above_sends_nothing_where_the_private_folder_is(
     above.write("diary/may.txt", secret := f"the plain text of {tmp_path.name}")
     above.write("other", "goes on")
     outcome = above.sync()
-    assert told(outcome.problems) == [("diary", Why.CLASH)]
+    assert told(outcome.problems) == [("diary", ProblemReason.CLASH)]
     assert outcome.uploaded == 1
     assert not any(secret.encode() in pack.read_bytes() for pack in node.data.rglob("*.pack"))
 

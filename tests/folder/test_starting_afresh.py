@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Act, Noted, Planned, Why
+from aeorsync.folder.model.events import Act, Noted, Planned, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.observe import forgeries
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
@@ -234,7 +234,7 @@ def test_a_backup_is_not_wiped_without_asking_and_can_refill_the_server(
     backup: Person, person: Make
 ) -> None:
     before = backup.names
-    assert told(backup.sync(Options(dry_run=True)).problems) == [("", Why.HELD)]
+    assert told(backup.sync(Options(dry_run=True)).problems) == [("", ProblemReason.HELD)]
     for _ in range(2):
         with pytest.raises(MassDeletionError, match="--direction push"):
             backup.sync(DEFAULT)
@@ -272,7 +272,7 @@ def test_a_stale_ignore_file_does_not_release_what_it_ignored(a, b, person) -> N
     a.move("shop", "store")
     a.sync()
     forget(b)
-    assert ("shop/.env", Why.WITHHELD) in told(b.sync().problems)
+    assert ("shop/.env", ProblemReason.WITHHELD) in told(b.sync().problems)
     assert b.read("shop/.env") == "shop/.env"
     assert not any(name.endswith(".env") for name in on_server(person))
 

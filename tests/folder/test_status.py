@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.ledger.ledger import Ledger, Part
-from aeorsync.folder.model.events import Mended, PassEnded, Problem, Side, Why
+from aeorsync.folder.model.events import Mended, PassEnded, Problem, Side, ProblemReason
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.plan.holds import release
@@ -34,7 +34,7 @@ def test_a_run_that_never_completes_a_full_pass_does_not_report_success(a: Perso
     a.make("new")
     with patch.object(Pass, "_selection_changed", return_value=True):
         outcome = a.sync()
-    assert told(outcome.problems) == [("", Why.CHANGING)]
+    assert told(outcome.problems) == [("", ProblemReason.CHANGING)]
 
 
 def test_ignored_paths_do_not_count_as_waiting(a: Person, b: Person) -> None:
@@ -52,7 +52,7 @@ def test_a_directory_that_stays_for_ignored_files_does_not_count_as_waiting(
     b.make("d/x.o")
     a.delete("d")
     sync(a, b)
-    assert (told(b.status().problems), b.status().waiting) == ([("d", Why.NOT_EMPTY)], 0)
+    assert (told(b.status().problems), b.status().waiting) == ([("d", ProblemReason.NOT_EMPTY)], 0)
 
 
 @pytest.mark.parametrize("first", ["the file", "the addition"])
@@ -67,7 +67,7 @@ def test_a_directory_that_became_a_file_while_someone_added_to_it_is_a_clash(
     early.sync()
     for _ in range(2):
         problems = late.sync().problems
-        assert {one.why for one in problems} == {Why.CLASH}
+        assert {one.why for one in problems} == {ProblemReason.CLASH}
         assert all("Rename" in one.message for one in problems)
     late.move("plan", "renamed")
     assert not late.sync().problems
@@ -96,7 +96,7 @@ async def test_an_unlistable_directory_stays_a_problem_when_someone_deletes_it(
     with patch.object(listing, "read", fail):
         if is_full:
             await b.synced()
-            assert told((await a.synced()).failures) == [("sub", Why.DISK)]
+            assert told((await a.synced()).failures) == [("sub", ProblemReason.DISK)]
             return
         async with watched(a):
             await b.synced()
@@ -104,7 +104,7 @@ async def test_an_unlistable_directory_stays_a_problem_when_someone_deletes_it(
             b.make("later")
             await b.synced()
             await arrives(a, "later", "later")
-            await until(lambda: told(a.folder.status().problems) == [("sub", Why.DISK)])
+            await until(lambda: told(a.folder.status().problems) == [("sub", ProblemReason.DISK)])
 
 
 async def test_a_problem_ends_when_its_file_is_deleted_on_the_server(a: Person) -> None:
@@ -113,7 +113,7 @@ async def test_a_problem_ends_when_its_file_is_deleted_on_the_server(a: Person) 
     await a.synced()
     a.ask("PUT", url, content=b"x")
     async with watched(a):
-        assert [one.why for one in a.folder.status().problems] == [Why.REMOTE_CHANGE]
+        assert [one.why for one in a.folder.status().problems] == [ProblemReason.REMOTE_CHANGE]
         a.ask("DELETE", url)
         await until(lambda: not a.folder.status().problems)
         assert any(isinstance(event, Mended) for event in a.events)
@@ -123,7 +123,7 @@ async def test_a_problem_ends_when_its_file_is_deleted_on_the_server(a: Person) 
 def test_missing_content_is_requested_again_every_few_seconds() -> None:
     reasons, now, look = Reasons(), 0.0, LookScope()
     for _ in range(20):
-        reasons.refused(look, [Problem("x", Why.MISSING_CONTENT, "")], now)
+        reasons.refused(look, [Problem("x", ProblemReason.MISSING_CONTENT, "")], now)
         due = reasons.next_at()
         assert due is not None
         assert due - now <= 10
@@ -191,7 +191,7 @@ def test_deleting_the_last_file_is_not_taken_for_a_renamed_remote_folder(
 
 @pytest.mark.parametrize("then", ["renamed back", "released"])
 async def test_a_watcher_waits_while_its_remote_folder_is_gone(a: Person, then: str) -> None:
-    def problems() -> list[tuple[str, Why]]:
+    def problems() -> list[tuple[str, ProblemReason]]:
         ended = [event for event in a.events if isinstance(event, PassEnded)]
         return told(ended[-1].outcome.problems)
 
@@ -199,7 +199,7 @@ async def test_a_watcher_waits_while_its_remote_folder_is_gone(a: Person, then: 
     a.make("one")
     async with watched(a):
         _rename_on_server(a, a.remote, f"{a.remote}-renamed")
-        await until(lambda: problems() == [("", Why.HELD)])
+        await until(lambda: problems() == [("", ProblemReason.HELD)])
         assert a.held == ["one"]
         if then == "released":
             with Ledger(a.ledger) as ledger:
@@ -219,7 +219,7 @@ def test_a_directory_with_ignored_files_that_became_a_file_is_a_clash(
     a.delete("plan")
     a.make("plan")
     a.sync()
-    assert told(b.sync().problems) == [("plan", Why.CLASH)]
+    assert told(b.sync().problems) == [("plan", ProblemReason.CLASH)]
     b.delete("plan")
     assert not b.sync().problems
     assert b.read("plan") == "plan"

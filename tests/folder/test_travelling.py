@@ -21,7 +21,7 @@ from aeorsync.folder.model.events import (
     PassStarted,
     Uploaded,
     Waiting,
-    Why,
+    ProblemReason,
 )
 from aeorsync.folder.transfers import Traffic
 from aeorsync.folder.watch.progress import EVERY_S, ProgressMeter
@@ -115,7 +115,7 @@ def test_a_large_file_that_has_no_folder_here_is_listed_and_the_rest_goes_on(
     a.make("d")
     b.write("d/film", big[:300_000])
     b.sync()
-    assert ("d/film", Why.CLASH) in told(a.sync().problems)
+    assert ("d/film", ProblemReason.CLASH) in told(a.sync().problems)
 
 
 async def test_who_is_stopped_as_a_large_file_begins_to_come_leaves_none_open(

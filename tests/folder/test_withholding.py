@@ -8,7 +8,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Uploaded, Waiting, Why
+from aeorsync.folder.model.events import Uploaded, Waiting, ProblemReason
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan import settling, withheld
 from aeorsync.folder.scan import listing
@@ -18,7 +18,7 @@ from tests.folder.stories import PULL, Person, arrives, interrupt, sync, told, w
 from tests.support.loops import until
 
 RULES = f"shop/{FILE_NAME}"
-WITHHELD = [("shop/.env", Why.WITHHELD), ("shop/build", Why.WITHHELD)]
+WITHHELD = [("shop/.env", ProblemReason.WITHHELD), ("shop/build", ProblemReason.WITHHELD)]
 
 
 @pytest.fixture
@@ -132,7 +132,7 @@ def test_an_edit_made_while_a_synced_file_was_ignored_is_withheld(a: Person, b: 
     b.write("config", "secret")
     a.write(FILE_NAME, "")
     a.sync()
-    assert told(b.sync().failures) == [("config", Why.WITHHELD)]
+    assert told(b.sync().failures) == [("config", ProblemReason.WITHHELD)]
     a.sync()
     assert (a.held, b.read("config")) == (["", "config", "same"], "secret")
 
@@ -297,4 +297,4 @@ def test_withheld_files_stay_listed_when_their_directory_is_uploaded_again(
     sync(a, b)
     b.make("shop/new")
     b.look(LookScope("local", frozenset({"shop/new"}), remote=False))
-    assert [one for one in told(b.status().problems) if one[1] is Why.WITHHELD] == WITHHELD
+    assert [one for one in told(b.status().problems) if one[1] is ProblemReason.WITHHELD] == WITHHELD

@@ -26,7 +26,7 @@ def unnamed(words: set[str]) -> set[str]:
 @pytest.mark.parametrize(
     "words",
     [
-        {why.value for why in events.Why},
+        {why.value for why in events.ProblemReason},
         {state.value for state in State},
         {act.value for act in events.Act},
         {phase.value for phase in events.Phase},

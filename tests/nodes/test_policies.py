@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from aeorsync.config.settings import Exit
-from aeorsync.folder.model.events import Why
+from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.options import Options
 from tests.nodes.conftest import SOON, Run, backup, pull_twice, put_back, told
 from tests.support.nodes import NodeProcess, mesh, pair, settle, wait_until
@@ -73,7 +73,7 @@ def test_a_replica_gives_nothing_until_it_is_none_and_no_folder_carries_it(tmp_p
         folder.node = a
         for _ in range(2):
             left = {(one.path, one.why) for one in folder.sync().failures}
-            assert left == {(name, Why.UNHEARD) for name in ("gone", "edited", "new")}
+            assert left == {(name, ProblemReason.UNHEARD) for name in ("gone", "edited", "new")}
         assert a.paths() == {"/n/keep", "/n/gone", "/n/edited", "/theirs"}
         assert folder.names == ["edited", "keep", "new"]
         b.told("PATCH", f"/sync/members/{b.node_id}", json={"replica_only": None})

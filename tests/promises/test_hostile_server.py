@@ -18,7 +18,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.disk.root import RootGoneError
-from aeorsync.folder.model.events import Problem, Why
+from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.wire.framing import Chunk, Codec
@@ -46,7 +46,7 @@ def tell(victim: Victim, **changes: Any) -> None:  # JSON
     victim.server.pages = [a_page(full=is_first, root=root, files_added=files, **changes)]
 
 
-def troubles(victim: Victim) -> dict[str, Why]:
+def troubles(victim: Victim) -> dict[str, ProblemReason]:
     return {event.path: event.why for event in victim.events if isinstance(event, Problem)}
 
 
@@ -281,7 +281,7 @@ def test_a_file_of_more_chunks_than_its_size_takes_no_memory(victim: Victim) -> 
         began = time.process_time()
         victim.sync()
         assert time.process_time() - began < 20
-        assert troubles(victim) == {"bomb": Why.MISSING_CONTENT}
+        assert troubles(victim) == {"bomb": ProblemReason.MISSING_CONTENT}
         left = [path for path in victim.folder.iterdir() if path.name != "honest"]
         # What came of a large file stays under a name of ours, to be gone on with.
         assert sum(path.stat().st_size for path in left) <= size
@@ -313,7 +313,7 @@ def test_bytes_that_are_not_what_they_are_called_are_not_taken(victim: Victim, l
     tell(victim, files_added=[a_file("/bad", bad)])
     victim.sync()
     assert victim.names() == ["honest"]
-    assert troubles(victim) == {"bad": Why.MISSING_CONTENT}
+    assert troubles(victim) == {"bad": ProblemReason.MISSING_CONTENT}
 
 
 def test_a_whole_that_does_not_match_its_hash_is_not_taken(victim: Victim) -> None:

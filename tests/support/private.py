@@ -14,7 +14,7 @@ from aeorsync.core.private.keys import FolderKey
 from aeorsync.core.private.seals import BEGINNERS
 from aeorsync.core.private.slots import Kdf
 from aeorsync.folder.ledger.private_key import PrivateKey, state_code
-from aeorsync.folder.model.events import Outcome, Why
+from aeorsync.folder.model.events import Outcome, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitRequest
@@ -103,4 +103,4 @@ class Diary:
 
 def forged(outcome: Outcome) -> set[str]:
     """The paths that a sync called forged."""
-    return {problem.path for problem in outcome.problems if problem.why is Why.FORGED}
+    return {problem.path for problem in outcome.problems if problem.why is ProblemReason.FORGED}

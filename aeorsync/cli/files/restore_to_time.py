@@ -30,7 +30,7 @@ from aeorsync.client import AsyncClient
 from aeorsync.client.model import MomentChange, Restored, to_json
 from aeorsync.config.settings import Exit
 from aeorsync.core.reconcile import Direction
-from aeorsync.folder.model.events import Why
+from aeorsync.folder.model.events import ProblemReason
 from aeorsync.runtime.clock import exact_time
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
@@ -138,9 +138,9 @@ def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored
     for path in target.before.planned.keys() - stays.keys():
         here[path] = "gone" if path in target.before.new else "older"
     for path, problem in target.before.problems.items():
-        if problem.why is Why.LOCAL_CHANGE and not folder.has(path):
+        if problem.why is ProblemReason.LOCAL_CHANGE and not folder.has(path):
             here[path] = "back"
-        elif problem.why is not Why.REMOTE_CHANGE or path not in changes:
+        elif problem.why is not ProblemReason.REMOTE_CHANGE or path not in changes:
             stays[path] = problem.message
     for copy in here.keys() & target.before.copies.keys():  # it counts for its file
         del here[copy]

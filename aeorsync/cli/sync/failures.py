@@ -26,7 +26,7 @@ from aeorsync.errors import (
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.ledger.database import RecordsError
 from aeorsync.folder.ledger.registry import FolderRecord
-from aeorsync.folder.model.events import Outcome, Why
+from aeorsync.folder.model.events import Outcome, ProblemReason
 from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.folder.observe.private_folders import PrivateFolderError
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
@@ -133,7 +133,7 @@ def exit_code(error: Exception) -> int:
 
 def code_of(outcome: Outcome, status: Status) -> int:
     """Return the exit code for the result of a pass."""
-    if any(problem.why is Why.HELD for problem in outcome.problems):
+    if any(problem.why is ProblemReason.HELD for problem in outcome.problems):
         return Exit.MASS_DELETION
     if outcome.failures:
         return Exit.PROBLEMS

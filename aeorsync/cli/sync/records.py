@@ -18,7 +18,7 @@ from aeorsync.errors import BusyError, StartupError
 from aeorsync.folder.ledger import heartbeat
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
-from aeorsync.folder.model.events import Side, Why
+from aeorsync.folder.model.events import Side, ProblemReason
 from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.plan import holds
 from aeorsync.runtime import private_marker
@@ -60,7 +60,7 @@ def forget(text: str | None, *, as_json: bool) -> int:
             "client. If aeorsync.toml lists the folder and you want to stop, remove it there."
         )
     for problem in note.problems:
-        if problem.why == Why.WITHHELD.value:
+        if problem.why == ProblemReason.WITHHELD.value:
             text = "is no longer withheld: ignore or move it, or the next sync uploads it"
             print(f"Warning: {redact(problem.path)} {text}")  # noqa: T201
     if note.is_private and private_marker.is_marked(Path(note.local)):
@@ -89,7 +89,7 @@ def release(text: str | None, sides: Sequence[Side] = (), *, as_json: bool) -> i
     if not (forged or counts):
         where = f" {holds.WHERE[sides[0]]}" if len(sides) == 1 else ""
         reason = f"no deletion waits{where} in {name}; nothing was changed"
-        if any(problem.why == Why.WITHHELD.value for problem in note.problems):
+        if any(problem.why == ProblemReason.WITHHELD.value for problem in note.problems):
             reason += ". To upload withheld files: aeorsync sync release --withheld PATH"
         raise StartupError(reason, Exit.USAGE)
     if as_json:

@@ -46,7 +46,7 @@ from aeorsync.folder.model.events import (
     PassEnded,
     Planned,
     Problem,
-    Why,
+    ProblemReason,
 )
 from aeorsync.folder.model.options import RestorePass, RestoreStep
 from aeorsync.folder.model.remote import Scope
@@ -65,7 +65,7 @@ _ACTIVITIES: Final = {
     RestoreStep.APPLY: "Restoring this disk",
     RestoreStep.REFILL: "Downloading missing files",
 }
-_NOT_SYNCED: Final = frozenset({Why.WITHHELD, Why.SPECIAL, Why.NOT_EMPTY})
+_NOT_SYNCED: Final = frozenset({ProblemReason.WITHHELD, ProblemReason.SPECIAL, ProblemReason.NOT_EMPTY})
 """Problems about files that take no part in the sync, and so none in a restore."""
 
 
@@ -236,7 +236,7 @@ class LocalFolder:
     def check(self) -> dict[str, str]:
         """Return the paths at which the disk still differs from the server, each with a reason."""
         found = self.compare()
-        kept = {path for path, one in self._problems.items() if one.why is Why.NOT_EMPTY}
+        kept = {path for path, one in self._problems.items() if one.why is ProblemReason.NOT_EMPTY}
         problems = {
             path: one.message
             for path, one in (found.problems | self._problems).items()

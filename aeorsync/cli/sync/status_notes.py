@@ -132,11 +132,11 @@ class StatusWriter:
                 self._problems.pop(path, None)
             case events.Waiting():
                 self._take_waiting(event)
-            case events.Problem("", events.Why.DISK, message) if message.startswith(
+            case events.Problem("", events.ProblemReason.DISK, message) if message.startswith(
                 NOT_ALL_WATCHED
             ):
                 # No pass reports this. The folder is synced all the same, so it does not count.
-                self._remarks[message] = Trouble("", events.Why.DISK.value, message)
+                self._remarks[message] = Trouble("", events.ProblemReason.DISK.value, message)
             case events.PassEnded(outcome):
                 self._take_outcome(outcome)
             case events.Offline() | events.Blocked():
@@ -228,7 +228,7 @@ class StatusWriter:
         if self.note.offline_since or self.note.cause:
             return
         failures = [one for one in self._problems.values() if one.why not in events.AS_WANTED]
-        if any(problem.why is not events.Why.CHANGING for problem in failures):
+        if any(problem.why is not events.ProblemReason.CHANGING for problem in failures):
             state = State.PROBLEMS
         elif failures or self._waiting or self.note.is_starting:
             state = State.WAITING

@@ -25,7 +25,7 @@ from aeorsync.folder.disk.root import LostError, SafeRoot
 from aeorsync.folder.disk.temp_names import Temp
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Problem, Why
+from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.local import Fingerprint
 from aeorsync.runtime.clock import WallClock
 
@@ -91,7 +91,7 @@ def _clean_up(folder: Directory, ledger: Ledger, name: str, temp: Temp) -> Probl
         return None
     shown = local.printable(local.join(folder.path, given))
     text = f"{shown} was set aside when an earlier run was interrupted; see whether you need it"
-    return Problem(shown, Why.CHANGING, text)
+    return Problem(shown, ProblemReason.CHANGING, text)
 
 
 def _is_needless(folder: Directory, ledger: Ledger, wanted: str, seen: Fingerprint) -> bool:

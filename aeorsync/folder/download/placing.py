@@ -37,7 +37,7 @@ from aeorsync.folder.disk.root import BadNameError, LostError, SafeRoot, disk_er
 from aeorsync.folder.download.chunks import ChunkLocations, ChunkSources, DamagedError, chunk_ids
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Why
+from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import Agreed, Content, Fingerprint
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import DeleteLocal, Download, Plan
@@ -174,7 +174,7 @@ class Placer:
                         above.require_exact(name, in_any_form=True)
                 except NameTakenError as error:
                     refused.add(path)
-                    work.report_problem(path, Why.CLASH, error.message)
+                    work.report_problem(path, ProblemReason.CLASH, error.message)
                 except AeorError:
                     continue  # who writes there reports it
         if not refused:
@@ -258,7 +258,7 @@ class Placer:
             if step.here.kind is Kind.DIRECTORY:
                 if not folder.remove_folder(name):
                     text = "it is gone on the server; here it stays for what is in it"
-                    self._work.report_problem(step.path, Why.NOT_EMPTY, text)
+                    self._work.report_problem(step.path, ProblemReason.NOT_EMPTY, text)
                     return {}
             elif folder.look(name) is not None:
                 agreed = self._work.ledger.agreed(step.path)
@@ -297,13 +297,13 @@ class Placer:
             if isinstance(error, ReplacedError):
                 self.replaced.add(path)
         elif isinstance(error, CorruptError):
-            self._work.report_problem(path, Why.MISSING_CONTENT, error.message)
+            self._work.report_problem(path, ProblemReason.MISSING_CONTENT, error.message)
         elif isinstance(error, NameTakenError | NoFolderError):
-            self._work.report_problem(path, Why.CLASH, error.message)
+            self._work.report_problem(path, ProblemReason.CLASH, error.message)
         elif isinstance(error, BadNameError):
-            self._work.report_problem(path, Why.NAME, error.message)
+            self._work.report_problem(path, ProblemReason.NAME, error.message)
         else:
-            self._work.report_problem(path, Why.DISK, error.message)
+            self._work.report_problem(path, ProblemReason.DISK, error.message)
 
     def _make_room(self, folder: Directory, take: Download) -> Fingerprint | None:
         """Return what is expected at a path that is about to be written; a folder there goes."""

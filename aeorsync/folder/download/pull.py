@@ -37,7 +37,7 @@ from aeorsync.folder.download.chunks import (
 from aeorsync.folder.download.large_files import OF_ONE_FILE, LargeDownload
 from aeorsync.folder.download.placing import MAX_HELD, Move, Placer, Settled, Writing
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Deleted, Downloaded, Moved, Phase, Side, Why
+from aeorsync.folder.model.events import Deleted, Downloaded, Moved, Phase, Side, ProblemReason
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import Download, Plan
 from aeorsync.folder.observe import interrupted
@@ -88,7 +88,7 @@ class _Pull:
         if flaw is None and take.told.kind == Kind.SYMLINK:
             flaw = names.target_flaw(take.told.content.decode())
         if flaw is not None:
-            self._work.report_problem(take.path, Why.NAME, f"{flaw} It stays on the server.")
+            self._work.report_problem(take.path, ProblemReason.NAME, f"{flaw} It stays on the server.")
         return flaw is None
 
     async def _in_reach(self, takes: list[Download]) -> list[Download]:
@@ -253,7 +253,7 @@ class _Pull:
             return
         text = "the server does not have all of it (any more); it is tried again"
         for take in writing.lacking:
-            self._work.report_problem(take.path, Why.MISSING_CONTENT, text)
+            self._work.report_problem(take.path, ProblemReason.MISSING_CONTENT, text)
 
     async def _put(self, writing: Writing) -> None:
         """Put the staged files in their places; many are recorded together with the next batch."""

@@ -34,7 +34,7 @@ class Phase(Enum):
     PUSH = "push"
 
 
-class Why(Enum):
+class ProblemReason(Enum):
     """The reason a path is not in sync after a pass. The value appears in JSON output.
 
     The last three reasons follow from the options. The others need the user's attention.
@@ -57,7 +57,7 @@ class Why(Enum):
     NOT_EMPTY = "not-empty"
 
 
-AS_WANTED = frozenset({Why.LOCAL_CHANGE, Why.REMOTE_CHANGE, Why.NOT_EMPTY})
+AS_WANTED = frozenset({ProblemReason.LOCAL_CHANGE, ProblemReason.REMOTE_CHANGE, ProblemReason.NOT_EMPTY})
 
 
 class PassStarted(msgspec.Struct, frozen=True):
@@ -146,7 +146,7 @@ class Problem(msgspec.Struct, frozen=True):
     """
 
     path: str
-    why: Why
+    why: ProblemReason
     message: str
 
 

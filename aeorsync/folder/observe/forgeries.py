@@ -26,7 +26,7 @@ from aeorsync.core.private.seals import History, Marked, bare, covers, joined
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.events import Noted, Why
+from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.local import FOLDER, NOWHERE, Agreed
 from aeorsync.folder.model.remote import RemoteState, is_folder
 from aeorsync.folder.observe.unseen import SeenAnswer
@@ -71,9 +71,9 @@ async def set_aside(
     advice = _ADVICE.format(local.printable(release))
     for path in sorted(forged.keys() - first - released):
         if forged[path] == NO_SEAL:
-            work.report_problem(path, Why.MISSING_CONTENT, f"{NO_SEAL}; it is tried again")
+            work.report_problem(path, ProblemReason.MISSING_CONTENT, f"{NO_SEAL}; it is tried again")
         else:
-            work.report_problem(path, Why.FORGED, f"{forged[path]}. {advice}")
+            work.report_problem(path, ProblemReason.FORGED, f"{forged[path]}. {advice}")
     work.remaining.retry_paths |= first | released
     if first:
         work.remaining.has_remote_changes = True

@@ -33,7 +33,7 @@ from aeorsync.folder.disk import names
 from aeorsync.folder.disk.root import LostError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.events import Problem, Why
+from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.local import Found
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import Plan
@@ -198,7 +198,7 @@ def _beginning(rows: Mapping[str, bytes], name: str) -> bytes:
 
 def problems_there(found: Mapping[str, str]) -> list[Problem]:
     """Say of each folder of `own_there` why it is not fetched."""
-    return [_problem(path, Why.REMOTE_CHANGE, _KEYS.format(what)) for path, what in found.items()]
+    return [_problem(path, ProblemReason.REMOTE_CHANGE, _KEYS.format(what)) for path, what in found.items()]
 
 
 def problems(root: SafeRoot, places: Mapping[str, str], rules: Ignore) -> list[Problem]:
@@ -210,15 +210,15 @@ def problems(root: SafeRoot, places: Mapping[str, str], rules: Ignore) -> list[P
         if not selection.takes(path, is_folder=True):
             continue
         if what == LINK:
-            told.append(_problem(path, Why.CLASH, _OUT))
+            told.append(_problem(path, ProblemReason.CLASH, _OUT))
         elif what == PRIVATE:
             unmark = shlex.join(["aeorsync", "private", "unmark", str(root.path / path)])
-            told.append(_problem(path, Why.LOCAL_CHANGE, _PRIVATE.format(local.printable(unmark))))
+            told.append(_problem(path, ProblemReason.LOCAL_CHANGE, _PRIVATE.format(local.printable(unmark))))
         elif what == DISK:
             is_there = path in mounted or root.is_elsewhere(path)
             forget = forget_command(root.path)
             text = _MOUNTED if is_there else _AWAY.format(local.printable(forget))
-            told.append(_problem(path, Why.SPECIAL, text))
+            told.append(_problem(path, ProblemReason.SPECIAL, text))
         elif root.look(path) is not None:
             told.append(_own(path, what))
     return told
@@ -234,10 +234,10 @@ def _own(path: str, what: str) -> Problem:
         f"belongs to aeorsync itself ({what}), so it stays here and never travels. If you need it,"
         " keep a copy elsewhere"
     )
-    return _problem(path, Why.LOCAL_CHANGE, text)
+    return _problem(path, ProblemReason.LOCAL_CHANGE, text)
 
 
-def _problem(path: str, why: Why, text: str) -> Problem:
+def _problem(path: str, why: ProblemReason, text: str) -> Problem:
     shown = local.printable(path)
     return Problem(shown, why, f"{shown} {text}")
 
@@ -264,7 +264,7 @@ def withhold_at_signs(work: PassContext, plan: Plan) -> None:
     """
     ledger = work.ledger
     signs = {path for path, _ in ledger.by_content(_SIGN)}
-    clashes = {problem.path for problem in plan.problems if problem.why is Why.CLASH}
+    clashes = {problem.path for problem in plan.problems if problem.why is ProblemReason.CLASH}
     if ledger.has_pending():
         for folder in clashes | local.folders_above(give.path for give in plan.give):
             state = remote.decode(ledger.change_of(folder) or b"")
@@ -277,4 +277,4 @@ def withhold_at_signs(work: PassContext, plan: Plan) -> None:
     plan.give = [give for give in plan.give if met.isdisjoint(local.ways(give.path))]
     plan.problems = [problem for problem in plan.problems if problem.path not in met]
     for path in sorted(met):
-        work.report_problem(path, Why.CLASH, _NOW_PRIVATE)
+        work.report_problem(path, ProblemReason.CLASH, _NOW_PRIVATE)

@@ -50,7 +50,7 @@ from aeorsync.folder.disk.file_content import read_fresh
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.events import Why
+from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import Agreed, Content, Found
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteState, Scope
@@ -104,7 +104,7 @@ def find_out(ledger: Ledger, options: Options, age: Age) -> Renewal:
 def _told_before(ledger: Ledger) -> str:
     """Return `deletions` of an older version's last pass, which only told what it left alone."""
     whys = {why for _, why, _ in ledger.journal.problems or []}
-    return f"{int(Why.LOCAL_CHANGE.value not in whys)}{int(Why.REMOTE_CHANGE.value not in whys)}"
+    return f"{int(ProblemReason.LOCAL_CHANGE.value not in whys)}{int(ProblemReason.REMOTE_CHANGE.value not in whys)}"
 
 
 def deletions(options: Options) -> str:

@@ -38,7 +38,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import file_content
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.events import Why
+from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import FOLDER, Agreed, Fingerprint, Found
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.model.steps import Plan, Upload
@@ -107,7 +107,7 @@ async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> Seen
     unheard = held.keys() - stands - set(map(relative, reply.past)) - (folders - late)
     await bridge.run(work.ledger.journal.made.remove, work.unreported_edits - unheard)  # edits that it knows
     for path in sorted(late):
-        work.report_problem(path, Why.UNHEARD, _LATE)
+        work.report_problem(path, ProblemReason.UNHEARD, _LATE)
     over = {path for path in ended.keys() - unheard if _is_over(rows[path], ended[path].version)}
     await bridge.run(work.ledger.postpone, dict.fromkeys(over, b""))  # it knows that they are gone
     work.remaining.retry_paths |= over
@@ -272,7 +272,7 @@ def withhold_hidden(work: PassContext, plan: Plan) -> None:
 
     kept = {give.path for give in plan.give if is_hidden(give)}
     for path in sorted(kept):
-        work.report_problem(path, Why.REFUSED, _HIDDEN)
+        work.report_problem(path, ProblemReason.REFUSED, _HIDDEN)
     # Folders that hold nothing else tell as little.
     sent = [give.path for give in plan.give if give.here.kind is not Kind.DIRECTORY]
     kept |= local.folders_above(kept) - local.folders_above(set(sent) - kept)

@@ -41,7 +41,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.journal import Hold
 from aeorsync.folder.ledger.recent import DAY_MS, Deletion
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Noted, Side, Why
+from aeorsync.folder.model.events import Noted, Side, ProblemReason
 from aeorsync.folder.model.options import FEW, DeleteLimit, Options, RestorePass, RestoreStep
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.observe.unseen import SeenAnswer
@@ -234,7 +234,7 @@ class DeletionGuard:
             self._work.remaining.needs_full_pass = True  # the other half of a rename may be on its way
         else:
             message = holds.describe(self._work.root.path, summaries)
-            self._work.report_problem("", Why.HELD, f"{message} Everything else is still synced")
+            self._work.report_problem("", ProblemReason.HELD, f"{message} Everything else is still synced")
 
     def _finish(self) -> None:
         held = self._journal.held.all()
@@ -487,7 +487,7 @@ class DeletionGuard:
         if not options.dry_run:
             self._hold_everything(files - notes.keys())
         if self._is_watching:
-            self._work.report_problem("", Why.HELD, message)
+            self._work.report_problem("", ProblemReason.HELD, message)
         else:
             self._stop(f"{message}. Then sync again", files)
         return True
@@ -532,7 +532,7 @@ class DeletionGuard:
         """Raise `MassDeletionError`; a dry run only reports it."""
         if self._is_watching or not self._options.dry_run:
             raise MassDeletionError(message, paths, question)
-        self._work.report_problem("", Why.HELD, message)
+        self._work.report_problem("", ProblemReason.HELD, message)
 
     # Recording and reporting
 

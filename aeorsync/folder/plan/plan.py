@@ -23,7 +23,7 @@ from aeorsync.core.reconcile import (
     taken_back,
 )
 from aeorsync.core.versions import Kind
-from aeorsync.folder.model.events import Problem, Why
+from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.local import (
     NOWHERE,
     Agreed,
@@ -54,19 +54,19 @@ class _Untold:
 UNTOLD: Final = _Untold()
 _TEXTS: Final = {
     Reason.NOT_SEEN: (
-        Why.DISK,
+        ProblemReason.DISK,
         "it is not seen here, and nobody is known to have deleted it; the server keeps it",
     ),
     Reason.LOCAL_CHANGE: (
-        Why.LOCAL_CHANGE,
+        ProblemReason.LOCAL_CHANGE,
         "it was changed here, and changes here do not travel; both sides stay as they are",
     ),
     Reason.REMOTE_CHANGE: (
-        Why.REMOTE_CHANGE,
+        ProblemReason.REMOTE_CHANGE,
         "it was changed on the server, and what changes there is not taken; both stay as they are",
     ),
     Reason.CLASH: (
-        Why.CLASH,
+        ProblemReason.CLASH,
         "it is a folder on one side and no folder on the other; both stay. Rename one of them",
     ),
 }

@@ -35,7 +35,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.root import BadNameError, DiskError
 from aeorsync.folder.download.chunks import DamagedError, chunk_ids, fetch, unpack
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.events import Noted, Why
+from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.local import Fingerprint, Found
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.observe.renewal import give_way
@@ -74,7 +74,7 @@ async def meet(
         try:
             older = await _Meeting(work, head, founds, rows).decide(writes=writes)
         except (StaleError, DiskError, BadNameError, DamagedError) as error:
-            why = Why.MISSING_CONTENT if isinstance(error, DamagedError) else Why.DISK
+            why = ProblemReason.MISSING_CONTENT if isinstance(error, DamagedError) else ProblemReason.DISK
             text = f"its branches cannot be compared with the server's, so it waits: {error}"
             work.report_problem(head.rstrip("/"), why, text)
             for some in (founds, rows):

@@ -18,7 +18,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Act, Planned, Why
+from aeorsync.folder.model.events import Act, Planned, ProblemReason
 from aeorsync.folder.model.local import Found
 from aeorsync.folder.model.options import RestorePass, RestoreStep
 from aeorsync.folder.model.steps import Plan
@@ -73,7 +73,7 @@ def keep_unseen(work: PassContext, plan: Plan, unseen: Container[str]) -> None:
     replaced = [take.path for take in plan.take if take.here and not take.has_same_content]
     kept = {path for path in (*replaced, *(one.path for one in plan.local_deletes)) if path in unseen}
     for path in sorted(kept):
-        work.report_problem(path, Why.LOCAL_CHANGE, "the server has never seen the version that is here")
+        work.report_problem(path, ProblemReason.LOCAL_CHANGE, "the server has never seen the version that is here")
     above = local.folders_above(kept)
     plan.local_deletes = [step for step in plan.local_deletes if not (step.path in kept or step.path in above)]
     plan.take = [step for step in plan.take if step.path not in kept]

@@ -36,7 +36,7 @@ from aeorsync.core.reconcile import Direction
 from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.events import Act, Noted, Planned, Why
+from aeorsync.folder.model.events import Act, Noted, Planned, ProblemReason
 from aeorsync.folder.model.local import FOLDER, Agreed, Found
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import is_folder
@@ -295,7 +295,7 @@ class StaleCopies:
                 if not options.dry_run:
                     self._journal.held.update({"": False})  # the empty path stands for all
                     raise MassDeletionError(message, files)
-                work.report_problem("", Why.HELD, message)
+                work.report_problem("", ProblemReason.HELD, message)
         agreed = [(path, _agreed(self._founds.pop(path))) for path in sorted(stale)]
         if options.dry_run:
             for path in sorted(stale) if self._deletes else ():

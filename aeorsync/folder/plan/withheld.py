@@ -25,7 +25,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Why
+from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import Found
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import is_folder
@@ -218,7 +218,7 @@ def report(work: PassContext, notes: Iterable[str]) -> None:
         target = str(work.root.path.absolute() / path)
         command = shlex.join(["aeorsync", "sync", "release", "--withheld", target])
         text = _MESSAGE.format(file=FILE_NAME, command=local.printable(command))
-        work.report_problem(path, Why.WITHHELD, text)
+        work.report_problem(path, ProblemReason.WITHHELD, text)
 
 
 def release(ledger: Ledger, path: str) -> list[str]:

@@ -45,7 +45,7 @@ from aeorsync.folder.disk import temp_names
 from aeorsync.folder.disk.directory import ChangedError, Directory
 from aeorsync.folder.disk.root import DiskError, LostError, SafeRoot
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Problem, Why
+from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.scan import patterns, program_files
 from aeorsync.folder.scan.patterns import Patterns
 from aeorsync.runtime import private_marker
@@ -108,7 +108,7 @@ class _Level(NamedTuple):
 class _UnclearError(Exception):
     """An ignore file cannot be read for certain."""
 
-    def __init__(self, why: Why, reason: str) -> None:
+    def __init__(self, why: ProblemReason, reason: str) -> None:
         super().__init__(reason)
         self.why = why
 
@@ -269,7 +269,7 @@ class Ignore(msgspec.Struct, frozen=True):
             levels, digest, texts = self.levels, b"", []
             # While it is half written it does not travel: elsewhere the missing patterns would let
             # files through.
-            only = "" if error.why is Why.CHANGING else FILE_NAME
+            only = "" if error.why is ProblemReason.CHANGING else FILE_NAME
         self.files[folder.path] = digest.hex()
         self.texts[folder.path] = texts
         where = content_hash(folder.path.encode())
@@ -290,7 +290,7 @@ class Ignore(msgspec.Struct, frozen=True):
             levels=(own, *self.levels),
         )
 
-    def _tell(self, folder: str, why: Why, what: str) -> None:
+    def _tell(self, folder: str, why: ProblemReason, what: str) -> None:
         """Report what is wrong with a folder's ignore file, as a trouble of the folder."""
         shown = local.printable(local.join(folder, FILE_NAME))
         self.tell(Problem(local.printable(folder), why, shown + what))
@@ -298,12 +298,12 @@ class Ignore(msgspec.Struct, frozen=True):
     def _patterns(self, folder: str, data: bytes) -> Patterns:
         def pass_over(number: int, line: str) -> None:
             what = f", line {number}: {line!r:.80} can match nothing; the other lines hold"
-            self._tell(folder, Why.UNREADABLE, what)
+            self._tell(folder, ProblemReason.UNREADABLE, what)
 
         try:
             return patterns.parse(_lines(decode_text(data)), pass_over)
         except BadRequestError as error:
-            raise _UnclearError(Why.UNREADABLE, error.message) from error
+            raise _UnclearError(ProblemReason.UNREADABLE, error.message) from error
 
 
 class Selection:
@@ -397,20 +397,20 @@ def _read(folder: Directory, name: str) -> bytes | None:
         with folder.open(name) as handle:
             if leases.is_open_for_writing(handle):
                 what = "a program is writing it; save and close it there"
-                raise _UnclearError(Why.CHANGING, what)
+                raise _UnclearError(ProblemReason.CHANGING, what)
             data = os.pread(handle, MAX_FILE + 1, 0)
     except FileNotFoundError:
         return None
     except ChangedError as error:
         what = "it is no file; put the patterns themselves into one of that name"
-        raise _UnclearError(Why.UNREADABLE, what) from error
+        raise _UnclearError(ProblemReason.UNREADABLE, what) from error
     except PermissionError as error:
         what = "it may not be read; change its permissions"
-        raise _UnclearError(Why.UNREADABLE, what) from error
+        raise _UnclearError(ProblemReason.UNREADABLE, what) from error
     except OSError as error:
         what = f"it cannot be read ({error.strerror or error}); see to the disk"
-        raise _UnclearError(Why.DISK, what) from error
+        raise _UnclearError(ProblemReason.DISK, what) from error
     if len(data) > MAX_FILE:
         what = f"it is longer than {MAX_FILE >> 10} KiB; make it shorter"
-        raise _UnclearError(Why.UNREADABLE, what)
+        raise _UnclearError(ProblemReason.UNREADABLE, what)
     return data

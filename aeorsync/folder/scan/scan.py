@@ -45,7 +45,7 @@ from aeorsync.folder.disk.directory import OPEN_FOLDER, Directory
 from aeorsync.folder.disk.root import SafeRoot, disk_errors
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Problem, Why
+from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.local import FOLDER, Agreed, Copy, Fingerprint, Found
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME, Ignore
@@ -149,22 +149,22 @@ class Scan:
         permissions = was.permissions if was else None
         return permissions is not None and permissions.is_changed(mode) and self._root.has_modes
 
-    def leave(self, path: str, why: Why, what: str) -> None:
+    def leave(self, path: str, why: ProblemReason, what: str) -> None:
         """Report a path that is left out."""
         shown = local.printable(path)
-        if why in {Why.UNREADABLE, Why.DISK, Why.CHANGING}:
+        if why in {ProblemReason.UNREADABLE, ProblemReason.DISK, ProblemReason.CHANGING}:
             self.unread.add(path)
         self._tell(Problem(shown, why, f"{shown or 'the folder'} {what}"))
 
     def refuse(self, path: str, error: OSError) -> None:
         """Report a path for which the system returned an error."""
         if isinstance(error, PermissionError):
-            self.leave(path, Why.UNREADABLE, "may not be read; change its permissions")
+            self.leave(path, ProblemReason.UNREADABLE, "may not be read; change its permissions")
         elif isinstance(error, FileNotFoundError | NotADirectoryError):
-            self.leave(path, Why.CHANGING, "changed meanwhile; it is looked at again")
+            self.leave(path, ProblemReason.CHANGING, "changed meanwhile; it is looked at again")
         else:
             reason = error.strerror or str(error)
-            self.leave(path, Why.DISK, f"cannot be read ({reason}); it was left as it is")
+            self.leave(path, ProblemReason.DISK, f"cannot be read ({reason}); it was left as it is")
 
     def _folders_of(self, paths: Iterable[str]) -> dict[str, set[str]]:
         """Return the folders to compare, each with the names in it that are to be walked."""
@@ -300,7 +300,7 @@ class Scan:
         if not encryption.is_locked(frame.folder.handle):
             return False
         what = "is encrypted and locked; until you unlock it, nothing there is sent or deleted"
-        self.leave(frame.folder.path, Why.UNREADABLE, what)
+        self.leave(frame.folder.path, ProblemReason.UNREADABLE, what)
         return True
 
     def _is_own(self, frame: _Frame, found: listing.Listing | None = None) -> bool:
@@ -365,7 +365,7 @@ class Comparison:
         """Yield what in the folder is not as agreed, sorted by name, slice by slice."""
         for name in found.broken:
             if not self._rules.ignores(name, is_folder=False):
-                self._leave(name, Why.NAME, "is left out: the name is not UTF-8")
+                self._leave(name, ProblemReason.NAME, "is left out: the name is not UTF-8")
         start, first, left = 0, "", len(found.others)
         for some, looks in found.slices(self._folder.handle):
             left -= len(some)
@@ -413,14 +413,14 @@ class Comparison:
         """Yield a file, symlink or special file that does not look as its row, or has none."""
         copy = self._copies.pop(path, None)
         if look == GONE:
-            self._leave(name, Why.CHANGING, "is being changed; the next scan sees to it")
+            self._leave(name, ProblemReason.CHANGING, "is being changed; the next scan sees to it")
             return
         fingerprint = Fingerprint.from_stat_fields(*look)
         flaw = names.flaw(path) if row is None else None
         if fingerprint is None:
-            self._leave(name, Why.SPECIAL, "is left out: it is no file, folder or link")
+            self._leave(name, ProblemReason.SPECIAL, "is left out: it is no file, folder or link")
         elif flaw is not None:
-            self._leave(name, Why.NAME, f"is left out: {flaw}")
+            self._leave(name, ProblemReason.NAME, f"is left out: {flaw}")
         elif copy is None or fingerprint != copy.fingerprint:
             is_known = row is not None and copy is None
             was = self._ledger.agreed(path) if is_known else None
@@ -434,7 +434,7 @@ class Comparison:
             except OSError as error:
                 self._refuse(name, error)
             except StaleError:
-                self._leave(name, Why.CHANGING, "is changing; the next scan sees to it")
+                self._leave(name, ProblemReason.CHANGING, "is changing; the next scan sees to it")
 
     def _read(
         self, path: str, mode: int, fingerprint: Fingerprint, was: Agreed | None, copy: Copy | None
@@ -453,7 +453,7 @@ class Comparison:
             if self._folder.look(name) != fingerprint:
                 raise StaleError("it was replaced")
             if (flaw := names.target_flaw(target)) is not None:
-                self._leave(name, Why.NAME, f"is left out: {flaw}")
+                self._leave(name, ProblemReason.NAME, f"is left out: {flaw}")
                 return None
             found = Found(path, fingerprint, was, None, target, copy, fingerprint.is_racy(now))
             value = target.encode()
@@ -498,7 +498,7 @@ class Comparison:
         flaw = names.flaw(path)
         if flaw is not None:
             self.closed.add(name)
-            self._leave(name, Why.NAME, f"is left out with all that is in it: {flaw}")
+            self._leave(name, ProblemReason.NAME, f"is left out with all that is in it: {flaw}")
             return
         yield self._found(Found(path, FOLDER, self._ledger.agreed(path)))
 
@@ -529,7 +529,7 @@ class Comparison:
             self._refuse(name, error)
             return False
         text = "is there, though its folder does not list it; nothing is deleted"
-        self._leave(name, Why.DISK, text)
+        self._leave(name, ProblemReason.DISK, text)
         return False
 
     def _gone_below(self, path: str) -> Iterator[Found]:
@@ -604,7 +604,7 @@ class Comparison:
         self.is_settled = False
         self._scan.refuse(local.join(self._folder.path, name), error)
 
-    def _leave(self, name: str, why: Why, what: str) -> None:
+    def _leave(self, name: str, why: ProblemReason, what: str) -> None:
         self.is_settled = False
         self._scan.leave(local.join(self._folder.path, name), why, what)
 

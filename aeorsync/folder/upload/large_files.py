@@ -45,7 +45,7 @@ from aeorsync.folder.disk.file_content import (
     require_content,
 )
 from aeorsync.folder.disk.root import DiskError, disk_errors
-from aeorsync.folder.model.events import Why
+from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import REFERENCE, Agreed, ChunkRange, Content, places
 from aeorsync.folder.model.steps import Upload
 from aeorsync.folder.scan.scan import is_untouched
@@ -302,7 +302,7 @@ class LargeUploads:
             work.remaining.retry_paths.add(give.path)
             return None
         except DiskError as error:
-            work.report_problem(give.path, Why.UNREADABLE, error.message)
+            work.report_problem(give.path, ProblemReason.UNREADABLE, error.message)
             return None
         except (DeniedError, FullError) as error:
             tell_refused(work, give.path, error)
@@ -327,7 +327,7 @@ def tell_refused(work: PassContext, path: str, error: AeorError) -> None:
     reason = "this key may not write there" if is_hidden else error.told or error.message
     reason = reason.removesuffix("; nothing was changed")
     text = f"the server refused it: {reason}; it is kept as it is here"
-    work.report_problem(path, Why.NAME if isinstance(error, TooDeepError) else Why.REFUSED, text)
+    work.report_problem(path, ProblemReason.NAME if isinstance(error, TooDeepError) else ProblemReason.REFUSED, text)
 
 
 def _places(give: Upload) -> Iterator[ChunkRange]:

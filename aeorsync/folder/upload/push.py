@@ -61,7 +61,7 @@ from aeorsync.folder.model.events import (
     Problem,
     Side,
     Uploaded,
-    Why,
+    ProblemReason,
 )
 from aeorsync.folder.model.local import Content, folders_above, ids, ways
 from aeorsync.folder.model.remote import RemoteState, Scope
@@ -297,7 +297,7 @@ class _Push:
             if isinstance(error, StaleError):
                 self._look_again(batch, path)
             else:
-                self._work.report_problem(path, Why.UNREADABLE, error.message)
+                self._work.report_problem(path, ProblemReason.UNREADABLE, error.message)
         return batch.without(*spoiled) if spoiled else batch
 
     # Committing
@@ -515,7 +515,7 @@ class _Push:
     def _give_up(self, batch: Batch) -> None:
         text = f"it was not sent: the server refused {MAX_REFUSED} others before it"
         for path in (*(give.path for give in batch.gives), *(drop.path for drop in batch.drops)):
-            self._work.report_problem(path, Why.REFUSED, text)
+            self._work.report_problem(path, ProblemReason.REFUSED, text)
 
 
 def _changes(

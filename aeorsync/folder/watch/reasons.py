@@ -29,7 +29,7 @@ from aeorsync.folder.context import Rest, Urgency
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Problem, Report, Why
+from aeorsync.folder.model.events import Problem, Report, ProblemReason
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import Scope, Server
 from aeorsync.folder.observe import places
@@ -55,7 +55,7 @@ _MAX_REFUSED_S: Final = 300.0
 """Seconds between two tries of what the disk refused, at first and at most."""
 _MAX_MISSING_S: Final = 10.0
 """The maximum while content is missing on the server: no event tells when it arrives."""
-_RETRIED: Final = frozenset((Why.DISK, Why.UNHEARD, Why.MISSING_CONTENT))
+_RETRIED: Final = frozenset((ProblemReason.DISK, ProblemReason.UNHEARD, ProblemReason.MISSING_CONTENT))
 CONNECTED: Final = "connected"
 DISCONNECTED: Final = "disconnected"
 """Reported by the client when it loses the server; a pass that waits to try again waits on."""
@@ -163,13 +163,13 @@ class Reasons:
         again = [problem for problem in problems if problem.why in _RETRIED]
         paths = {problem.path for problem in again}
         was_retry = look.reason == "retry" or look.paths is None
-        is_late = any(one.why is Why.UNHEARD for one in again)
+        is_late = any(one.why is ProblemReason.UNHEARD for one in again)
         self._is_late = is_late or (self._is_late and not was_retry)
         self._refused = paths if was_retry else self._refused | paths
         if not self._refused:
             self._refused_s, self._refused_at = 0.0, None
         elif was_retry or self._refused_at is None:
-            is_missing = all(one.why is Why.MISSING_CONTENT for one in again)
+            is_missing = all(one.why is ProblemReason.MISSING_CONTENT for one in again)
             maximum = _MAX_MISSING_S if is_missing else _MAX_REFUSED_S
             self._refused_s = min(max(self._refused_s * 2, _REFUSED_S), maximum)
             self._refused_at = now + self._refused_s

@@ -38,7 +38,7 @@ from typing import Final, Protocol, Self, TypeAlias
 from aeorsync.folder.disk import names, temp_names
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Problem, Why
+from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.scan.ignore import FILE_NAME
 from aeorsync.runtime import bridge, private_marker
 from aeorsync.runtime.disk import inotify
@@ -418,7 +418,7 @@ class Watch:
     def _limit(self) -> None:
         if not self._is_limited and inotify.available():
             text = _LIMITED.format(poll=self._pace.poll, limit=self._scarce)
-            self._tell(Problem("", Why.DISK, text))
+            self._tell(Problem("", ProblemReason.DISK, text))
         self._is_limited = True
         self._ready.set()
 

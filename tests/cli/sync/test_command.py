@@ -36,7 +36,7 @@ from aeorsync.errors import (
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, State
 from aeorsync.folder.model import events
-from aeorsync.folder.model.events import Act, Outcome, Phase, Report, Side, Why
+from aeorsync.folder.model.events import Act, Outcome, Phase, Report, Side, ProblemReason
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.session import Status
@@ -44,7 +44,7 @@ from aeorsync.folder.watch import retry
 from tests.cli.conftest import Call
 
 URL = "http://files.example:6830/docs"
-TROUBLE = events.Problem("pipe", Why.SPECIAL, "is neither a file nor a link; it was left alone")
+TROUBLE = events.Problem("pipe", ProblemReason.SPECIAL, "is neither a file nor a link; it was left alone")
 COPIES = events.Conflicted("a.txt", ("a (conflict ab12 2026-11-21 10-00-00).txt",))
 Play = Callable[["Session", Report], Awaitable[Outcome]]
 
@@ -517,7 +517,7 @@ def test_status_tells_why_and_since_when(sync: Call, home: Path) -> None:
 
 
 def test_status_tells_how_many_problems_it_does_not_show(sync: Call) -> None:
-    many = tuple(events.Problem(f"{at}", Why.DISK, "is too large") for at in range(1200))
+    many = tuple(events.Problem(f"{at}", ProblemReason.DISK, "is too large") for at in range(1200))
     Session.play = plays(Outcome(problems=many))
     sync("docs", URL, code=Exit.PROBLEMS)
     out = sync("status", code=Exit.PROBLEMS).out
@@ -531,7 +531,7 @@ def test_status_of_a_folder_that_was_never_synced_says_so(sync: Call, home: Path
 
 
 def test_a_problem_is_over_when_that_is_told(sync: Call, home: Path) -> None:
-    inside = events.Problem("d/x", Why.CLASH, "is a folder on the other side")
+    inside = events.Problem("d/x", ProblemReason.CLASH, "is a folder on the other side")
 
     async def play(_session: Session, report: Report) -> Outcome:
         report(events.PassEnded(Outcome(problems=(inside, TROUBLE))))

@@ -9,11 +9,11 @@ from aeorsync.cli.sync.status_notes import StatusWriter
 from aeorsync.config.folders import Remote, SyncFolder
 from aeorsync.core.paths import parse
 from aeorsync.folder.ledger.registry import FolderRecord, State
-from aeorsync.folder.model.events import Outcome, PassEnded, PassStarted, Problem, Why
+from aeorsync.folder.model.events import Outcome, PassEnded, PassStarted, Problem, ProblemReason
 from aeorsync.folder.session import Status
 from aeorsync.folder.watch.watch import NOT_ALL_WATCHED
 
-PROBLEM = Problem("a", Why.NAME, "cannot be here")
+PROBLEM = Problem("a", ProblemReason.NAME, "cannot be here")
 
 
 @pytest.fixture
@@ -63,8 +63,8 @@ async def test_a_note_never_takes_the_place_of_a_later_one(
 async def test_a_disk_problem_of_the_whole_folder_is_not_listed_after_it_has_passed(
     place: FolderRecord,
 ) -> None:
-    unreadable = Problem("", Why.DISK, "the folder cannot be read (Too many open files)")
-    limited = Problem("", Why.DISK, f"{NOT_ALL_WATCHED}; all are looked at every 10 s")
+    unreadable = Problem("", ProblemReason.DISK, "the folder cannot be read (Too many open files)")
+    limited = Problem("", ProblemReason.DISK, f"{NOT_ALL_WATCHED}; all are looked at every 10 s")
     keeping = noter(place)
     async with keeping.writing(Status):
         for event in (limited, unreadable, PassEnded(Outcome(problems=(unreadable,)))):

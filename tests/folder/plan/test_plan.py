@@ -4,7 +4,7 @@ import pytest
 
 from aeorsync.core.reconcile import Policy
 from aeorsync.core.versions import Kind
-from aeorsync.folder.model.events import Why
+from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import Agreed, Copy, Fingerprint, Found
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.plan.plan import UNTOLD, Planner
@@ -29,7 +29,7 @@ def test_only_what_the_disk_was_asked_for_by_its_name_is_deleted(*, was_asked_fo
     planner.add("plan", AGREED, gone, UNTOLD)
     plan = planner.finish()
     assert [drop.path for drop in plan.drop] == ["plan"] * was_asked_for
-    assert [one.why for one in plan.problems] == [Why.DISK] * (not was_asked_for)
+    assert [one.why for one in plan.problems] == [ProblemReason.DISK] * (not was_asked_for)
 
 
 def test_another_version_of_the_same_bytes_is_not_deleted() -> None:

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from aeorsync.folder.model.events import Why
+from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.scan.ignore import FILE_NAME, MAX_FILE, Ignore, Selection
 from aeorsync.folder.scan.patterns import MAX_PATTERNS, parse
 from tests.support.folders import World
@@ -72,7 +72,7 @@ def test_a_line_that_can_match_nothing_is_told_and_the_others_hold(
 ) -> None:
     (world.path / FILE_NAME).write_text(f"*.log\n{line}\n")
     assert "top.log" not in world.scan()
-    assert [(one.path, one.why) for one in world.troubles] == [("", Why.UNREADABLE)]
+    assert [(one.path, one.why) for one in world.troubles] == [("", ProblemReason.UNREADABLE)]
     assert f"{FILE_NAME}, line 2" in world.troubles[0].message
 
 
@@ -130,7 +130,7 @@ def test_patterns_are_one_plain_file(world: World) -> None:
 def test_patterns_that_are_being_saved_are_waited_for(world: World) -> None:
     with (world.path / FILE_NAME).open("w") as file:
         assert not world.scan()
-        assert Why.CHANGING in {one.why for one in world.troubles}
+        assert ProblemReason.CHANGING in {one.why for one in world.troubles}
         file.write("*.log\n")
     assert "a/x.txt" in world.scan()
     assert "top.log" not in world.scan()

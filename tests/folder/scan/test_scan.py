@@ -19,7 +19,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Kind
 from aeorsync.folder.disk import file_content
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
-from aeorsync.folder.model.events import Why
+from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import Copy, Found
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.listing import Listing
@@ -58,7 +58,7 @@ def test_special_files_and_bad_names_are_left_out_and_the_rest_goes_on(world: Wo
     (world.path / "\udcff").touch()
     assert list(world.scan()) == ["good"]
     flaws = {one.path: one.why for one in world.troubles}
-    assert flaws == {"pipe": Why.SPECIAL, "bad\\nname": Why.NAME, "\\udcff": Why.NAME}
+    assert flaws == {"pipe": ProblemReason.SPECIAL, "bad\\nname": ProblemReason.NAME, "\\udcff": ProblemReason.NAME}
 
 
 def test_what_is_too_young_to_be_sure_of_is_read_again(world: World) -> None:
@@ -141,7 +141,7 @@ def test_an_unreadable_folder_is_told_and_nothing_in_it_is_gone(world: World) ->
     (world.path / "a/c").write_text("edited")
     with patch.object(listing, "read", refused):
         assert list(world.scan()) == ["a/c"]
-    assert [(one.path, one.why) for one in world.troubles] == [("a/b", Why.UNREADABLE)]
+    assert [(one.path, one.why) for one in world.troubles] == [("a/b", ProblemReason.UNREADABLE)]
     assert is_still(world)
 
 
@@ -158,7 +158,7 @@ def test_a_path_that_the_disk_refuses_is_told_and_the_other_paths_go_on(world: W
     (world.path / "b/other").write_text("edited")
     with patch.object(listing, "some", refused):
         assert list(world.scan("a/file", "b/other")) == ["b/other"]
-    assert [(one.path, one.why) for one in world.troubles] == [("a", Why.UNREADABLE)]
+    assert [(one.path, one.why) for one in world.troubles] == [("a", ProblemReason.UNREADABLE)]
 
 
 def test_a_conflict_copy_is_told_when_it_changes_or_goes_and_never_as_a_file(world: World) -> None:
@@ -181,7 +181,7 @@ def test_a_conflict_copy_is_told_when_it_changes_or_goes_and_never_as_a_file(wor
     world.ignore()
     os.mkfifo(shown)  # something special in its place is no deletion
     assert world.scan() == {}
-    assert [trouble.why for trouble in world.troubles] == [Why.SPECIAL]
+    assert [trouble.why for trouble in world.troubles] == [ProblemReason.SPECIAL]
 
 
 def test_a_folder_that_vanished_is_an_error_and_not_a_deletion(world: World) -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from aeorsync.folder.context import Rest
-from aeorsync.folder.model.events import Problem, Why
+from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.sync_pass import LookScope
 from aeorsync.folder.watch.reasons import MAX_AGAIN_S, MAX_ECHO_S, SLICE, Reasons
 
@@ -128,7 +128,7 @@ def test_what_is_open_for_days_is_looked_at_again_every_half_minute() -> None:
 
 def test_what_the_disk_refused_is_tried_again_after_longer_and_longer_pauses() -> None:
     reasons, now, pauses = Reasons(), 0.0, list[float]()
-    problems = [Problem("x", Why.DISK, ""), Problem("y", Why.NAME, "")]
+    problems = [Problem("x", ProblemReason.DISK, ""), Problem("y", ProblemReason.NAME, "")]
     look = LookScope("local", SOME)
     for _ in range(8):
         reasons.refused(look, problems, now)
@@ -147,7 +147,7 @@ def test_what_the_disk_refused_is_tried_again_after_longer_and_longer_pauses() -
 
 def test_a_server_that_lags_is_asked_again_about_everything() -> None:
     reasons = Reasons()
-    reasons.refused(LookScope(), [Problem("x", Why.UNHEARD, "")], 0)
+    reasons.refused(LookScope(), [Problem("x", ProblemReason.UNHEARD, "")], 0)
     at = reasons.next_at()
     assert at
     assert reasons.next(at) == LookScope("retry", None)
