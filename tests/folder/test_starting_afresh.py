@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Act, Noted, Planned, ProblemReason
+from aeorsync.folder.model.events import PlannedAction, Noted, Planned, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.observe import forgeries
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
@@ -168,7 +168,7 @@ def test_a_dry_run_lists_stale_copies_and_decides_nothing(a: Person, b: Person) 
     forget(b)
     before = b.names
     assert b.sync(Options(dry_run=True)).uploaded == 0
-    assert Planned("junk", Act.DELETE_LOCAL) in b.events
+    assert Planned("junk", PlannedAction.DELETE_LOCAL) in b.events
     assert b.names == before
     assert stays_deleted(a, b)
 

@@ -28,7 +28,7 @@ def unnamed(words: set[str]) -> set[str]:
     [
         {why.value for why in events.ProblemReason},
         {state.value for state in State},
-        {act.value for act in events.Act},
+        {act.value for act in events.PlannedAction},
         {phase.value for phase in events.Phase},
         set(folders.KEYS),
         set(Note.__struct_fields__),

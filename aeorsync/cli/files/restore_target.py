@@ -14,7 +14,7 @@ from aeorsync.cli.output.text import say
 from aeorsync.cli.sync.restoring import Comparison, FolderUnusableError, LocalFolder, find_folder
 from aeorsync.cli.undo_commands import path_command
 from aeorsync.core.paths import TreePath, is_inside
-from aeorsync.folder.model.events import Act
+from aeorsync.folder.model.events import PlannedAction
 
 if TYPE_CHECKING:
     from aeorsync.folder.model.events import Outcome
@@ -65,7 +65,7 @@ class RestoreTarget:
         return {
             path
             for path, one in self.before.planned.items()
-            if one.act in {Act.UPLOAD, Act.CONFLICT}
+            if one.act in {PlannedAction.UPLOAD, PlannedAction.CONFLICT}
             and any(is_inside(TreePath(path), TreePath(folder)) for folder in folders)
         }
 

@@ -19,11 +19,11 @@ Words: TypeAlias = list[tuple[str, str]]
 """A line in pieces, each with its style; an empty style means none."""
 
 _PLANS: Final = {
-    events.Act.UPLOAD: "would upload",
-    events.Act.DOWNLOAD: "would download",
-    events.Act.DELETE_LOCAL: "would delete here",
-    events.Act.DELETE_REMOTE: "would delete there",
-    events.Act.CONFLICT: "would be a conflict",
+    events.PlannedAction.UPLOAD: "would upload",
+    events.PlannedAction.DOWNLOAD: "would download",
+    events.PlannedAction.DELETE_LOCAL: "would delete here",
+    events.PlannedAction.DELETE_REMOTE: "would delete there",
+    events.PlannedAction.CONFLICT: "would be a conflict",
 }
 _HERE: Final = {Side.LOCAL: "here", Side.REMOTE: "there"}
 _WORD_START: Final = re.compile(r"(?<!^)(?=[A-Z])")

@@ -40,7 +40,7 @@ from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, 
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import (
     AS_WANTED,
-    Act,
+    PlannedAction,
     Event,
     Outcome,
     PassEnded,
@@ -245,7 +245,7 @@ class LocalFolder:
         planned = {
             path: _REASONS[one.act]
             for path, one in found.planned.items()
-            if not (path in kept and one.act is Act.DELETE_LOCAL)
+            if not (path in kept and one.act is PlannedAction.DELETE_LOCAL)
         }
         if found.is_all_equal and not planned:
             run_with_client(self._node, self._update_status)
@@ -328,11 +328,11 @@ class LocalFolder:
 
 _CHANGED_HERE: Final = "it was changed here, and the server does not have that change"
 _REASONS: Final = {
-    Act.UPLOAD: _CHANGED_HERE,
-    Act.CONFLICT: _CHANGED_HERE,
-    Act.DOWNLOAD: "it was not downloaded",
-    Act.DELETE_LOCAL: "it was not deleted here",
-    Act.DELETE_REMOTE: "it is missing here",
+    PlannedAction.UPLOAD: _CHANGED_HERE,
+    PlannedAction.CONFLICT: _CHANGED_HERE,
+    PlannedAction.DOWNLOAD: "it was not downloaded",
+    PlannedAction.DELETE_LOCAL: "it was not deleted here",
+    PlannedAction.DELETE_REMOTE: "it is missing here",
 }
 
 

@@ -156,7 +156,7 @@ class Mended(msgspec.Struct, frozen=True):
     path: str
 
 
-class Act(Enum):
+class PlannedAction(Enum):
     """The action that a dry run plans for a path. The value appears in JSON output."""
 
     UPLOAD = "upload"
@@ -170,7 +170,7 @@ class Planned(msgspec.Struct, frozen=True):
     """A step that a dry run would have done."""
 
     path: str
-    act: Act
+    act: PlannedAction
     size: int = 0
 
 

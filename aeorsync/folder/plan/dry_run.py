@@ -1,7 +1,7 @@
 """Reports a plan instead of carrying it out."""
 
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.model.events import Act, Planned
+from aeorsync.folder.model.events import PlannedAction, Planned
 from aeorsync.folder.model.steps import Plan
 
 
@@ -10,14 +10,14 @@ def report_plan(work: PassContext, plan: Plan) -> None:
     stats = work.stats
     work.troubles(plan.problems)
     for take in plan.take:
-        work.report(Planned(take.path, Act.DOWNLOAD, take.told.size))
+        work.report(Planned(take.path, PlannedAction.DOWNLOAD, take.told.size))
     for give in plan.give:
-        act = Act.CONFLICT if give.is_conflict else Act.UPLOAD
+        act = PlannedAction.CONFLICT if give.is_conflict else PlannedAction.UPLOAD
         work.report(Planned(give.path, act, give.here.size))
     for step in plan.local_deletes:
-        work.report(Planned(step.path, Act.DELETE_LOCAL))
+        work.report(Planned(step.path, PlannedAction.DELETE_LOCAL))
     for drop in plan.drop:
-        work.report(Planned(drop.path, Act.DELETE_REMOTE))
+        work.report(Planned(drop.path, PlannedAction.DELETE_REMOTE))
     stats.downloaded += len(plan.take)
     stats.uploaded += len(plan.give)
     stats.deleted_local += len(plan.local_deletes)

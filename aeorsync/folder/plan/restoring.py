@@ -18,7 +18,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Act, Planned, ProblemReason
+from aeorsync.folder.model.events import PlannedAction, Planned, ProblemReason
 from aeorsync.folder.model.local import Found
 from aeorsync.folder.model.options import RestorePass, RestoreStep
 from aeorsync.folder.model.steps import Plan
@@ -49,7 +49,7 @@ def restrict(work: PassContext, restore: RestorePass, plan: Plan) -> None:
     """Remove the steps from a plan that a pass of a restore must not make."""
     if restore.step is RestoreStep.COMPARE:
         for edit in plan.copy_edits:  # an ordinary dry run does not list conflict copies
-            act = Act.DELETE_REMOTE if edit.change.fingerprint is None else Act.UPLOAD
+            act = PlannedAction.DELETE_REMOTE if edit.change.fingerprint is None else PlannedAction.UPLOAD
             work.report(Planned(edit.change.path, act))
         return
     if restore.step is RestoreStep.SAVE:

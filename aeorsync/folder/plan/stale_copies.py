@@ -36,7 +36,7 @@ from aeorsync.core.reconcile import Direction
 from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.events import Act, Noted, Planned, ProblemReason
+from aeorsync.folder.model.events import PlannedAction, Noted, Planned, ProblemReason
 from aeorsync.folder.model.local import FOLDER, Agreed, Found
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import is_folder
@@ -299,7 +299,7 @@ class StaleCopies:
         agreed = [(path, _agreed(self._founds.pop(path))) for path in sorted(stale)]
         if options.dry_run:
             for path in sorted(stale) if self._deletes else ():
-                work.report(Planned(path, Act.DELETE_LOCAL))
+                work.report(Planned(path, PlannedAction.DELETE_LOCAL))
                 work.stats.deleted_local += 1
             return
         deletions = dict.fromkeys(stale, b"")

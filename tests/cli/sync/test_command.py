@@ -36,7 +36,7 @@ from aeorsync.errors import (
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, State
 from aeorsync.folder.model import events
-from aeorsync.folder.model.events import Act, Outcome, Phase, Report, Side, ProblemReason
+from aeorsync.folder.model.events import PlannedAction, Outcome, Phase, Report, Side, ProblemReason
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.session import Status
@@ -245,7 +245,7 @@ def test_names_cannot_write_to_the_terminal(sync: Call) -> None:
 
 
 def test_a_dry_run_changes_nothing_at_all(sync: Call, home: Path) -> None:
-    planned = [events.Planned(f"{act.value}.txt", act, 5) for act in Act]
+    planned = [events.Planned(f"{act.value}.txt", act, 5) for act in PlannedAction]
     Session.play = plays(Outcome(uploaded=1, is_dry=True), *planned)
     out = sync("docs", URL, "--dry-run", "--watch").out
     assert "would upload upload.txt" in out
