@@ -216,7 +216,7 @@ class PassEnded(msgspec.Struct, frozen=True):
     outcome: Outcome
 
 
-class Delay(Enum):
+class DelayReason(Enum):
     """The reason a path is not in sync yet. The value appears in JSON output."""
 
     SENDING = "sending"
@@ -233,7 +233,7 @@ class Late(msgspec.Struct, frozen=True):
     """
 
     path: str
-    why: Delay
+    why: DelayReason
     done: int = 0
     size: int = 0
 

@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 from typing import Final
 
 from aeorsync.folder.model.events import (
-    Delay,
+    DelayReason,
     Event,
     Late,
     PassEnded,
@@ -29,7 +29,7 @@ _PATIENCE_S: Final = 0.5
 """A shorter pass is not reported as something that waits."""
 _BYTES_S: Final = 1.0
 _NAMED: Final = 20
-_DELAYS: Final = {Phase.PUSH: Delay.SENDING, Phase.PULL: Delay.FETCHING}
+_DELAYS: Final = {Phase.PUSH: DelayReason.SENDING, Phase.PULL: DelayReason.FETCHING}
 
 
 class ProgressMeter:
@@ -111,7 +111,7 @@ class ProgressMeter:
             for phase, lane in self._lanes()
             for one in lane
         ]
-        late += [Late(path, Delay.WRITING) for path in self._written()]
+        late += [Late(path, DelayReason.WRITING) for path in self._written()]
         late.sort(key=lambda one: one.done - one.size)
         waiting = len(self._reasons) + len(late)
         now = asyncio.get_running_loop().time()
