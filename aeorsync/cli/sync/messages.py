@@ -60,9 +60,9 @@ def worth_a_person(event: Event) -> Words | None:
             where = f": see {', '.join(map(redact, copies))}" if copies else ""
             return [("conflict", "yellow"), (f" {redact(path)}{where}", "")]
         case events.Problem(path, why, message):
-            style = "dim" if why in events.AS_WANTED else "red"
-            word = "left alone" if why in events.AS_WANTED else "problem"
-            is_sentence = why in events.AS_WANTED and message.startswith(f"{path} ")
+            style = "dim" if why in events.EXPECTED_REASONS else "red"
+            word = "left alone" if why in events.EXPECTED_REASONS else "problem"
+            is_sentence = why in events.EXPECTED_REASONS and message.startswith(f"{path} ")
             return [(word, style), (f"{':' * is_sentence} {about(path, message)}", "")]
         case events.Offline(reason) | events.Blocked(reason):
             word = "offline" if isinstance(event, events.Offline) else "waiting"

@@ -39,7 +39,7 @@ from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, SyncedWith
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import (
-    AS_WANTED,
+    EXPECTED_REASONS,
     PlannedAction,
     Event,
     Outcome,
@@ -316,7 +316,7 @@ class LocalFolder:
             self._scope.absolute(one.path): one
             for one in problems
             if one.why not in _NOT_SYNCED
-            and not (one.why in AS_WANTED and one.path in skipped)
+            and not (one.why in EXPECTED_REASONS and one.path in skipped)
             and (
                 local.is_inside(one.path, self._inside) or local.is_inside(self._inside, one.path)
             )

@@ -57,7 +57,7 @@ class ProblemReason(Enum):
     NOT_EMPTY = "not-empty"
 
 
-AS_WANTED = frozenset({ProblemReason.LOCAL_CHANGE, ProblemReason.REMOTE_CHANGE, ProblemReason.NOT_EMPTY})
+EXPECTED_REASONS = frozenset({ProblemReason.LOCAL_CHANGE, ProblemReason.REMOTE_CHANGE, ProblemReason.NOT_EMPTY})
 
 
 class PassStarted(msgspec.Struct, frozen=True):
@@ -207,7 +207,7 @@ class Outcome(msgspec.Struct, frozen=True):
     @property
     def failures(self) -> tuple[Problem, ...]:
         """The problems that do not follow from the options."""
-        return tuple(problem for problem in self.problems if problem.why not in AS_WANTED)
+        return tuple(problem for problem in self.problems if problem.why not in EXPECTED_REASONS)
 
 
 class PassEnded(msgspec.Struct, frozen=True):
