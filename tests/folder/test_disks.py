@@ -14,7 +14,7 @@ import pytest
 
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import is_young
+from aeorsync.folder.model.local import is_recent_timestamp
 from aeorsync.folder.sync_pass import LookScope
 from aeorsync.runtime.disk import mounts
 from tests.folder.stories import Make, Person, share, sync, told
@@ -257,7 +257,7 @@ def test_a_second_write_to_a_mapped_page_is_sent(a: Person, b: Person) -> None:
     a.write("table", "0")
     with (a.path / "table").open("r+b") as file, mmap.mmap(file.fileno(), 0) as page:
         page[:] = b"1"
-        wait_until(lambda: not is_young((a.path / "table").stat().st_ctime_ns, time.time_ns()))
+        wait_until(lambda: not is_recent_timestamp((a.path / "table").stat().st_ctime_ns, time.time_ns()))
         a.sync()
         page[:] = b"2"
     sync(a, b)

@@ -350,7 +350,7 @@ class Placer:
         """Return the agreed state of an entry that was just put in its place."""
         # A program that writes to the file changes its mtime. So the file is racy only when the
         # mtime is too recent; the ctime, which the placing itself changed, does not count.
-        is_racy = local.is_young(here.mtime_ns, self._clock.now_ns())
+        is_racy = local.is_recent_timestamp(here.mtime_ns, self._clock.now_ns())
         told, permissions = take.told, take.told.permissions(take.was)
         return Agreed(
             here,

@@ -96,10 +96,10 @@ class Fingerprint(NamedTuple):
         That may be if the entry changed so recently that the clock of the file system has not
         moved on since. Only the ctime counts, since programs may set the mtime to anything.
         """
-        return is_young(self.ctime_ns, now_ns)
+        return is_recent_timestamp(self.ctime_ns, now_ns)
 
 
-def is_young(time_ns: int, since_ns: int) -> bool:
+def is_recent_timestamp(time_ns: int, since_ns: int) -> bool:
     """Whether a change made after ``since_ns`` could get the timestamp ``time_ns``.
 
     A timestamp a day or more in the future does not count. In that case the clock was set back,

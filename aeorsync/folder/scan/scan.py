@@ -377,7 +377,7 @@ class Comparison:
             yield from self._folders(found.folders[start:stop], known)
             yield from self._gone(known)
             # What changed so recently may change again, and look the same.
-            if self.is_settled and any(local.is_young(look[3], self._since) for look in looks):
+            if self.is_settled and any(local.is_recent_timestamp(look[3], self._since) for look in looks):
                 self.is_settled = False
             start, first = stop, f"{last}\0"
         yield from self._copies_gone(found)
