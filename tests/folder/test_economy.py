@@ -18,7 +18,7 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download import pull
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Deleted, Moved, Side
-from aeorsync.folder.model.local import SURE_NS
+from aeorsync.folder.model.local import TIMESTAMP_RESOLUTION_NS
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.scan.ignore import Ignore
 from aeorsync.folder.scan.scan import Scan
@@ -220,7 +220,7 @@ def test_in_a_renamed_folder_only_what_was_edited_is_read(
     a: Person, b: Person, opened: list[str]
 ) -> None:
     a.make(*numbered("before/", 5))
-    time.sleep(2 * SURE_NS / 1e9)
+    time.sleep(2 * TIMESTAMP_RESOLUTION_NS / 1e9)
     a.sync()
     was = (a.path / "before/03").stat()
     a.write("before/03", "edited!!!")  # of the same size

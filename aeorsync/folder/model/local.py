@@ -27,7 +27,7 @@ from aeorsync.folder.model.permissions import Permissions
 REFERENCE: Final = struct.Struct(f">{HASH_SIZE}sI")
 """One entry of a packed chunk list: chunk id, size in bytes."""
 
-SURE_NS: Final = 20_000_000
+TIMESTAMP_RESOLUTION_NS: Final = 20_000_000
 """The coarsest timestamp resolution of file systems that do not count whole seconds."""
 _COARSE_NS: Final = 2_100_000_000
 _SECOND_NS: Final = 1_000_000_000
@@ -105,7 +105,7 @@ def is_recent_timestamp(time_ns: int, since_ns: int) -> bool:
     A timestamp a day or more in the future does not count. In that case the clock was set back,
     and new changes get different timestamps.
     """
-    grain = SURE_NS if time_ns % _SECOND_NS else _COARSE_NS
+    grain = TIMESTAMP_RESOLUTION_NS if time_ns % _SECOND_NS else _COARSE_NS
     return since_ns - grain < time_ns < since_ns + _DAY_NS
 
 
