@@ -46,7 +46,7 @@ from aeorsync.folder.download.placing import Placer
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Conflicted, Settled, Uploaded, ProblemReason
-from aeorsync.folder.model.local import NOWHERE, Agreed, Copy, Fingerprint, Found
+from aeorsync.folder.model.local import UNKNOWN_FINGERPRINT, Agreed, Copy, Fingerprint, Found
 from aeorsync.folder.model.remote import Loser, RemoteState
 from aeorsync.folder.model.steps import Download, EditCopy, Upload
 from aeorsync.folder.upload.large_files import send_file, tell_refused
@@ -264,7 +264,7 @@ class _Showing:
             closed=loser.closed,
         )
         # Store it first: after a crash, an unknown copy would count as a new file of the user.
-        announced = loser.copy(self._path, NOWHERE)
+        announced = loser.copy(self._path, UNKNOWN_FINGERPRINT)
         await bridge.run(self._work.ledger.add_copy, path, announced)
         if (placed := await self._place(Download(path, shown, None, None))) is not None:
             copy = loser.copy(self._path, placed.fingerprint)

@@ -28,7 +28,7 @@ import msgspec
 
 from aeorsync.folder.ledger.database import LedgerFile
 from aeorsync.folder.model.events import Side
-from aeorsync.folder.model.local import NOWHERE, Agreed
+from aeorsync.folder.model.local import UNKNOWN_FINGERPRINT, Agreed
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import Sent
 
@@ -212,7 +212,7 @@ class Tombstones:
         if not rows:
             return None
         _, version, base = rows[0][0].split(" ", 2)
-        return Agreed(NOWHERE, base=base, version=version)
+        return Agreed(UNKNOWN_FINGERPRINT, base=base, version=version)
 
     def is_recent(self, path: str, now_ns: int) -> bool:
         """Whether both sides have deleted a file at a path today or yesterday."""

@@ -110,7 +110,7 @@ def is_recent_timestamp(time_ns: int, since_ns: int) -> bool:
 
 
 FOLDER: Final = Fingerprint(Kind.DIRECTORY)
-NOWHERE: Final = Fingerprint(Kind.FILE)
+UNKNOWN_FINGERPRINT: Final = Fingerprint(Kind.FILE)
 """Placeholder fingerprint for a file that was never scanned. No file has this inode."""
 
 
@@ -213,7 +213,7 @@ class Copy(msgspec.Struct, frozen=True):
         version: Id of the version on the server.
         etag: ETag of just that version, with its quotes.
         content: Hash of the version's bytes, or target of a symlink.
-        fingerprint: How the file looked when it was written; `NOWHERE` when it is about to be.
+        fingerprint: How the file looked when it was written; `UNKNOWN_FINGERPRINT` when it is about to be.
     """
 
     path: str
@@ -225,7 +225,7 @@ class Copy(msgspec.Struct, frozen=True):
     @property
     def is_provisional(self) -> bool:
         """Whether the copy was recorded before being written, and may not exist yet."""
-        return self.fingerprint == NOWHERE
+        return self.fingerprint == UNKNOWN_FINGERPRINT
 
 
 class Found(msgspec.Struct, frozen=True):

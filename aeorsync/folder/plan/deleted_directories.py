@@ -84,7 +84,7 @@ def plan_remote(ledger: Ledger, selection: Selection, plan: Plan) -> None:
         if state is None or selection.takes(path, is_folder=remote.is_folder(state)):
             continue
         if state.kind == Kind.FILE and _is_remote_system_file(path, state.size, dropped):
-            was = state.to_synced_state(local.NOWHERE, None)
+            was = state.to_synced_state(local.UNKNOWN_FINGERPRINT, None)
             system_files.append(DeleteRemote(path, was, state.etag or state.base))
         else:
             others.append(path)

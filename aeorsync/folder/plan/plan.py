@@ -25,7 +25,7 @@ from aeorsync.core.reconcile import (
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.local import (
-    NOWHERE,
+    UNKNOWN_FINGERPRINT,
     Agreed,
     Copy,
     Fingerprint,
@@ -167,7 +167,7 @@ class Planner:
         """
         if self._policy.direction is not Direction.PULL:
             for loser in reported.losers:
-                self._give_up(path, loser, NOWHERE)
+                self._give_up(path, loser, UNKNOWN_FINGERPRINT)
         return replace(reported, losers=())
 
     def _give_up(self, path: str, loser: Loser, look: Fingerprint) -> None:
