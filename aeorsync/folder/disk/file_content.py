@@ -125,7 +125,7 @@ def read_wanted(
                     if name in left:
                         left.remove(name)
                         chunks.append(pack(name, fresh.chunks[name]))
-            elif places := [place for place in local.places(packed) if place.id in left]:
+            elif places := [place for place in local.chunk_ranges(packed) if place.id in left]:
                 try:
                     chunks += _read_places(held, source, places)
                 except AeorError as error:

@@ -22,7 +22,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.file_content import Holder, read_place
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.local import ChunkRange, name, places
+from aeorsync.folder.model.local import ChunkRange, name, chunk_ranges
 from aeorsync.folder.model.steps import Download
 from aeorsync.runtime import bridge
 from aeorsync.runtime.compression import apply_delta, decompress
@@ -57,10 +57,10 @@ def find_sources(ledger: Ledger, take: Download) -> ChunkLocations:
     """Return where chunks of a file may lie on the disk. Blocking."""
     found: ChunkLocations = {}
     if take.was is not None and take.here == take.was.fingerprint:
-        found = {place.id: ChunkLocation(take.path, place) for place in places(take.was.chunks)}
+        found = {place.id: ChunkLocation(take.path, place) for place in chunk_ranges(take.was.chunks)}
     if take.told.size >= MIN_TWIN:
         for path, agreed in ledger.by_content(take.told.content, limit=2):
-            for place in places(agreed.chunks):
+            for place in chunk_ranges(agreed.chunks):
                 found.setdefault(place.id, ChunkLocation(path, place))
     return found
 
@@ -125,7 +125,7 @@ def bases_of(take: Download, on_disk: Collection[bytes]) -> dict[bytes, tuple[by
     """Return the delta bases of a file's new chunks: old chunks here that are probably similar."""
     if take.was is None or not take.was.chunks or take.told.size < MIN_SIZE:
         return {}
-    old = [(place.id, place.size) for place in places(take.was.chunks)]
+    old = [(place.id, place.size) for place in chunk_ranges(take.was.chunks)]
     sizes = dict(old)
     names = chunk_ids(take.told.chunks)
     fresh = [name for name in names if name not in sizes]

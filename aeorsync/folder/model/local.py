@@ -145,7 +145,7 @@ def ids(chunks: bytes) -> list[bytes]:
     return [name for name, _ in REFERENCE.iter_unpack(chunks)]
 
 
-def places(chunks: bytes) -> Iterator[ChunkRange]:
+def chunk_ranges(chunks: bytes) -> Iterator[ChunkRange]:
     """Yield the chunks of a packed list, in file order."""
     start = 0
     for name, size in REFERENCE.iter_unpack(chunks):

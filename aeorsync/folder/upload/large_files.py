@@ -46,7 +46,7 @@ from aeorsync.folder.disk.file_content import (
 )
 from aeorsync.folder.disk.root import DiskError, disk_errors
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import REFERENCE, Agreed, ChunkRange, Content, places
+from aeorsync.folder.model.local import REFERENCE, Agreed, ChunkRange, Content, chunk_ranges
 from aeorsync.folder.model.steps import Upload
 from aeorsync.folder.scan.scan import is_untouched
 from aeorsync.folder.transfers import IN_FLIGHT
@@ -331,7 +331,7 @@ def tell_refused(work: PassContext, path: str, error: AeorError) -> None:
 
 
 def _places(give: Upload) -> Iterator[ChunkRange]:
-    return places(give.content.chunks if give.content else b"")
+    return chunk_ranges(give.content.chunks if give.content else b"")
 
 
 def _goes_on(one: Upload, other: Upload) -> bool:
