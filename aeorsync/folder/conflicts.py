@@ -440,7 +440,7 @@ async def _edit(context: PassContext, edit: EditCopy) -> None:
 def _file_again(path: str, winner: Agreed, *, has_modes: bool) -> CommitFile:
     return CommitFile(
         path=path,
-        chunks=[name.hex() for name in local.ids(winner.chunks)],
+        chunks=[name.hex() for name in local.chunk_ids(winner.chunks)],
         content_hash=winner.content.hex(),
         size=winner.fingerprint.size,
         base=winner.base,

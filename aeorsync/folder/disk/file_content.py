@@ -121,7 +121,7 @@ def read_wanted(
         for source in sources:
             packed = source.content.chunks if source.content else b""
             if source.path in fresh.data:
-                for name in local.ids(packed):
+                for name in local.chunk_ids(packed):
                     if name in left:
                         left.remove(name)
                         chunks.append(pack(name, fresh.chunks[name]))

@@ -140,7 +140,7 @@ def pack(references: Iterable[tuple[bytes, int]]) -> bytes:
     return b"".join(starmap(REFERENCE.pack, references))
 
 
-def ids(chunks: bytes) -> list[bytes]:
+def chunk_ids(chunks: bytes) -> list[bytes]:
     """Return the ids of the chunks of a packed list, in file order."""
     return [name for name, _ in REFERENCE.iter_unpack(chunks)]
 

@@ -49,7 +49,7 @@ async def removed_by_git(
         path.startswith(f"{top}.git/objects/") for path in deleted
     ):
         return set()
-    ids = local.ids(was.chunks)
+    ids = local.chunk_ids(was.chunks)
     chunks = {chunk.id: chunk for chunk in await fetch(work, ids)}
 
     def compare() -> set[str]:

@@ -63,7 +63,7 @@ from aeorsync.folder.model.events import (
     Uploaded,
     ProblemReason,
 )
-from aeorsync.folder.model.local import Content, folders_above, ids, ways
+from aeorsync.folder.model.local import Content, folders_above, chunk_ids, ways
 from aeorsync.folder.model.remote import RemoteState, Scope
 from aeorsync.folder.model.steps import DeleteRemote, Plan, Sent, Upload
 from aeorsync.folder.observe import interrupted, places
@@ -280,7 +280,7 @@ class _Push:
         if batch.size > UNASKED:
             wanted = await lacking(self._work, new)
         else:
-            wanted = {name for give in new if give.content for name in ids(give.content.chunks)}
+            wanted = {name for give in new if give.content for name in chunk_ids(give.content.chunks)}
         async with turn:
             chunks, spoiled = await bridge.run(read_wanted, self._work.root, files, wanted, fresh)
         if batch.size > UNASKED and any(give.was for give in files):
@@ -600,7 +600,7 @@ def commit_file(path: str, give: Upload, mode: int | None) -> CommitFile:
         raise StaleError(f"{path} has not been read")
     return CommitFile(
         path=path,
-        chunks=[name.hex() for name in ids(content.chunks)],
+        chunks=[name.hex() for name in chunk_ids(content.chunks)],
         content_type=give.media_type,
         content_hash=content.hash.hex(),
         size=content.size,

@@ -13,7 +13,7 @@ from aeorsync.core.chunks.delta_bases import find_replaced
 from aeorsync.core.chunks.signature import write_steps
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.download.chunks import MIN_TWIN
-from aeorsync.folder.model.local import REFERENCE, ids
+from aeorsync.folder.model.local import REFERENCE, chunk_ids
 from aeorsync.folder.model.steps import Upload
 from aeorsync.runtime import bridge
 from aeorsync.wire.deltas import MAX_DESCRIBED, Bases, Delta
@@ -68,8 +68,8 @@ def _unknown(work: PassContext, gives: Iterable[Upload]) -> set[bytes]:
             continue
         if was is None and content.size >= MIN_TWIN:
             was = next((twin for _, twin in work.ledger.by_content(content.hash, limit=1)), None)
-        own = ids(content.chunks)
-        names.update(own if was is None else set(own).difference(ids(was.chunks)))
+        own = chunk_ids(content.chunks)
+        names.update(own if was is None else set(own).difference(chunk_ids(was.chunks)))
     return names
 
 
