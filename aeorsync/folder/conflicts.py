@@ -46,7 +46,7 @@ from aeorsync.folder.download.placing import Placer
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Conflicted, Settled, Uploaded, ProblemReason
-from aeorsync.folder.model.local import UNKNOWN_FINGERPRINT, Agreed, Copy, Fingerprint, Found
+from aeorsync.folder.model.local import UNKNOWN_FINGERPRINT, SyncedState, Copy, Fingerprint, Found
 from aeorsync.folder.model.remote import Loser, RemoteState
 from aeorsync.folder.model.steps import Download, EditCopy, Upload
 from aeorsync.folder.upload.large_files import send_file, tell_refused
@@ -273,7 +273,7 @@ class _Showing:
         await bridge.run(self._work.ledger.drop_copy, path)
         return None
 
-    async def _place(self, download: Download) -> Agreed | None:
+    async def _place(self, download: Download) -> SyncedState | None:
         if download.told.kind == Kind.SYMLINK:
             return (await bridge.run(self._placer.make_links, [download])).get(download.path)
         return await fetch_file(self._work, self._placer, download)
@@ -437,7 +437,7 @@ async def _edit(context: PassContext, edit: EditCopy) -> None:
     await bridge.run(context.ledger.add_copy, found.path, copy)
 
 
-def _file_again(path: str, winner: Agreed, *, has_modes: bool) -> CommitFile:
+def _file_again(path: str, winner: SyncedState, *, has_modes: bool) -> CommitFile:
     return CommitFile(
         path=path,
         chunks=[name.hex() for name in local.chunk_ids(winner.chunks)],

@@ -12,7 +12,7 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Outcome, Phase, Problem, Progress, Report, ProblemReason
-from aeorsync.folder.model.local import Agreed
+from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.remote import Scope, Server, is_folder
 from aeorsync.folder.model.steps import Sent
 from aeorsync.folder.transfers import Line, Traffic
@@ -163,7 +163,7 @@ class PassContext(msgspec.Struct):
     recreated: set[str] = msgspec.field(default_factory=set)
     sent: dict[str, list[Sent]] = msgspec.field(default_factory=dict)
     recognised: set[str] = msgspec.field(default_factory=set)
-    placed: dict[str, Agreed] = msgspec.field(default_factory=dict)
+    placed: dict[str, SyncedState] = msgspec.field(default_factory=dict)
     unreported_edits: set[str] = msgspec.field(default_factory=set)
 
     @property
@@ -202,7 +202,7 @@ class PassContext(msgspec.Struct):
         for problem in problems:
             self.report_problem(problem.path, problem.why, problem.message)
 
-    def seen(self, synced: Agreed) -> Agreed:
+    def seen(self, synced: SyncedState) -> SyncedState:
         """Return the synced state, marked racy if the file changed just before the scan.
 
         The next scan reads a racy file again.
@@ -211,7 +211,7 @@ class PassContext(msgspec.Struct):
             return synced
         return replace(synced, is_racy=True)
 
-    def record_scanned(self, states: Mapping[str, Agreed | None]) -> None:
+    def record_scanned(self, states: Mapping[str, SyncedState | None]) -> None:
         """Record paths at which the scan found both sides equal. Blocking."""
         self.record_synced({path: one and self.seen(one) for path, one in states.items()})
 
@@ -241,7 +241,7 @@ class PassContext(msgspec.Struct):
                 journal.cursor = cursor
 
     def _expected_changes(
-        self, sent: Iterable[Sent], reply: CommitReply, states: Mapping[str, Agreed | None]
+        self, sent: Iterable[Sent], reply: CommitReply, states: Mapping[str, SyncedState | None]
     ) -> dict[str, ChangeKind]:
         """Return the changes of a commit that the server will report."""
         deleted = {self.scope.relative(one.path) for one in reply.deletes if one.version}
@@ -261,7 +261,7 @@ class PassContext(msgspec.Struct):
                     made[row.path] = ChangeKind.EDITED
         return made
 
-    def record_synced(self, states: Mapping[str, Agreed | None]) -> None:
+    def record_synced(self, states: Mapping[str, SyncedState | None]) -> None:
         """Record new synced states in one transaction. Blocking.
 
         The transaction becomes durable with the next durable one. If a power failure undoes it,
@@ -290,14 +290,14 @@ class PassContext(msgspec.Struct):
 
 def agreed_by(
     sent: Iterable[Sent], reply: CommitReply, scope: Scope, *, is_racy: bool
-) -> dict[str, Agreed | None]:
+) -> dict[str, SyncedState | None]:
     """Return the synced states after a commit. See `SentChange.to_synced_state`."""
     # If two versions were sent, the folder's own version is first or has another kind.
     files, links = (
         {scope.relative(one.path): one for one in reversed(some)}
         for some in (reply.files, reply.links)
     )
-    found: dict[str, Agreed | None] = {}
+    found: dict[str, SyncedState | None] = {}
     for row in sent:
         is_link = row.look is not None and row.look[0] == Kind.SYMLINK
         one = (links if is_link else files).get(row.path)

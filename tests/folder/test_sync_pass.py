@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from aeorsync.folder.disk import file_content
 from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.model.local import Agreed, Fingerprint
+from aeorsync.folder.model.local import SyncedState, Fingerprint
 from aeorsync.folder.model.steps import DeleteRemote, Plan, Upload
 from aeorsync.folder.sync_pass import read_moved
 
@@ -23,7 +23,7 @@ def test_only_a_look_that_is_sure_stands_for_the_content(
     (root.path / "file").write_bytes(NEW)
     look = Fingerprint.of((root.path / "file").stat())
     known = file_content.of(OLD)
-    was = replace(Agreed(look, 0, known.hash, known.chunks), **change)
+    was = replace(SyncedState(look, 0, known.hash, known.chunks), **change)
     give = Upload("file", look, None, "", "", None, is_unread=True)
     plan = Plan(give=[give], drop=[DeleteRemote("before", was, "")])
     read_moved(root, plan)

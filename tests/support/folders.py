@@ -11,7 +11,7 @@ from aeorsync.folder.disk.file_content import read_fresh
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Problem
-from aeorsync.folder.model.local import Agreed, Fingerprint, Found
+from aeorsync.folder.model.local import SyncedState, Fingerprint, Found
 from aeorsync.folder.scan.ignore import Ignore
 from aeorsync.folder.scan.scan import Scan
 from aeorsync.runtime.clock import SystemClock
@@ -76,7 +76,7 @@ class World:
                     continue
                 content = one.content.hash if one.content else one.target.encode()
                 chunks = one.content.chunks if one.content else b""
-                agreed = Agreed(
+                agreed = SyncedState(
                     one.fingerprint, one.mtime_ns, content, chunks, is_racy=one.is_racy
                 )
                 self.ledger.record([(path, agreed)])

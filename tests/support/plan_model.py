@@ -14,7 +14,7 @@ from itertools import count
 from aeorsync.core.reconcile import FOLDER, Policy, State
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.local import FOLDER as FOLDER_LOOK
-from aeorsync.folder.model.local import Agreed, Content, Fingerprint, Found
+from aeorsync.folder.model.local import SyncedState, Content, Fingerprint, Found
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.model.steps import DeleteLocal, DeleteRemote, Download, Plan, Upload
 from aeorsync.folder.plan.plan import UNTOLD, Planner
@@ -104,7 +104,7 @@ class Client:
     chance: random.Random
     policy: Policy = field(default_factory=Policy)
     tree: Tree = field(default_factory=dict)
-    agreed: dict[str, Agreed] = field(default_factory=dict)
+    agreed: dict[str, SyncedState] = field(default_factory=dict)
     clashes: set[str] = field(default_factory=set)
 
     def plan(self) -> Plan:
@@ -149,7 +149,7 @@ class Client:
         self.clashes.update((path, *above(path)))
 
     @staticmethod
-    def _found(path: str, agreed: Agreed | None, here: State | None) -> Found | None:
+    def _found(path: str, agreed: SyncedState | None, here: State | None) -> Found | None:
         if here is None:
             return None if agreed is None else Found(path, None, agreed, was_looked_up=True)
         fingerprint = look(here)
@@ -164,7 +164,7 @@ class Client:
         return Found(path, fingerprint, agreed, content, target)
 
     @staticmethod
-    def _is_known(agreed: Agreed | None, told: RemoteState | None) -> bool:
+    def _is_known(agreed: SyncedState | None, told: RemoteState | None) -> bool:
         if agreed is None or told is None:
             return agreed is None and told is None
         return (agreed.kind, agreed.version) == (told.kind, told.version)
@@ -206,7 +206,7 @@ class Client:
         self.tree[path] = state
         version = take.told.version
         self._agree(
-            path, Agreed(look(state), state.mtime_ns, state.content, b"", version, version)
+            path, SyncedState(look(state), state.mtime_ns, state.content, b"", version, version)
         )
 
     def _remove(self, removes: list[DeleteLocal]) -> None:
@@ -258,11 +258,11 @@ class Client:
         if self.server.put(give.path, state, give.base):
             version = self.server.versions.get(give.path, "")
             fields = (state.mtime_ns, state.content, b"", version, version)
-            self._agree(give.path, Agreed(look(state), *fields))
+            self._agree(give.path, SyncedState(look(state), *fields))
         else:
             self._is_stuck(give.path)
 
-    def _agree(self, path: str, agreed: Agreed | None) -> None:
+    def _agree(self, path: str, agreed: SyncedState | None) -> None:
         if agreed is None:
             self.agreed.pop(path, None)
         else:

@@ -1,7 +1,7 @@
 """Remembers which directory on the disk each agreed directory is.
 
 A directory's *id* is a hash of its inode number and birth time. It survives a rename, and a new
-directory under the same name has another one. The ledger stores it as `Agreed.mtime_ns`, which
+directory under the same name has another one. The ledger stores it as `SyncedState.mtime_ns`, which
 directories do not use otherwise, so it is forgotten with its row and released clients ignore it.
 
 The upper bits are those of the top folder. After the whole folder was copied or restored they
@@ -20,7 +20,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import Agreed
+from aeorsync.folder.model.local import SyncedState
 from aeorsync.runtime.disk.birth import birth_ns
 
 UNKNOWN: Final = 0
@@ -41,14 +41,14 @@ def is_comparable(one: int, other: int) -> bool:
     return UNKNOWN not in {one, other} and one >> _OWN_BITS == other >> _OWN_BITS
 
 
-def id_of(agreed: Agreed | None) -> int:
+def id_of(agreed: SyncedState | None) -> int:
     """Return the id that is stored for an agreed directory; `UNKNOWN` for anything else."""
     return agreed.mtime_ns if agreed is not None and agreed.kind is Kind.DIRECTORY else UNKNOWN
 
 
 def with_ids(
-    root: SafeRoot, ledger: Ledger, settled: Mapping[str, Agreed | None]
-) -> Iterable[tuple[str, Agreed]]:
+    root: SafeRoot, ledger: Ledger, settled: Mapping[str, SyncedState | None]
+) -> Iterable[tuple[str, SyncedState]]:
     """Return the rows to record for newly agreed states, each directory with its id.
 
     A stored id stays: if the directory on the disk is another one, the server has yet to hear it.

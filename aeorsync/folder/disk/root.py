@@ -258,7 +258,7 @@ class SafeRoot:
         found = self._stat(path)
         return found.st_size if found and stat.S_ISREG(found.st_mode) else None
 
-    def confirm_permissions(self, path: str, agreed: local.Agreed) -> local.Agreed:
+    def confirm_permissions(self, path: str, agreed: local.SyncedState) -> local.SyncedState:
         """Return an agreed state with its permissions as they are recorded for the disk's copy."""
         if agreed.permissions is None:
             return agreed

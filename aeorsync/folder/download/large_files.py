@@ -34,7 +34,7 @@ from aeorsync.folder.download.chunks import (
 from aeorsync.folder.download.placing import Folders, NoFolderError, Placer, finish
 from aeorsync.folder.ledger.ledger import Part
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import Agreed
+from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.remote import decode
 from aeorsync.folder.model.steps import Download
 from aeorsync.folder.observe import interrupted
@@ -152,7 +152,7 @@ class _Download:
         """Check that the file is what the server says, and make it durable."""
         await bridge.run(self._check)
 
-    def place(self, placer: Placer, take: Download) -> Agreed:
+    def place(self, placer: Placer, take: Download) -> SyncedState:
         """Put the file in its place. Blocking.
 
         ``take`` is the state that the path shall have; its content is that of this file.
@@ -278,7 +278,7 @@ class LargeDownload(_Download):
         return shown is not None and shown.content == self.take.told.content
 
 
-async def fetch_file(work: PassContext, placer: Placer, take: Download) -> Agreed | None:
+async def fetch_file(work: PassContext, placer: Placer, take: Download) -> SyncedState | None:
     """Download a file of any size within a pass, and put it in its place; None if that failed."""
     # A partial file at this path would be that of a transfer beside the passes.
     download = _Download(work, take)

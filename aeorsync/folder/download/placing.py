@@ -38,7 +38,7 @@ from aeorsync.folder.download.chunks import ChunkLocations, ChunkSources, Damage
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import Agreed, Content, Fingerprint
+from aeorsync.folder.model.local import SyncedState, Content, Fingerprint
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import DeleteLocal, Download, Plan
 from aeorsync.runtime.clock import WallClock
@@ -73,7 +73,7 @@ class Step(Protocol):
 
 
 S = TypeVar("S", bound=Step)
-Settled: TypeAlias = dict[str, Agreed | None]
+Settled: TypeAlias = dict[str, SyncedState | None]
 """What is agreed now, by path; None for nothing."""
 
 
@@ -190,7 +190,7 @@ class Placer:
                 self._require_content(folder, take.path, take.here, take.local_content)
                 folder.remove(name, take.here)
             folder.make_folder(name, take.told.closed)
-            return {take.path: Agreed(local.FOLDER, permissions=take.told.permissions(take.was))}
+            return {take.path: SyncedState(local.FOLDER, permissions=take.told.permissions(take.was))}
 
         return self._each(takes, make)
 
@@ -270,7 +270,7 @@ class Placer:
 
         return self._each([*leaves, *inner], remove)
 
-    def place(self, folder: Directory, take: Download, file: Staged, chunks: bytes) -> Agreed:
+    def place(self, folder: Directory, take: Download, file: Staged, chunks: bytes) -> SyncedState:
         """Put a complete file in its place; the caller makes its name durable."""
         here = folder.place(file, local.name(take.path), self._make_room(folder, take))
         return self._agreed(here, take, chunks)
@@ -321,7 +321,7 @@ class Placer:
 
     def _touch(
         self, folder: Directory, take: Download, here: Fingerprint, chunks: bytes, *, syncs: bool
-    ) -> Agreed:
+    ) -> SyncedState:
         told, name = take.told, local.name(take.path)
         closed = told.closed if self._work.root.has_modes else 0
         here = folder.touch(
@@ -346,13 +346,13 @@ class Placer:
             self._work.ledger.doubt([path])
             raise ChangedError(f"{local.printable(path)} was edited meanwhile; it is kept")
 
-    def _agreed(self, here: Fingerprint, take: Download, chunks: bytes) -> Agreed:
+    def _agreed(self, here: Fingerprint, take: Download, chunks: bytes) -> SyncedState:
         """Return the agreed state of an entry that was just put in its place."""
         # A program that writes to the file changes its mtime. So the file is racy only when the
         # mtime is too recent; the ctime, which the placing itself changed, does not count.
         is_racy = local.is_recent_timestamp(here.mtime_ns, self._clock.now_ns())
         told, permissions = take.told, take.told.permissions(take.was)
-        return Agreed(
+        return SyncedState(
             here,
             told.mtime_ns,
             told.content,

@@ -28,7 +28,7 @@ import msgspec
 
 from aeorsync.folder.ledger.database import LedgerFile
 from aeorsync.folder.model.events import Side
-from aeorsync.folder.model.local import UNKNOWN_FINGERPRINT, Agreed
+from aeorsync.folder.model.local import UNKNOWN_FINGERPRINT, SyncedState
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import Sent
 
@@ -206,13 +206,13 @@ class Tombstones:
         text = "SELECT 1 FROM notes WHERE name >= ? AND name < ? LIMIT 1"
         return bool(self._file.select(text, _ALL_GONE))
 
-    def get(self, path: str) -> Agreed | None:
+    def get(self, path: str) -> SyncedState | None:
         """Return the version and ETag that were deleted at a path; None if it has no tombstone."""
         rows = self._file.select("SELECT value FROM notes WHERE name = ?", (_GONE + path,))
         if not rows:
             return None
         _, version, base = rows[0][0].split(" ", 2)
-        return Agreed(UNKNOWN_FINGERPRINT, base=base, version=version)
+        return SyncedState(UNKNOWN_FINGERPRINT, base=base, version=version)
 
     def is_recent(self, path: str, now_ns: int) -> bool:
         """Whether both sides have deleted a file at a path today or yesterday."""
@@ -223,7 +223,7 @@ class Tombstones:
         """Whether both sides have deleted a folder at a path."""
         return self.get(f"{path}/") is not None
 
-    def add(self, gone: Iterable[tuple[str, Agreed]], now_ns: int) -> None:
+    def add(self, gone: Iterable[tuple[str, SyncedState]], now_ns: int) -> None:
         """Write tombstones for paths with what was agreed there; once a day, delete old ones."""
         day = now_ns // _DAY_NS
         rows = [
@@ -372,7 +372,7 @@ class Journal:
         """Places that are not the folder's own, and what they are (`observe.places`)."""
         self.elsewhere = Notes(texts, "elsewhere", FLAG)
         """Paths that have a stand-in, or are in a folder that has one (`observe.stand_ins`)."""
-        self.hidden = Notes(texts, "hidden", as_json(Agreed))
+        self.hidden = Notes(texts, "hidden", as_json(SyncedState))
         """What was agreed about paths that this user may not see any more (`observe.unseen`)."""
         self.forged = Notes(texts, "forged", _HELD)
         """Paths of a private folder that were changed without its key; whether they are released

@@ -6,7 +6,7 @@ transaction, so a crash leaves the state before or after it, and a pass can be r
     table      one row                                   written by
     -----      -------                                   ----------
     folders    a folder that something was agreed in     `record`; ``seen`` by the scan
-    entries    a path: `Agreed`                          `record`, `forget`
+    entries    a path: `SyncedState`                          `record`, `forget`
     permissions  who may read an entry                   `record`
     copies     a conflict copy beside a path: `Copy`     `add_copy`, `drop_copy`
     pending    a change of the server, not yet applied   `postpone`, `clear_pending`
@@ -37,7 +37,7 @@ from aeorsync.folder.ledger.database import LedgerFile
 from aeorsync.folder.ledger.journal import Journal
 from aeorsync.folder.ledger.recent import RecentChanges
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import FOLDER, Agreed, Copy, Fingerprint
+from aeorsync.folder.model.local import FOLDER, SyncedState, Copy, Fingerprint
 from aeorsync.folder.model.permissions import Permissions
 
 _REMEMBERED: Final = 4096
@@ -82,7 +82,7 @@ class Ledger(LedgerFile):
 
     # What was agreed.
 
-    def record(self, agreed: Iterable[tuple[str, Agreed]]) -> None:
+    def record(self, agreed: Iterable[tuple[str, SyncedState]]) -> None:
         """Store what both sides have at some paths."""
         with self.transaction():
             parent, folder = "", -1
@@ -98,7 +98,7 @@ class Ledger(LedgerFile):
             self.write(text, rows)
             self.write(_ADD_PERMISSIONS, bits)
 
-    def add_permissions(self, path: str, agreed: Agreed) -> None:
+    def add_permissions(self, path: str, agreed: SyncedState) -> None:
         """Store only the permissions of an entry, which a running scan may be refreshing."""
         if agreed.permissions is not None:
             row = (*self._place(path), agreed.permissions.shared, agreed.permissions.local)
@@ -146,10 +146,10 @@ class Ledger(LedgerFile):
         """Forget the ETags of all agreed versions, which no server can read any more."""
         self.write("UPDATE entries SET base = ''", [()])
 
-    def agreed(self, path: str) -> Agreed | None:
+    def agreed(self, path: str) -> SyncedState | None:
         """Return what was agreed about a path."""
         if not path:
-            return Agreed(FOLDER)
+            return SyncedState(FOLDER)
         text = f"SELECT {_ENTRIES} WHERE folder = ? AND name = ?"
         rows = self.select(text, self._place(path))
         return _to_agreed(rows[0][1:]) if rows else None
@@ -165,13 +165,13 @@ class Ledger(LedgerFile):
         text = "SELECT 1 FROM entries WHERE folder = ? LIMIT 1"
         return bool(self.select(text, (self._folder(folder),)))
 
-    def below(self, folder: str = "") -> Iterator[tuple[str, Agreed]]:
+    def below(self, folder: str = "") -> Iterator[tuple[str, SyncedState]]:
         """Yield what was agreed below a folder, folder by folder; each before what is in it."""
         for number, path in self._subtree(folder):
             rows = self.select(f"SELECT {_ENTRIES} WHERE folder = ? ORDER BY name", (number,))
             yield from [(local.join(path, row[1]), _to_agreed(row[1:])) for row in rows]
 
-    def by_content(self, content: bytes, limit: int = -1) -> list[tuple[str, Agreed]]:
+    def by_content(self, content: bytes, limit: int = -1) -> list[tuple[str, SyncedState]]:
         """Return the files whose agreed content has this hash, or ``limit`` of them."""
         rows = self.select(
             f"SELECT path, {_ENTRIES} JOIN folders ON id = folder"
@@ -363,7 +363,7 @@ class Ledger(LedgerFile):
         )
 
 
-def _columns(entry: Agreed) -> tuple[object, ...]:
+def _columns(entry: SyncedState) -> tuple[object, ...]:
     """Return the columns of a path, after folder and name."""
     kind, size, disk_mtime, ctime, inode, executable = entry.fingerprint
     # SQLite takes plain numbers at once, and asks about members of an enum and booleans.
@@ -371,11 +371,11 @@ def _columns(entry: Agreed) -> tuple[object, ...]:
     return *look, entry.mtime_ns, entry.content, entry.base, entry.version, entry.chunks
 
 
-def _to_agreed(row: tuple[Any, ...]) -> Agreed:
+def _to_agreed(row: tuple[Any, ...]) -> SyncedState:
     """Return the agreed state in the columns of a path, from its name on."""
     _, *print_, racy, mtime, content, base, version, chunks, shared, on_disk = row
     look, bits = _to_fingerprint(*print_), None if shared is None else Permissions(shared, on_disk)
-    return Agreed(look, mtime, content, chunks, base, version, bool(racy), bits)
+    return SyncedState(look, mtime, content, chunks, base, version, bool(racy), bits)
 
 
 def _to_copies(rows: Iterable[tuple[Any, ...]]) -> dict[str, Copy]:

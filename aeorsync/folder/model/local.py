@@ -160,7 +160,7 @@ def state(kind: int, content: bytes, mtime_ns: int, *, executable: bool) -> Stat
     return State(Kind.SYMLINK, content) if kind == Kind.SYMLINK else FOLDER_STATE
 
 
-class Agreed(msgspec.Struct, frozen=True):
+class SyncedState(msgspec.Struct, frozen=True):
     """The state of a path when it was last in sync on both sides.
 
     Attributes:
@@ -244,7 +244,7 @@ class Found(msgspec.Struct, frozen=True):
 
     path: str
     fingerprint: Fingerprint | None
-    was: Agreed | None = None
+    was: SyncedState | None = None
     content: Content | None = None
     target: str = ""
     copy: Copy | None = None

@@ -24,7 +24,7 @@ from aeorsync.core.reconcile import State
 from aeorsync.core.versions import MAX_SIZE, Kind
 from aeorsync.errors import BadRequestError
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import Agreed, Content, Copy, Fingerprint
+from aeorsync.folder.model.local import SyncedState, Content, Copy, Fingerprint
 from aeorsync.folder.model.permissions import Permissions, after_download
 from aeorsync.wire import sync
 from aeorsync.wire.blobs import CommitReply, CommitRequest, ConfigReply
@@ -174,13 +174,13 @@ class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
         """The state that `core.reconcile` compares."""
         return local.state(self.kind, self.content, self.mtime_ns, executable=self.executable)
 
-    def to_synced_state(self, fingerprint: Fingerprint, content: Content | None) -> Agreed:
+    def to_synced_state(self, fingerprint: Fingerprint, content: Content | None) -> SyncedState:
         """Return the synced state, given the local fingerprint and the content if it was read."""
         chunks = b"" if content is None else content.chunks
-        agreed = Agreed(fingerprint, self.mtime_ns, self.content, chunks, self.base, self.version)
+        agreed = SyncedState(fingerprint, self.mtime_ns, self.content, chunks, self.base, self.version)
         return replace(agreed, permissions=self.permissions(None))
 
-    def permissions(self, synced: Agreed | None) -> Permissions | None:
+    def permissions(self, synced: SyncedState | None) -> Permissions | None:
         """Return the synced permissions once this replaces ``synced``. None for a symlink."""
         if self.kind == Kind.SYMLINK:
             return None
@@ -265,7 +265,7 @@ def read_page(page: sync.DiffReply, scope: Scope) -> dict[str, RemoteState | Non
     return found
 
 
-def is_folder(entry: RemoteState | Agreed | Fingerprint | None) -> bool:
+def is_folder(entry: RemoteState | SyncedState | Fingerprint | None) -> bool:
     """Whether there is an entry, and it is a folder."""
     return entry is not None and entry.kind == Kind.DIRECTORY
 

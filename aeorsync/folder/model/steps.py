@@ -11,7 +11,7 @@ import msgspec
 from aeorsync.core.modes import closed_by
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.events import Problem
-from aeorsync.folder.model.local import Agreed, Content, Copy, Fingerprint, Found, ways
+from aeorsync.folder.model.local import SyncedState, Content, Copy, Fingerprint, Found, ways
 from aeorsync.folder.model.permissions import Permissions, after_upload, opened_bits
 from aeorsync.folder.model.remote import Loser, RemoteState
 
@@ -28,7 +28,7 @@ class Download(NamedTuple):
     path: str
     told: RemoteState
     here: Fingerprint | None
-    was: Agreed | None
+    was: SyncedState | None
     local_content: Content | None = None
 
     @property
@@ -66,7 +66,7 @@ class Upload(NamedTuple):
     content: Content | None
     target: str
     base: str | None
-    was: Agreed | None
+    was: SyncedState | None
     is_conflict: bool = False
     is_unread: bool = False
     fails_on_conflict: bool = False
@@ -76,7 +76,7 @@ class Upload(NamedTuple):
     permissions: Permissions | None = None
 
     def with_mode(
-        self, mode: int | None, source: Agreed | None = None, *, is_replaced: bool = False
+        self, mode: int | None, source: SyncedState | None = None, *, is_replaced: bool = False
     ) -> "Upload":
         """Return this step with permissions derived from the local mode, if the disk has modes.
 
@@ -126,7 +126,7 @@ class DeleteRemote(NamedTuple):
     """
 
     path: str
-    was: Agreed
+    was: SyncedState
     base: str
     is_confirmed: bool = False
 
@@ -155,7 +155,7 @@ class Sent(msgspec.Struct, frozen=True, array_like=True):
     is_new: bool = False
     permissions: Permissions | None = None
 
-    def to_synced_state(self, base: str, version: str, *, is_racy: bool = True) -> Agreed | None:
+    def to_synced_state(self, base: str, version: str, *, is_racy: bool = True) -> SyncedState | None:
         """Return the synced state with the server's ETag and version, or None for a deletion.
 
         With ``is_racy`` the file may have changed since, so the next scan reads it again.
@@ -163,7 +163,7 @@ class Sent(msgspec.Struct, frozen=True, array_like=True):
         if self.look is None:
             return None
         fingerprint = Fingerprint(Kind(self.look[0]), *self.look[1:])
-        return Agreed(
+        return SyncedState(
             fingerprint,
             self.mtime_ns,
             self.content,
@@ -197,7 +197,7 @@ class Plan(msgspec.Struct):
     give: list[Upload] = msgspec.field(default_factory=list)
     local_deletes: list[DeleteLocal] = msgspec.field(default_factory=list)
     drop: list[DeleteRemote] = msgspec.field(default_factory=list)
-    state_updates: dict[str, Agreed | None] = msgspec.field(default_factory=dict)
+    state_updates: dict[str, SyncedState | None] = msgspec.field(default_factory=dict)
     conflict_updates: dict[str, RemoteState | None] = msgspec.field(default_factory=dict)
     copy_edits: list[EditCopy] = msgspec.field(default_factory=list)
     problems: list[Problem] = msgspec.field(default_factory=list)
@@ -216,10 +216,10 @@ class Plan(msgspec.Struct):
                 found[upload.path] = sources.pop()
         return found
 
-    def move_sources(self, moves: Mapping[str, DeleteRemote]) -> dict[str, Agreed]:
+    def move_sources(self, moves: Mapping[str, DeleteRemote]) -> dict[str, SyncedState]:
         """Return the synced states of moved files and their directories, by new path."""
         dropped = {delete.path: delete.was for delete in self.drop} if moves else {}
-        sources: dict[str, Agreed] = {}
+        sources: dict[str, SyncedState] = {}
         for path, delete in moves.items():
             for new, old in zip(ways(path), ways(delete.path), strict=False):
                 if new in sources or old not in dropped:

@@ -45,7 +45,7 @@ from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import remote
 from aeorsync.folder.model.events import Phase, Progress
-from aeorsync.folder.model.local import Agreed
+from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.remote import RemoteState, Scope, Server
 from aeorsync.folder.observe import interrupted
 from aeorsync.folder.observe.former_etags import FormerETags
@@ -228,14 +228,14 @@ class Observer:
             self._journal.remote_gone = True
 
     def _learn_permissions(
-        self, path: str, agreed: Agreed | None, state: RemoteState | None
+        self, path: str, agreed: SyncedState | None, state: RemoteState | None
     ) -> None:
         """Record the permissions of an entry that an older client has synced."""
         if agreed and state and agreed.permissions is None and path not in self._work.placed:
             known = replace(agreed, permissions=state.permissions(None))
             self._ledger.add_permissions(path, self._work.root.confirm_permissions(path, known))
 
-    def _is_reborn(self, path: str, agreed: Agreed, state: RemoteState) -> bool:
+    def _is_reborn(self, path: str, agreed: SyncedState, state: RemoteState) -> bool:
         """Whether a path exists again on the server after both sides had lost it.
 
         An earlier run may have deleted the file here, and been killed before it recorded that. The
@@ -247,7 +247,7 @@ class Observer:
             return False
         return self._ledger.change_of(path) == b"" and self._work.root.look(path) is None
 
-    def _is_known(self, path: str, agreed: Agreed | None, state: RemoteState | None) -> bool:
+    def _is_known(self, path: str, agreed: SyncedState | None, state: RemoteState | None) -> bool:
         """Whether nothing has changed: often the server reports our own commits."""
         if path in self._conflicted:
             return False

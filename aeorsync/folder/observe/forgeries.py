@@ -27,7 +27,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Noted, ProblemReason
-from aeorsync.folder.model.local import FOLDER, UNKNOWN_FINGERPRINT, Agreed
+from aeorsync.folder.model.local import FOLDER, UNKNOWN_FINGERPRINT, SyncedState
 from aeorsync.folder.model.remote import RemoteState, is_folder
 from aeorsync.folder.observe.unseen import SeenAnswer
 from aeorsync.runtime import bridge
@@ -206,7 +206,7 @@ def _take_releases(
             text = bare(state.base) if state else ""
             base = str(Marked(text, history))
             look = FOLDER if is_folder(state) else UNKNOWN_FINGERPRINT
-            ledger.record([(path, Agreed(look, content=_UNLIKE_ALL, base=base, is_racy=True))])
+            ledger.record([(path, SyncedState(look, content=_UNLIKE_ALL, base=base, is_racy=True))])
             ledger.clear_pending([path])
     return released
 

@@ -40,7 +40,7 @@ from aeorsync.folder.disk.names import is_misnamed
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.local import Agreed, Fingerprint
+from aeorsync.folder.model.local import SyncedState, Fingerprint
 from aeorsync.folder.model.remote import Loser, RemoteState
 from aeorsync.folder.model.steps import Download, Sent
 from aeorsync.runtime import bridge, randomness
@@ -102,7 +102,7 @@ def note_placing(ledger: Ledger, takes: Iterable[Download]) -> None:
     ledger.journal.placing.update(dict.fromkeys(paths, True))
 
 
-def find_placed(work: PassContext) -> dict[str, Agreed]:
+def find_placed(work: PassContext) -> dict[str, SyncedState]:
     """Return the state of files that an earlier run downloaded and did not record. Blocking.
 
     These are paths where a change of the server waits, and the disk has exactly that. They are to
@@ -113,7 +113,7 @@ def find_placed(work: PassContext) -> dict[str, Agreed]:
     looks = {path: _placed(work.root, path, state) for path, state in states.items()}
     files = {path: look for path, look in looks.items() if look and look.kind is Kind.FILE}
     contents = read_fresh(work.root, files, keeps=False).contents
-    found: dict[str, Agreed] = {}
+    found: dict[str, SyncedState] = {}
     for path, look in looks.items():
         content, state = contents.get(path), states[path]
         is_link = look is not None and look.kind is Kind.SYMLINK
@@ -133,7 +133,7 @@ def _untaken(ledger: Ledger) -> Iterator[tuple[str, RemoteState]]:
             yield path, state
 
 
-def _is_chmod(was: Agreed, state: RemoteState) -> bool:
+def _is_chmod(was: SyncedState, state: RemoteState) -> bool:
     """Whether a version has the agreed content, with permissions that the disk may lack."""
     before, after = was.permissions, state.permissions(was)
     return bool(

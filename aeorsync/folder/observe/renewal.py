@@ -51,7 +51,7 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import Agreed, Content, Found
+from aeorsync.folder.model.local import SyncedState, Content, Found
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteState, Scope
 from aeorsync.runtime import bridge, randomness
@@ -288,10 +288,10 @@ async def _past(
     return found
 
 
-def as_agreed(found: Found, content: Content) -> Agreed:
+def as_agreed(found: Found, content: Content) -> SyncedState:
     """Return the agreed state of a file whose version is not known."""
     assert found.fingerprint is not None, "it was found"  # noqa: S101
-    return Agreed(
+    return SyncedState(
         found.fingerprint, found.mtime_ns, content.hash, content.chunks, is_racy=found.is_racy
     )
 

@@ -39,7 +39,7 @@ from aeorsync.folder.disk import file_content
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import FOLDER, Agreed, Fingerprint, Found
+from aeorsync.folder.model.local import FOLDER, SyncedState, Fingerprint, Found
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.model.steps import Plan, Upload
 from aeorsync.folder.scan.same_file import is_same_file
@@ -70,7 +70,7 @@ class SeenAnswer(msgspec.Struct, frozen=True):
     stands: frozenset[str] = frozenset()
     unseen: frozenset[str] = frozenset()
     late: frozenset[str] = frozenset()
-    ended: Mapping[str, Agreed] = {}
+    ended: Mapping[str, SyncedState] = {}
     hidden: frozenset[str] = frozenset()
     confirmed: frozenset[str] = frozenset()
 
@@ -114,7 +114,7 @@ async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> Seen
     ended = {path: one for path, one in ended.items() if path in unheard}
     emptied = _emptied(rows, ended)
     emptied |= {path for path in bare if not emptied.isdisjoint(local.ways(path))}
-    ended |= dict.fromkeys(emptied, Agreed(FOLDER))
+    ended |= dict.fromkeys(emptied, SyncedState(FOLDER))
     late |= {path for path in emptied if any(local.is_inside(one, path) for one in late)}
     unseen = (unheard | emptied) - late
     return SeenAnswer(
@@ -162,7 +162,7 @@ def _deleted_folders(
 
 def _held(
     work: PassContext, rows: Mapping[str, bytes]
-) -> tuple[dict[str, Held], dict[str, Agreed]]:
+) -> tuple[dict[str, Held], dict[str, SyncedState]]:
     """Return the versions that the changes would cost, and the deleted ones they bring back."""
     held, ended = {}, {}
     tombstones = work.ledger.journal.tombstones
@@ -181,7 +181,7 @@ def _held(
     return {path: one for path, one in held.items() if path not in shown - ended.keys()}, ended
 
 
-def _is_asked(agreed: Agreed, row: bytes) -> bool:
+def _is_asked(agreed: SyncedState, row: bytes) -> bool:
     """Whether to ask about an agreed state; about a folder, only if the server has deleted it."""
     if agreed.kind is Kind.DIRECTORY:
         return not row
@@ -192,7 +192,7 @@ def _has(shown: RemoteState | None, version: str) -> bool:
     return shown is not None and version in {shown.version, *(x.version for x in shown.losers)}
 
 
-def as_found(work: PassContext, path: str, agreed: Agreed, answer: SeenAnswer) -> Found | None:
+def as_found(work: PassContext, path: str, agreed: SyncedState, answer: SeenAnswer) -> Found | None:
     """Read an entry again that is as agreed, so that it can be sent. Blocking.
 
     Returns None if it is changing now; the next pass looks at it again.
@@ -235,7 +235,7 @@ async def look_at_hidden(work: PassContext) -> None:
         await bridge.run(_take_back, work, seen)
 
 
-def _take_back(work: PassContext, seen: Mapping[str, Agreed]) -> None:
+def _take_back(work: PassContext, seen: Mapping[str, SyncedState]) -> None:
     """Agree as before on what is still here, and have the server list everything."""
     there = []
     for path, was in seen.items():

@@ -17,7 +17,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.root import DiskError
 from aeorsync.folder.download.chunks import fetch, unpack
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import Agreed
+from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.steps import Plan
 from aeorsync.runtime import bridge
 from aeorsync.wire.limits import MIB
@@ -33,14 +33,14 @@ _HAS_MORE_FLAGS: Final = 0x4000
 _NAME_LENGTH: Final = 0xFFF
 
 
-def changed_indexes(plan: Plan) -> dict[str, Agreed]:
+def changed_indexes(plan: Plan) -> dict[str, SyncedState]:
     """Return the agreed state of each git index that a plan uploads."""
     edits = (give for give in plan.give if f"/{give.path}".endswith(f"/{_INDEX}"))
     return {give.path: give.was for give in edits if give.was is not None}
 
 
 async def removed_by_git(
-    work: PassContext, index: str, was: Agreed, deleted: Collection[str]
+    work: PassContext, index: str, was: SyncedState, deleted: Collection[str]
 ) -> set[str]:
     """Return those of the locally deleted files that git has dropped from an index."""
     top = index.removesuffix(_INDEX)

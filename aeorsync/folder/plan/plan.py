@@ -26,7 +26,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.local import (
     UNKNOWN_FINGERPRINT,
-    Agreed,
+    SyncedState,
     Copy,
     Fingerprint,
     Found,
@@ -94,7 +94,7 @@ class Planner:
     def add(
         self,
         path: str,
-        agreed: Agreed | None,
+        agreed: SyncedState | None,
         found: Found | None,
         reported: RemoteState | _Untold | None = UNTOLD,
         *,
@@ -145,7 +145,7 @@ class Planner:
         return (path, reported.version) in self._deleted
 
     def _without_deleted(
-        self, path: str, agreed: Agreed | None, found: Found | None, reported: RemoteState
+        self, path: str, agreed: SyncedState | None, found: Found | None, reported: RemoteState
     ) -> RemoteState:
         """Return the server's state without the version deleted here, and give that one up.
 
@@ -220,7 +220,7 @@ class Planner:
                 plan.problems.append(Problem(path, *_TEXTS[decision.reason]))
 
 
-def _was_deleted(agreed: Agreed | None, found: Found | None, reported: RemoteState | None) -> bool:
+def _was_deleted(agreed: SyncedState | None, found: Found | None, reported: RemoteState | None) -> bool:
     """Whether the user has deleted just what the server has."""
     versions = {one.version for one in (agreed, reported) if one and one.version}
     was_asked_for = found is not None and found.was_looked_up
@@ -233,7 +233,7 @@ def _was_deleted(agreed: Agreed | None, found: Found | None, reported: RemoteSta
 class _Facts(NamedTuple):
     """What is known about a path; see `Planner.add`. ``reported`` is also None if untold."""
 
-    agreed: Agreed | None
+    agreed: SyncedState | None
     found: Found | None
     reported: RemoteState | None
 
@@ -249,7 +249,7 @@ class _Facts(NamedTuple):
         assert fingerprint is not None, "the plan wants to read what is not there"  # noqa: S101
         return fingerprint
 
-    def settled(self) -> Agreed | None:
+    def settled(self) -> SyncedState | None:
         """Return what both sides have, given that both are equal.
 
         The agreed state stays as it is when the server reported nothing.

@@ -37,7 +37,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import PlannedAction, Noted, Planned, ProblemReason
-from aeorsync.folder.model.local import FOLDER, Agreed, Found
+from aeorsync.folder.model.local import FOLDER, SyncedState, Found
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.observe.renewal import as_agreed, read_contents
@@ -375,7 +375,7 @@ def _is_leaf(found: Found | None) -> bool:
     return found is not None and found.fingerprint is not None and not is_folder(found.fingerprint)
 
 
-def _agreed(found: Found) -> Agreed:
+def _agreed(found: Found) -> SyncedState:
     if found.content is not None:
         return as_agreed(found, found.content)
-    return Agreed(found.fingerprint or FOLDER, found.mtime_ns, found.target.encode())
+    return SyncedState(found.fingerprint or FOLDER, found.mtime_ns, found.target.encode())

@@ -46,7 +46,7 @@ from aeorsync.folder.disk.root import SafeRoot, disk_errors
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, ProblemReason
-from aeorsync.folder.model.local import FOLDER, Agreed, Copy, Fingerprint, Found
+from aeorsync.folder.model.local import FOLDER, SyncedState, Copy, Fingerprint, Found
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME, Ignore
 from aeorsync.folder.scan.listing import GONE, Listing, Look
@@ -144,7 +144,7 @@ class Scan:
         self._root.check()
         self._flush()
 
-    def has_new_mode(self, was: Agreed | None, mode: int) -> bool:
+    def has_new_mode(self, was: SyncedState | None, mode: int) -> bool:
         """Whether the read permissions of a file, which has ``mode`` now, were changed."""
         permissions = was.permissions if was else None
         return permissions is not None and permissions.is_changed(mode) and self._root.has_modes
@@ -437,7 +437,7 @@ class Comparison:
                 self._leave(name, ProblemReason.CHANGING, "is changing; the next scan sees to it")
 
     def _read(
-        self, path: str, mode: int, fingerprint: Fingerprint, was: Agreed | None, copy: Copy | None
+        self, path: str, mode: int, fingerprint: Fingerprint, was: SyncedState | None, copy: Copy | None
     ) -> Found | None:
         """Read what may have changed, and return it if it did."""
         name, is_link = local.name(path), fingerprint.kind is Kind.SYMLINK
@@ -476,7 +476,7 @@ class Comparison:
             return None
         return found
 
-    def _may_wait(self, name: str, was: Agreed | None, now: Fingerprint) -> bool:
+    def _may_wait(self, name: str, was: SyncedState | None, now: Fingerprint) -> bool:
         """Whether the upload may read a file: it certainly changed, or it is large."""
         is_alike = was is not None and (was.kind, was.fingerprint.size) == (now.kind, now.size)
         if is_alike and now.size <= transfers.MOST:
@@ -593,7 +593,7 @@ class Comparison:
         else:
             self._ledger.forget([path])
 
-    def _missing(self, path: str, was: Agreed | None) -> Found:
+    def _missing(self, path: str, was: SyncedState | None) -> Found:
         return self._found(Found(path, None, was, was_looked_up=True))
 
     def _found(self, found: Found) -> Found:
@@ -619,7 +619,7 @@ def _is_as(row: Row, look: Look) -> bool:
     return stat.S_ISLNK(mode) and bool(row[0] == Kind.SYMLINK)
 
 
-def is_untouched(agreed: Agreed, now: Fingerprint) -> bool:
+def is_untouched(agreed: SyncedState, now: Fingerprint) -> bool:
     """Whether kind, mtime and executable bit are as agreed, given equal content."""
     was = agreed.fingerprint
     return (was.kind, was.mtime_ns, was.executable) == (now.kind, now.mtime_ns, now.executable)

@@ -46,7 +46,7 @@ from aeorsync.folder.disk.file_content import (
 )
 from aeorsync.folder.disk.root import DiskError, disk_errors
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import REFERENCE, Agreed, ChunkRange, Content, chunk_ranges
+from aeorsync.folder.model.local import REFERENCE, SyncedState, ChunkRange, Content, chunk_ranges
 from aeorsync.folder.model.steps import Upload
 from aeorsync.folder.scan.scan import is_untouched
 from aeorsync.folder.transfers import IN_FLIGHT
@@ -261,7 +261,7 @@ class LargeUploads:
 
     def __init__(self, work: PassContext, progress: ProgressCount) -> None:
         self.there: dict[str, LargeUpload] = {}
-        self.untouched: dict[str, Agreed | None] = {}
+        self.untouched: dict[str, SyncedState | None] = {}
         self._work = work
         self._progress = progress
 

@@ -21,7 +21,7 @@ from aeorsync.folder.disk.directory_ids import UNKNOWN, id_of, is_comparable
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import Agreed, Fingerprint
+from aeorsync.folder.model.local import SyncedState, Fingerprint
 from aeorsync.folder.model.remote import Scope
 from aeorsync.folder.model.steps import DeleteRemote, Plan, Upload
 from aeorsync.runtime.disk.birth import birth_ns
@@ -35,7 +35,7 @@ class Source(NamedTuple):
     """The path that something has left, with what was agreed there and its ETag."""
 
     path: str
-    was: Agreed
+    was: SyncedState
     base: str | None = None
 
 
@@ -140,7 +140,7 @@ def _is_unchanged(here: Fingerprint, was: Fingerprint) -> bool:
     return (here.kind, here.size, here.mtime_ns) == (was.kind, was.size, was.mtime_ns)
 
 
-def _was_renamed_earlier(ledger: Ledger, give: Upload, was: Agreed) -> bool:
+def _was_renamed_earlier(ledger: Ledger, give: Upload, was: SyncedState) -> bool:
     """Whether an earlier pass has uploaded the file that was at a path, under another name."""
     look = was.fingerprint
     return look.inode != give.here.inode and any(

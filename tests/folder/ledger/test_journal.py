@@ -13,12 +13,12 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.ledger.database import RecordsError
 from aeorsync.folder.ledger.journal import ChangeKind, Notes
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.local import Agreed, Fingerprint
+from aeorsync.folder.model.local import SyncedState, Fingerprint
 from aeorsync.folder.model.steps import Sent
 
 DAY_NS = 86_400 * 1_000_000_000
 LOOK = (2, 5, 7, 9, 11, True)
-AGREED = Agreed(Fingerprint(Kind.FILE, *LOOK[1:]), 7, b"hash", b"chunks", '"etag"', "v")
+AGREED = SyncedState(Fingerprint(Kind.FILE, *LOOK[1:]), 7, b"hash", b"chunks", '"etag"', "v")
 
 # What released clients have written and go on reading: a row, and which attribute has what value.
 FORMS: list[tuple[str, str, str, object]] = [
@@ -153,7 +153,7 @@ def test_tombstones_tell_what_was_deleted_for_sixty_days(ledger: Ledger) -> None
     tombstones = ledger.journal.tombstones
     assert not tombstones
     tombstones.add(
-        [("a b", AGREED), ("folder", Agreed(Fingerprint(Kind.DIRECTORY)))], 100 * DAY_NS
+        [("a b", AGREED), ("folder", SyncedState(Fingerprint(Kind.DIRECTORY)))], 100 * DAY_NS
     )
     stored = {"gone a b": '100 v "etag"', "gone folder/": "100  ", "graves swept": "100"}
     assert rows(ledger) == stored

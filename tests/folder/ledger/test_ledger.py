@@ -18,20 +18,20 @@ from aeorsync.errors import AeorError, BusyError, CorruptError, UnavailableError
 from aeorsync.folder.disk.file_content import of as small
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import PairLock
-from aeorsync.folder.model.local import FOLDER, Agreed, Copy, Fingerprint
+from aeorsync.folder.model.local import FOLDER, SyncedState, Copy, Fingerprint
 from aeorsync.storage.store.lock import FolderLock
 
 FILE = Fingerprint(Kind.FILE, 5, 7, 9, (1 << 63) - 1, executable=True)
 
 
-def file(data: bytes = b"bytes") -> Agreed:
+def file(data: bytes = b"bytes") -> SyncedState:
     content = small(data)
-    return Agreed(FILE, 11, content.hash, content.chunks, '"etag"', "version", is_racy=True)
+    return SyncedState(FILE, 11, content.hash, content.chunks, '"etag"', "version", is_racy=True)
 
 
 def test_what_is_recorded_is_there_after_a_restart(ledger: Ledger) -> None:
-    link = Agreed(Fingerprint(Kind.SYMLINK, 3, 4), 4, b"target", b"", '"e"', "v")
-    ledger.record([("a", Agreed(FOLDER)), ("a/file", file()), ("a/link", link)])
+    link = SyncedState(Fingerprint(Kind.SYMLINK, 3, 4), 4, b"target", b"", '"e"', "v")
+    ledger.record([("a", SyncedState(FOLDER)), ("a/file", file()), ("a/link", link)])
     ledger.close()
     with Ledger(ledger.path) as again:
         assert again.agreed("a/file") == file()
@@ -157,6 +157,6 @@ def test_a_disk_without_locks_is_not_another_process(
 def test_the_ledger_needs_no_returning_clause_which_sqlite_3_34_lacks(ledger: Ledger) -> None:
     statements: list[str] = []
     ledger._db.set_trace_callback(statements.append)
-    ledger.record([("one/x", Agreed(FOLDER)), ("two/y", Agreed(FOLDER))])
+    ledger.record([("one/x", SyncedState(FOLDER)), ("two/y", SyncedState(FOLDER))])
     assert [path for path, _ in ledger.below()] == ["one/x", "two/y"]
     assert not [text for text in statements if "RETURNING" in text.upper()]

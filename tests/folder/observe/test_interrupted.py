@@ -18,7 +18,7 @@ from aeorsync.folder.context import PassContext, agreed_by
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.download.placing import Settled
 from aeorsync.folder.download.pull import _Pull
-from aeorsync.folder.model.local import Agreed
+from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import Scope
 from aeorsync.folder.model.steps import Download, Sent
@@ -142,7 +142,7 @@ def test_a_kill_in_the_middle_of_a_deletion_does_not_delete_what_was_made_again(
     a.sync()
     record = PassContext.record_synced
 
-    def killed(work: PassContext, settled: Mapping[str, Agreed | None]) -> None:
+    def killed(work: PassContext, settled: Mapping[str, SyncedState | None]) -> None:
         if None in settled.values():
             raise KeyboardInterrupt
         record(work, settled)

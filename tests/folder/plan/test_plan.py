@@ -5,12 +5,12 @@ import pytest
 from aeorsync.core.reconcile import Policy
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import Agreed, Copy, Fingerprint, Found
+from aeorsync.folder.model.local import SyncedState, Copy, Fingerprint, Found
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.plan.plan import UNTOLD, Planner
 
 LOOK = Fingerprint(Kind.FILE, 3, 1, 1, 1)
-AGREED = Agreed(LOOK, 1, b"old", b"", "etag", "v1")
+AGREED = SyncedState(LOOK, 1, b"old", b"", "etag", "v1")
 
 
 def test_a_version_that_was_deleted_here_as_a_copy_does_not_come_back_as_the_file() -> None:
