@@ -46,7 +46,7 @@ from aeorsync.folder.download.placing import Placer
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Conflicted, Settled, Uploaded, ProblemReason
-from aeorsync.folder.model.local import UNKNOWN_FINGERPRINT, SyncedState, Copy, Fingerprint, Found
+from aeorsync.folder.model.local import UNKNOWN_FINGERPRINT, SyncedState, ConflictCopy, Fingerprint, Found
 from aeorsync.folder.model.remote import Loser, RemoteState
 from aeorsync.folder.model.steps import Download, EditCopy, Upload
 from aeorsync.folder.upload.large_files import send_file, tell_refused
@@ -212,7 +212,7 @@ class _Showing:
             self._work.ledger.clear_pending([self._path])
         return was_noted
 
-    def _adopt(self, loser: Loser, obsolete: dict[str, Copy]) -> str | None:
+    def _adopt(self, loser: Loser, obsolete: dict[str, ConflictCopy]) -> str | None:
         """Return the path of an existing file that contains this version, and record it."""
         ledger = self._work.ledger
         for path, copy in obsolete.items():
@@ -288,7 +288,7 @@ class _Showing:
         written = _written(self._work.ledger.copies_in(self._folder))
         return fingerprint | {local.name(path) for path in written}
 
-    def _delete_obsolete_copies(self, obsolete: dict[str, Copy]) -> bool:
+    def _delete_obsolete_copies(self, obsolete: dict[str, ConflictCopy]) -> bool:
         """Delete the copies of versions that no longer exist, unless they were edited.
 
         Returns:
@@ -318,7 +318,7 @@ class _Showing:
         return not (changed or refused)
 
     def _require_as_written(
-        self, folder: Directory, path: str, copy: Copy, fingerprint: Fingerprint
+        self, folder: Directory, path: str, copy: ConflictCopy, fingerprint: Fingerprint
     ) -> None:
         """Raise `StaleError` if a copy was edited. Read it if timestamps are unreliable."""
         if fingerprint == copy.fingerprint:
@@ -331,7 +331,7 @@ class _Showing:
         raise StaleError("it was edited")
 
 
-def _written(copies: dict[str, Copy]) -> dict[str, Copy]:
+def _written(copies: dict[str, ConflictCopy]) -> dict[str, ConflictCopy]:
     return {path: copy for path, copy in copies.items() if not copy.is_provisional}
 
 
@@ -400,7 +400,7 @@ async def _drop(context: PassContext, path: str, edit: EditCopy) -> None:
         await _delete(context, path, edit.copy)
 
 
-async def _delete(context: PassContext, path: str, copy: Copy) -> None:
+async def _delete(context: PassContext, path: str, copy: ConflictCopy) -> None:
     gone = CommitDelete(path=path, base=copy.etag)
     await context.server.commit(CommitRequest(deletes=[gone]))
 
@@ -433,7 +433,7 @@ async def _edit(context: PassContext, edit: EditCopy) -> None:
     context.remaining.has_remote_changes = True
     context.report(Uploaded(edit.path, fingerprint.size, is_new=False))
     # The server reports the new version's id next; until then the copy is known by its content.
-    copy = Copy(edit.path, "", edit.copy.etag, found.content.hash, fingerprint)
+    copy = ConflictCopy(edit.path, "", edit.copy.etag, found.content.hash, fingerprint)
     await bridge.run(context.ledger.add_copy, found.path, copy)
 
 

@@ -8,7 +8,7 @@ transaction, so a crash leaves the state before or after it, and a pass can be r
     folders    a folder that something was agreed in     `record`; ``seen`` by the scan
     entries    a path: `SyncedState`                          `record`, `forget`
     permissions  who may read an entry                   `record`
-    copies     a conflict copy beside a path: `Copy`     `add_copy`, `drop_copy`
+    copies     a conflict copy beside a path: `ConflictCopy`     `add_copy`, `drop_copy`
     pending    a change of the server, not yet applied   `postpone`, `clear_pending`
     partials   a download that was interrupted           `begin_part`, `end_part`
     recent_*   a file added or deleted today             `recent`
@@ -37,7 +37,7 @@ from aeorsync.folder.ledger.database import LedgerFile
 from aeorsync.folder.ledger.journal import Journal
 from aeorsync.folder.ledger.recent import RecentChanges
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import FOLDER, SyncedState, Copy, Fingerprint
+from aeorsync.folder.model.local import FOLDER, SyncedState, ConflictCopy, Fingerprint
 from aeorsync.folder.model.permissions import Permissions
 
 _REMEMBERED: Final = 4096
@@ -77,7 +77,7 @@ class Ledger(LedgerFile):
         self.journal = Journal(self)
         self.recent = RecentChanges(self)
         self._numbers: OrderedDict[str, int] = OrderedDict()
-        self._copies: dict[str, Copy] | None = None
+        self._copies: dict[str, ConflictCopy] | None = None
         self._read_at = self.moment
 
     # What was agreed.
@@ -219,7 +219,7 @@ class Ledger(LedgerFile):
 
     # Conflict copies.
 
-    def add_copy(self, path: str, copy: Copy) -> None:
+    def add_copy(self, path: str, copy: ConflictCopy) -> None:
         """Store that the file at ``path`` shows a version of another path."""
         with self.transaction():
             folder = self._folder(local.parent(path), make=True)
@@ -235,7 +235,7 @@ class Ledger(LedgerFile):
             self._copies = None
             self.unsee(local.parent(path))
 
-    def copies(self) -> dict[str, Copy]:
+    def copies(self) -> dict[str, ConflictCopy]:
         """Return all conflict copies, by their paths."""
         with self.lock:
             self._refresh()
@@ -243,11 +243,11 @@ class Ledger(LedgerFile):
                 self._copies = _to_copies(self.select(_COPIES))
             return dict(self._copies)
 
-    def copies_in(self, folder: str) -> dict[str, Copy]:
+    def copies_in(self, folder: str) -> dict[str, ConflictCopy]:
         """Return the conflict copies in one folder, by their paths."""
         return _to_copies(self.select(f"{_COPIES} WHERE folder = ?", (self._folder(folder),)))
 
-    def copies_of(self, path: str) -> dict[str, Copy]:
+    def copies_of(self, path: str) -> dict[str, ConflictCopy]:
         """Return the conflict copies of one path, by their own paths."""
         return _to_copies(self.select(f"{_COPIES} WHERE copies.path = ?", (path,)))
 
@@ -378,11 +378,11 @@ def _to_agreed(row: tuple[Any, ...]) -> SyncedState:
     return SyncedState(look, mtime, content, chunks, base, version, bool(racy), bits)
 
 
-def _to_copies(rows: Iterable[tuple[Any, ...]]) -> dict[str, Copy]:
+def _to_copies(rows: Iterable[tuple[Any, ...]]) -> dict[str, ConflictCopy]:
     """Return the conflict copies in their columns, after the path of the folder."""
     copies = {}
     for folder, _, name, *print_, path, version, etag, content in rows:
-        copy = Copy(path, version, etag, content, _to_fingerprint(*print_))
+        copy = ConflictCopy(path, version, etag, content, _to_fingerprint(*print_))
         copies[local.join(folder, name)] = copy
     return copies
 

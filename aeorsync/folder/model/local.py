@@ -203,7 +203,7 @@ class SyncedState(msgspec.Struct, frozen=True):
         return state(fingerprint.kind, self.content, self.mtime_ns, executable=fingerprint.executable)
 
 
-class Copy(msgspec.Struct, frozen=True):
+class ConflictCopy(msgspec.Struct, frozen=True):
     """A conflict copy: a losing version of a path, shown as a file beside it.
 
     The server knows nothing of that file.
@@ -247,7 +247,7 @@ class Found(msgspec.Struct, frozen=True):
     was: SyncedState | None = None
     content: Content | None = None
     target: str = ""
-    copy: Copy | None = None
+    copy: ConflictCopy | None = None
     is_racy: bool = False
     is_unread: bool = False
     was_looked_up: bool = False

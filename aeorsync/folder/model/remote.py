@@ -24,7 +24,7 @@ from aeorsync.core.reconcile import State
 from aeorsync.core.versions import MAX_SIZE, Kind
 from aeorsync.errors import BadRequestError
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import SyncedState, Content, Copy, Fingerprint
+from aeorsync.folder.model.local import SyncedState, Content, ConflictCopy, Fingerprint
 from aeorsync.folder.model.permissions import Permissions, after_download
 from aeorsync.wire import sync
 from aeorsync.wire.blobs import CommitReply, CommitRequest, ConfigReply
@@ -137,9 +137,9 @@ class Loser(msgspec.Struct, frozen=True, array_like=True, gc=False):
     updated: int
     closed: int = 0
 
-    def copy(self, path: str, fingerprint: Fingerprint) -> Copy:
+    def copy(self, path: str, fingerprint: Fingerprint) -> ConflictCopy:
         """Return it as a conflict copy of a path."""
-        return Copy(path, self.version, self.etag, self.content, fingerprint)
+        return ConflictCopy(path, self.version, self.etag, self.content, fingerprint)
 
 
 class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -11,7 +11,7 @@ import msgspec
 from aeorsync.core.modes import closed_by
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.events import Problem
-from aeorsync.folder.model.local import SyncedState, Content, Copy, Fingerprint, Found, ways
+from aeorsync.folder.model.local import SyncedState, Content, ConflictCopy, Fingerprint, Found, ways
 from aeorsync.folder.model.permissions import Permissions, after_upload, opened_bits
 from aeorsync.folder.model.remote import Loser, RemoteState
 
@@ -141,7 +141,7 @@ class EditCopy(NamedTuple):
 
     path: str
     change: Found
-    copy: Copy
+    copy: ConflictCopy
 
 
 class Sent(msgspec.Struct, frozen=True, array_like=True):

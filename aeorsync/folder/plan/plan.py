@@ -27,7 +27,7 @@ from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.local import (
     UNKNOWN_FINGERPRINT,
     SyncedState,
-    Copy,
+    ConflictCopy,
     Fingerprint,
     Found,
     folders_above,
@@ -183,7 +183,7 @@ class Planner:
             verb = Verb.UPLOAD if ours else Verb.DOWNLOAD
             self._carry_out(path, Decision(verb, Base.REMOTE), facts)
 
-    def add_copy(self, found: Found, copy: Copy) -> None:
+    def add_copy(self, found: Found, copy: ConflictCopy) -> None:
         """Plan what to do about a conflict copy that was edited or deleted."""
         self._plan.copy_edits.append(EditCopy(copy.path, found, copy))
         travels = self._policy.direction is not Direction.PULL and self._policy.delete_remote

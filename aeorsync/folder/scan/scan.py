@@ -46,7 +46,7 @@ from aeorsync.folder.disk.root import SafeRoot, disk_errors
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, ProblemReason
-from aeorsync.folder.model.local import FOLDER, SyncedState, Copy, Fingerprint, Found
+from aeorsync.folder.model.local import FOLDER, SyncedState, ConflictCopy, Fingerprint, Found
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME, Ignore
 from aeorsync.folder.scan.listing import GONE, Listing, Look
@@ -437,7 +437,7 @@ class Comparison:
                 self._leave(name, ProblemReason.CHANGING, "is changing; the next scan sees to it")
 
     def _read(
-        self, path: str, mode: int, fingerprint: Fingerprint, was: SyncedState | None, copy: Copy | None
+        self, path: str, mode: int, fingerprint: Fingerprint, was: SyncedState | None, copy: ConflictCopy | None
     ) -> Found | None:
         """Read what may have changed, and return it if it did."""
         name, is_link = local.name(path), fingerprint.kind is Kind.SYMLINK
@@ -574,7 +574,7 @@ class Comparison:
             if name in found.folders or name in found.others or self._is_gone(name):
                 yield from self._without(path, copy)
 
-    def _without(self, path: str, copy: Copy) -> Iterator[Found]:
+    def _without(self, path: str, copy: ConflictCopy) -> Iterator[Found]:
         """Yield a copy that the user has deleted; forget one that was never written."""
         if copy.is_provisional:
             self._ledger.drop_copy(path)

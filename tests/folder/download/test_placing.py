@@ -5,14 +5,14 @@ from pathlib import Path
 from aeorsync.core.versions import Kind
 from aeorsync.folder.download.placing import _move_records
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.local import Copy, Fingerprint
+from aeorsync.folder.model.local import ConflictCopy, Fingerprint
 
 
 def test_conflict_copies_are_known_by_the_new_name(tmp_path: Path) -> None:
     look = Fingerprint(Kind.FILE, 5, 7, 9, 11, executable=False)
     with Ledger(tmp_path / "ledger.sqlite3") as ledger:
-        ledger.add_copy("docs/in/copy", Copy("docs/in/a", "v", "etag", b"hash", look))
-        ledger.add_copy("other", Copy("a", "v", "etag", b"hash", look))
+        ledger.add_copy("docs/in/copy", ConflictCopy("docs/in/a", "v", "etag", b"hash", look))
+        ledger.add_copy("other", ConflictCopy("a", "v", "etag", b"hash", look))
         _move_records(ledger, "docs", "Docs")
         assert {path: copy.path for path, copy in ledger.copies().items()} == {
             "Docs/in/copy": "Docs/in/a",

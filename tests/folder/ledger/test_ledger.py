@@ -18,7 +18,7 @@ from aeorsync.errors import AeorError, BusyError, CorruptError, UnavailableError
 from aeorsync.folder.disk.file_content import of as small
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import PairLock
-from aeorsync.folder.model.local import FOLDER, SyncedState, Copy, Fingerprint
+from aeorsync.folder.model.local import FOLDER, SyncedState, ConflictCopy, Fingerprint
 from aeorsync.storage.store.lock import FolderLock
 
 FILE = Fingerprint(Kind.FILE, 5, 7, 9, (1 << 63) - 1, executable=True)
@@ -76,7 +76,7 @@ def test_what_lasts_later_is_all_or_nothing_and_what_lasts_takes_it_along(ledger
 
 def test_whatever_changes_a_row_has_its_folder_looked_at_again(ledger: Ledger) -> None:
     ledger.record([("a/file", file())])
-    copy = Copy("a/file", "v", '"e"', b"content", FILE)
+    copy = ConflictCopy("a/file", "v", '"e"', b"content", FILE)
     for change in (
         partial(ledger.record, [("a/other", file())]),
         partial(ledger.refresh, "a/file", FILE, is_racy=False),

@@ -5,7 +5,7 @@ import pytest
 from aeorsync.core.reconcile import Policy
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import SyncedState, Copy, Fingerprint, Found
+from aeorsync.folder.model.local import SyncedState, ConflictCopy, Fingerprint, Found
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.plan.plan import UNTOLD, Planner
 
@@ -15,7 +15,7 @@ AGREED = SyncedState(LOOK, 1, b"old", b"", "etag", "v1")
 
 def test_a_version_that_was_deleted_here_as_a_copy_does_not_come_back_as_the_file() -> None:
     planner = Planner(Policy())
-    copy = Copy("plan", "v2", "etag", b"two", LOOK)
+    copy = ConflictCopy("plan", "v2", "etag", b"two", LOOK)
     planner.add_copy(Found("plan (conflict)", None, copy=copy), copy)
     # Released servers show it in the place of what somebody else deleted meanwhile.
     planner.add("plan", None, None, RemoteState(Kind.FILE, b"two", 3, version="v2"))

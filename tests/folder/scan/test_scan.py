@@ -20,7 +20,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.disk import file_content
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import Copy, Found
+from aeorsync.folder.model.local import ConflictCopy, Found
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.listing import Listing
 from tests.folder.stories import counted
@@ -166,7 +166,7 @@ def test_a_conflict_copy_is_told_when_it_changes_or_goes_and_never_as_a_file(wor
     world.agree(world.scan())
     shown = world.path / "file (conflict x)"
     shown.write_text("theirs")
-    copy = Copy("file", "v", '"e"', content_hash(b"theirs"), world.root.look(shown.name))
+    copy = ConflictCopy("file", "v", '"e"', content_hash(b"theirs"), world.root.look(shown.name))
     world.ledger.add_copy(shown.name, copy)
     assert world.scan() == world.scan() == {}
     world.ignore(exclude=["*conflict*"])
