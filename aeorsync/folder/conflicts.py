@@ -46,7 +46,7 @@ from aeorsync.folder.download.placing import Placer
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Conflicted, Settled, Uploaded, ProblemReason
-from aeorsync.folder.model.local import UNKNOWN_FINGERPRINT, SyncedState, ConflictCopy, Fingerprint, Found
+from aeorsync.folder.model.local import UNKNOWN_FINGERPRINT, SyncedState, ConflictCopy, Fingerprint, LocalChange
 from aeorsync.folder.model.remote import Loser, RemoteState
 from aeorsync.folder.model.steps import Download, EditCopy, Upload
 from aeorsync.folder.upload.large_files import send_file, tell_refused
@@ -112,7 +112,7 @@ async def _merge(context: PassContext, path: str, remote_state: RemoteState) -> 
 
 
 def take_up(
-    context: PassContext, local_changes: dict[str, Found], remote_changes: Iterable[tuple[str, bytes]]
+    context: PassContext, local_changes: dict[str, LocalChange], remote_changes: Iterable[tuple[str, bytes]]
 ) -> None:
     """Recognize conflict copies among new local files, so they are not uploaded. Blocking.
 

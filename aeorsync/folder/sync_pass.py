@@ -36,7 +36,7 @@ from aeorsync.folder.download.pull import pull
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Noted, Problem, Report, ProblemReason
-from aeorsync.folder.model.local import Content, Found
+from aeorsync.folder.model.local import Content, LocalChange
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import Scope, Server
 from aeorsync.folder.model.steps import Plan
@@ -244,7 +244,7 @@ class Pass:
         if self._scan_scope.paths is None:
             await bridge.run(directory_ids.store_missing_ids, self._pair.root, self._ledger)
 
-    async def _collect_changes(self) -> tuple[dict[str, Found], set[str]]:
+    async def _collect_changes(self) -> tuple[dict[str, LocalChange], set[str]]:
         """Return the local changes and the paths that the server reports as changed."""
         if not self._scan_scope.remote:
             return await bridge.run(self._scan), set()
@@ -268,8 +268,8 @@ class Pass:
             await end([observing])
 
     async def _verify_with_server(
-        self, local_changes: dict[str, Found], new_remote_paths: set[str]
-    ) -> tuple[dict[str, Found], list[tuple[str, bytes]], SeenAnswer]:
+        self, local_changes: dict[str, LocalChange], new_remote_paths: set[str]
+    ) -> tuple[dict[str, LocalChange], list[tuple[str, bytes]], SeenAnswer]:
         """Ask the server about versions that may be stale, lost or hidden from this user.
 
         Returns:
@@ -419,7 +419,7 @@ class Pass:
             text = f"{age.value}: both sides will be compared again"
             self._context.report(Noted("", text))
 
-    def _selection_changed(self, local_changes: dict[str, Found]) -> bool:
+    def _selection_changed(self, local_changes: dict[str, LocalChange]) -> bool:
         """Whether the set of synced paths changed during this pass, so that it must restart.
 
         Newly found excluded subtrees are recorded, and the next pass compares without them.
@@ -435,7 +435,7 @@ class Pass:
         needs_all = is_anew or self._has_listed or bool(self._ledger.journal.remote_gone)
         return bool(found) or self._has_new_placeholders or (needs_all and paths is not None)
 
-    def _scan(self) -> dict[str, Found]:
+    def _scan(self) -> dict[str, LocalChange]:
         pair = self._pair
         if self._scan_scope.paths and not pair.root.has_sure_dates:
             # These files may have been written without a change to their timestamps.
@@ -455,7 +455,7 @@ class Pass:
             _, found = self._run_scan()
         return found
 
-    def _run_scan(self) -> tuple[Scan, dict[str, Found]]:
+    def _run_scan(self) -> tuple[Scan, dict[str, LocalChange]]:
         scan, paths = self._new_scan(), self._scan_scope.paths
         local_changes = scan.all() if paths is None else scan.some(paths)
         found = {found.path: found for found in local_changes}
@@ -495,7 +495,7 @@ class Pass:
     # Planning
 
     def _plan(
-        self, local_changes: dict[str, Found], remote_changes: list[tuple[str, bytes]], response: SeenAnswer
+        self, local_changes: dict[str, LocalChange], remote_changes: list[tuple[str, bytes]], response: SeenAnswer
     ) -> Plan:
         options = self._options
         policy = Policy(options.direction, options.delete_local, options.delete_remote)
@@ -550,7 +550,7 @@ class Pass:
             withheld.report(self._context, (notes[path] for path in planner.skipped & notes.keys()))
         return plan
 
-    def _not_to_upload(self, local_changes: dict[str, Found]) -> tuple[dict[str, str], set[str]]:
+    def _not_to_upload(self, local_changes: dict[str, LocalChange]) -> tuple[dict[str, str], set[str]]:
         """Return the withheld paths with their notes, and the paths in growing directories."""
         pair, context, scanned = self._pair, self._context, self._scan_scope.paths
         withholding = withheld.Withholding(context, self._options, self._last_scan, local_changes)
@@ -575,9 +575,9 @@ class Pass:
             shown = remote.decode(rows.get(copy.path, b""))
             is_shown = shown is not None and copy.version == shown.version
             if is_shown and not copy.is_provisional and self._context.root.look(at) is None:
-                planner.add_copy(Found(at, None, copy=copy), copy)
+                planner.add_copy(LocalChange(at, None, copy=copy), copy)
 
-    def _postpone_recognised(self, local_changes: dict[str, Found]) -> frozenset[str]:
+    def _postpone_recognised(self, local_changes: dict[str, LocalChange]) -> frozenset[str]:
         """Defer paths whose synced state was recorded after the scan, and return them."""
         recognised = frozenset(self._context.recognised)
         self._context.remaining.retry_paths |= recognised
@@ -598,7 +598,7 @@ class Pass:
             places.withhold_at_signs(self._context, plan)
         return plan
 
-    def _pending(self, local_changes: dict[str, Found], new_remote_paths: set[str]) -> list[tuple[str, bytes]]:
+    def _pending(self, local_changes: dict[str, LocalChange], new_remote_paths: set[str]) -> list[tuple[str, bytes]]:
         if self._scan_scope.paths is None or self._scan_scope.waiting:
             return self._ledger.pending()
         scanned = self._scan_scope.paths
@@ -612,7 +612,7 @@ class Pass:
 
 
 def read_told(
-    context: PassContext, local_changes: dict[str, Found], waiting: list[tuple[str, bytes]]
+    context: PassContext, local_changes: dict[str, LocalChange], waiting: list[tuple[str, bytes]]
 ) -> frozenset[str]:
     """Read the changed local files that also have a remote change. Blocking.
 

@@ -11,7 +11,7 @@ from aeorsync.folder.disk.file_content import read_fresh
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Problem
-from aeorsync.folder.model.local import SyncedState, Fingerprint, Found
+from aeorsync.folder.model.local import SyncedState, Fingerprint, LocalChange
 from aeorsync.folder.scan.ignore import Ignore
 from aeorsync.folder.scan.scan import Scan
 from aeorsync.runtime.clock import SystemClock
@@ -56,7 +56,7 @@ class World:
             (self.path / path).parent.mkdir(parents=True, exist_ok=True)
             (self.path / path).write_text(path)
 
-    def scan(self, *paths: str) -> dict[str, Found]:
+    def scan(self, *paths: str) -> dict[str, LocalChange]:
         scan = self.look()
         found = list(scan.some(paths) if paths else scan.all())
         assert len({one.path for one in found}) == len(found)
@@ -67,7 +67,7 @@ class World:
             by_path[path] = replace(by_path[path], content=content, is_unread=False)
         return {path: one for path, one in by_path.items() if path not in fresh.spoiled}
 
-    def agree(self, found: dict[str, Found]) -> None:
+    def agree(self, found: dict[str, LocalChange]) -> None:
         """Record everything as if it had been sent."""
         with self.ledger.transaction():
             for path, one in found.items():

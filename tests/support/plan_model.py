@@ -14,7 +14,7 @@ from itertools import count
 from aeorsync.core.reconcile import FOLDER, Policy, State
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.local import FOLDER as FOLDER_LOOK
-from aeorsync.folder.model.local import SyncedState, Content, Fingerprint, Found
+from aeorsync.folder.model.local import SyncedState, Content, Fingerprint, LocalChange
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.model.steps import DeleteLocal, DeleteRemote, Download, Plan, Upload
 from aeorsync.folder.plan.plan import UNTOLD, Planner
@@ -149,9 +149,9 @@ class Client:
         self.clashes.update((path, *above(path)))
 
     @staticmethod
-    def _found(path: str, agreed: SyncedState | None, here: State | None) -> Found | None:
+    def _found(path: str, agreed: SyncedState | None, here: State | None) -> LocalChange | None:
         if here is None:
-            return None if agreed is None else Found(path, None, agreed, was_looked_up=True)
+            return None if agreed is None else LocalChange(path, None, agreed, was_looked_up=True)
         fingerprint = look(here)
         is_like = agreed is not None and agreed.fingerprint == fingerprint
         if is_like and agreed is not None and agreed.content == here.content:
@@ -161,7 +161,7 @@ class Client:
             content = Content(here.content, len(here.content), b"")
         elif here.kind is Kind.SYMLINK:
             target = here.content.decode()
-        return Found(path, fingerprint, agreed, content, target)
+        return LocalChange(path, fingerprint, agreed, content, target)
 
     @staticmethod
     def _is_known(agreed: SyncedState | None, told: RemoteState | None) -> bool:

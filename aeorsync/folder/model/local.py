@@ -228,7 +228,7 @@ class ConflictCopy(msgspec.Struct, frozen=True):
         return self.fingerprint == UNKNOWN_FINGERPRINT
 
 
-class Found(msgspec.Struct, frozen=True):
+class LocalChange(msgspec.Struct, frozen=True):
     """A local path that differs from its synced state.
 
     Attributes:

@@ -11,7 +11,7 @@ import msgspec
 from aeorsync.core.modes import closed_by
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.events import Problem
-from aeorsync.folder.model.local import SyncedState, Content, ConflictCopy, Fingerprint, Found, ways
+from aeorsync.folder.model.local import SyncedState, Content, ConflictCopy, Fingerprint, LocalChange, ways
 from aeorsync.folder.model.permissions import Permissions, after_upload, opened_bits
 from aeorsync.folder.model.remote import Loser, RemoteState
 
@@ -140,7 +140,7 @@ class EditCopy(NamedTuple):
     """Handle a conflict copy that was edited, or deleted (``found.fingerprint`` is None)."""
 
     path: str
-    change: Found
+    change: LocalChange
     copy: ConflictCopy
 
 

@@ -34,7 +34,7 @@ from aeorsync.folder.disk.root import LostError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Problem, ProblemReason
-from aeorsync.folder.model.local import Found
+from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.scan.ignore import Ignore, Selection
@@ -138,7 +138,7 @@ def note(ledger: Ledger, found: Mapping[str, str]) -> None:
             ledger.forget_below(path)
 
 
-def recognise(root: SafeRoot, ledger: Ledger, founds: Iterable[Found]) -> dict[str, str]:
+def recognise(root: SafeRoot, ledger: Ledger, founds: Iterable[LocalChange]) -> dict[str, str]:
     """Return which of the changes that a scan found are such places after all. Blocking."""
     links = [one for one in founds if one.fingerprint and one.fingerprint.kind is Kind.SYMLINK]
     return {
@@ -148,7 +148,7 @@ def recognise(root: SafeRoot, ledger: Ledger, founds: Iterable[Found]) -> dict[s
     }
 
 
-def keep_above(ledger: Ledger, places: Iterable[str], founds: dict[str, Found]) -> None:
+def keep_above(ledger: Ledger, places: Iterable[str], founds: dict[str, LocalChange]) -> None:
     """Keep folders that are gone here for the places in them, which others have. Blocking."""
     gone = {path for path, found in founds.items() if found.fingerprint is None}
     kept = gone & local.folders_above(places) if gone else gone
@@ -224,7 +224,7 @@ def problems(root: SafeRoot, places: Mapping[str, str], rules: Ignore) -> list[P
     return told
 
 
-def _is_folder_for_others(ledger: Ledger, link: Found) -> bool:
+def _is_folder_for_others(ledger: Ledger, link: LocalChange) -> bool:
     """Whether others have a folder where a symlink is here."""
     return is_folder(link.was or remote.decode(ledger.change_of(link.path) or b""))
 

@@ -51,7 +51,7 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import SyncedState, Content, Found
+from aeorsync.folder.model.local import SyncedState, Content, LocalChange
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteState, Scope
 from aeorsync.runtime import bridge, randomness
@@ -114,7 +114,7 @@ def deletions(options: Options) -> str:
     return f"{int(sends)}{int(takes)}"
 
 
-def forget(ledger: Ledger, renewal: Renewal, founds: Iterable[Found]) -> None:
+def forget(ledger: Ledger, renewal: Renewal, founds: Iterable[LocalChange]) -> None:
     """Forget what cannot be relied on. Blocking.
 
     ``founds`` is all that is not here as it was agreed.
@@ -158,7 +158,7 @@ def begin_fresh_start(ledger: Ledger, *, trusts_dates: bool = True) -> None:
 
 async def recall(
     work: PassContext,
-    founds: dict[str, Found],
+    founds: dict[str, LocalChange],
     waiting: Iterable[tuple[str, bytes]],
     *,
     is_behind: bool,
@@ -202,7 +202,7 @@ async def recall(
 
 
 async def give_way(
-    work: PassContext, founds: dict[str, Found], older: Collection[str], told: Container[str]
+    work: PassContext, founds: dict[str, LocalChange], older: Collection[str], told: Container[str]
 ) -> dict[str, bytes]:
     """Agree on files as they are here, so that what the server has there is the newer state.
 
@@ -223,13 +223,13 @@ async def give_way(
     return gone
 
 
-def _is_file(found: Found) -> bool:
+def _is_file(found: LocalChange) -> bool:
     is_file = found.fingerprint is not None and found.fingerprint.kind is Kind.FILE
     return is_file and found.copy is None
 
 
 def _is_in_question(
-    found: Found, shown: Mapping[str, RemoteState | None], *, is_behind: bool
+    found: LocalChange, shown: Mapping[str, RemoteState | None], *, is_behind: bool
 ) -> bool:
     """Whether the server has something else than a file that may be older."""
     there = shown.get(found.path)
@@ -240,7 +240,7 @@ def _is_in_question(
     return is_behind and found.path in shown and is_news
 
 
-def read_contents(work: PassContext, files: Mapping[str, Found]) -> dict[str, Content]:
+def read_contents(work: PassContext, files: Mapping[str, LocalChange]) -> dict[str, Content]:
     """Return the contents of those files that are still as the scan found them. Blocking."""
     contents = {path: found.content for path, found in files.items() if found.content is not None}
     unread = {
@@ -253,7 +253,7 @@ def read_contents(work: PassContext, files: Mapping[str, Found]) -> dict[str, Co
 
 def _compare(
     work: PassContext,
-    files: Mapping[str, Found],
+    files: Mapping[str, LocalChange],
     about: Mapping[str, str],
     shown: Mapping[str, RemoteState | None],
 ) -> tuple[dict[str, Content], set[str]]:
@@ -288,7 +288,7 @@ async def _past(
     return found
 
 
-def as_agreed(found: Found, content: Content) -> SyncedState:
+def as_agreed(found: LocalChange, content: Content) -> SyncedState:
     """Return the agreed state of a file whose version is not known."""
     assert found.fingerprint is not None, "it was found"  # noqa: S101
     return SyncedState(

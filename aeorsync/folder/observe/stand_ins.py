@@ -23,7 +23,7 @@ from aeorsync.folder.disk import names
 from aeorsync.folder.disk.root import SafeRoot, disk_errors
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import Found
+from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.scan import program_files
 
@@ -86,7 +86,7 @@ class StandIns:
         return bool(odd) and not odd.isdisjoint(names.in_encodings(local.name(path)))
 
 
-def set_aside(root: SafeRoot, ledger: Ledger, founds: dict[str, Found]) -> bool:
+def set_aside(root: SafeRoot, ledger: Ledger, founds: dict[str, LocalChange]) -> bool:
     """Take stand-ins, and what they stand for, out of what a scan found. Blocking.
 
     Returns:

@@ -39,7 +39,7 @@ from aeorsync.folder.disk import file_content
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import FOLDER, SyncedState, Fingerprint, Found
+from aeorsync.folder.model.local import FOLDER, SyncedState, Fingerprint, LocalChange
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.model.steps import Plan, Upload
 from aeorsync.folder.scan.same_file import is_same_file
@@ -192,23 +192,23 @@ def _has(shown: RemoteState | None, version: str) -> bool:
     return shown is not None and version in {shown.version, *(x.version for x in shown.losers)}
 
 
-def as_found(work: PassContext, path: str, agreed: SyncedState, answer: SeenAnswer) -> Found | None:
+def as_found(work: PassContext, path: str, agreed: SyncedState, answer: SeenAnswer) -> LocalChange | None:
     """Read an entry again that is as agreed, so that it can be sent. Blocking.
 
     Returns None if it is changing now; the next pass looks at it again.
     """
     look = agreed.fingerprint
     if path in answer.ended:
-        return Found(path, None, agreed, was_looked_up=True)
+        return LocalChange(path, None, agreed, was_looked_up=True)
     if look.kind is not Kind.FILE:
-        return Found(path, look, agreed, None, agreed.content.decode())
+        return LocalChange(path, look, agreed, None, agreed.content.decode())
     try:
         with work.root.at(path) as (folder, name):
             seen, data = file_content.read_file(folder, name)
     except AeorError:
         work.remaining.retry_paths.add(path)
         return None
-    return Found(path, seen, agreed, data, is_racy=seen.is_racy(work.began_ns))
+    return LocalChange(path, seen, agreed, data, is_racy=seen.is_racy(work.began_ns))
 
 
 def _set_aside(ledger: Ledger, paths: Iterable[str]) -> None:

@@ -32,7 +32,7 @@ from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.disk.root import SafeRoot, disk_errors
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.local import Found
+from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.steps import DeleteLocal, DeleteRemote, Plan
 from aeorsync.folder.scan import listing, program_files
 from aeorsync.folder.scan.ignore import Selection
@@ -49,7 +49,7 @@ _EXPLORER_SECTIONS: Final = (b"[.shellclassinfo", b"[viewstate]", b"[localizedfi
 _MARKER_HASH: Final = content_hash(layout.SIGN)
 
 
-def in_moved_stores(founds: Mapping[str, Found], pending: Iterable[str]) -> set[str]:
+def in_moved_stores(founds: Mapping[str, LocalChange], pending: Iterable[str]) -> set[str]:
     """Return the pending paths in the stores of private folders that were moved here.
 
     Their ignore file has moved away, but they must not be downloaded: the server moves the store

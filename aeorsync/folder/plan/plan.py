@@ -29,7 +29,7 @@ from aeorsync.folder.model.local import (
     SyncedState,
     ConflictCopy,
     Fingerprint,
-    Found,
+    LocalChange,
     folders_above,
     ways,
 )
@@ -95,7 +95,7 @@ class Planner:
         self,
         path: str,
         agreed: SyncedState | None,
-        found: Found | None,
+        found: LocalChange | None,
         reported: RemoteState | _Untold | None = UNTOLD,
         *,
         is_unseen: bool = False,
@@ -145,7 +145,7 @@ class Planner:
         return (path, reported.version) in self._deleted
 
     def _without_deleted(
-        self, path: str, agreed: SyncedState | None, found: Found | None, reported: RemoteState
+        self, path: str, agreed: SyncedState | None, found: LocalChange | None, reported: RemoteState
     ) -> RemoteState:
         """Return the server's state without the version deleted here, and give that one up.
 
@@ -171,7 +171,7 @@ class Planner:
         return replace(reported, losers=())
 
     def _give_up(self, path: str, loser: Loser, look: Fingerprint) -> None:
-        self._plan.copy_edits.append(EditCopy(path, Found(path, None), loser.copy(path, look)))
+        self._plan.copy_edits.append(EditCopy(path, LocalChange(path, None), loser.copy(path, look)))
 
     def _choose_notes(self) -> None:
         """Choose one version of each git record: ours if HEAD moved here, else the server's."""
@@ -183,7 +183,7 @@ class Planner:
             verb = Verb.UPLOAD if ours else Verb.DOWNLOAD
             self._carry_out(path, Decision(verb, Base.REMOTE), facts)
 
-    def add_copy(self, found: Found, copy: ConflictCopy) -> None:
+    def add_copy(self, found: LocalChange, copy: ConflictCopy) -> None:
         """Plan what to do about a conflict copy that was edited or deleted."""
         self._plan.copy_edits.append(EditCopy(copy.path, found, copy))
         travels = self._policy.direction is not Direction.PULL and self._policy.delete_remote
@@ -220,7 +220,7 @@ class Planner:
                 plan.problems.append(Problem(path, *_TEXTS[decision.reason]))
 
 
-def _was_deleted(agreed: SyncedState | None, found: Found | None, reported: RemoteState | None) -> bool:
+def _was_deleted(agreed: SyncedState | None, found: LocalChange | None, reported: RemoteState | None) -> bool:
     """Whether the user has deleted just what the server has."""
     versions = {one.version for one in (agreed, reported) if one and one.version}
     was_asked_for = found is not None and found.was_looked_up
@@ -234,7 +234,7 @@ class _Facts(NamedTuple):
     """What is known about a path; see `Planner.add`. ``reported`` is also None if untold."""
 
     agreed: SyncedState | None
-    found: Found | None
+    found: LocalChange | None
     reported: RemoteState | None
 
     @property

@@ -36,7 +36,7 @@ from aeorsync.folder.disk.root import BadNameError, DiskError
 from aeorsync.folder.download.chunks import DamagedError, chunk_ids, fetch, unpack
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Noted, ProblemReason
-from aeorsync.folder.model.local import Fingerprint, Found
+from aeorsync.folder.model.local import Fingerprint, LocalChange
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.observe.renewal import give_way
 from aeorsync.folder.scan.program_files import is_note
@@ -54,7 +54,7 @@ _MOST: Final = 64 * MIB
 
 async def meet(
     work: PassContext,
-    founds: dict[str, Found],
+    founds: dict[str, LocalChange],
     waiting: list[tuple[str, bytes]],
     *,
     is_behind: bool,
@@ -86,7 +86,7 @@ async def meet(
 
 
 def _find(
-    work: PassContext, founds: Mapping[str, Found], rows: Mapping[str, bytes], *, is_behind: bool
+    work: PassContext, founds: Mapping[str, LocalChange], rows: Mapping[str, bytes], *, is_behind: bool
 ) -> list[str]:
     """Return with what the paths in each such repository begin. Blocking."""
     if is_behind:
@@ -108,7 +108,7 @@ def _find(
     )
 
 
-def _is_changed_twice(found: Found, row: bytes) -> bool:
+def _is_changed_twice(found: LocalChange, row: bytes) -> bool:
     shown, was = remote.decode(row), found.was
     if shown is None or was is None:
         return shown is not None
@@ -120,7 +120,7 @@ class _Meeting:
     """One repository on both sides. Names are paths inside of it, as ``refs/heads/main``."""
 
     def __init__(
-        self, work: PassContext, head: str, founds: dict[str, Found], rows: Mapping[str, bytes]
+        self, work: PassContext, head: str, founds: dict[str, LocalChange], rows: Mapping[str, bytes]
     ) -> None:
         self._work = work
         self._head = head
@@ -256,7 +256,7 @@ class _Meeting:
                 staged.sync()
                 placed = folder.place(staged, own, None)
             was = self._work.ledger.agreed(path)
-            self._founds[path] = Found(path, placed, was, is_racy=True, is_unread=True)
+            self._founds[path] = LocalChange(path, placed, was, is_racy=True, is_unread=True)
         if tips:
             root.sync()
 

@@ -19,13 +19,13 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import PlannedAction, Planned, ProblemReason
-from aeorsync.folder.model.local import Found
+from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.options import RestorePass, RestoreStep
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.scan.ignore import FILE_NAME
 
 
-def forget_missing(ledger: Ledger, restore: RestorePass | None, founds: Iterable[Found]) -> bool:
+def forget_missing(ledger: Ledger, restore: RestorePass | None, founds: Iterable[LocalChange]) -> bool:
     """Forget that missing paths were synced, so that the next pass downloads them. Blocking.
 
     Returns whether there were any; then the server has to list everything again.

@@ -24,7 +24,7 @@ from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import Fingerprint, Found
+from aeorsync.folder.model.local import Fingerprint, LocalChange
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.scan.same_file import is_same_file
 from aeorsync.runtime.clock import WallClock
@@ -47,7 +47,7 @@ class Settling:
         self,
         work: PassContext,
         clock: WallClock,
-        founds: Mapping[str, Found],
+        founds: Mapping[str, LocalChange],
         looked: Collection[str] | None,
         *,
         is_watching: bool,
@@ -83,7 +83,7 @@ class Settling:
 class _Moves:
     """Recognizes synced files and directories under new paths."""
 
-    def __init__(self, root: SafeRoot, founds: Mapping[str, Found]) -> None:
+    def __init__(self, root: SafeRoot, founds: Mapping[str, LocalChange]) -> None:
         synced = {path: found.was for path, found in founds.items() if found.was is not None}
         self._root = root
         self._files = {
@@ -103,7 +103,7 @@ class _Moves:
         ) or not self._ids.isdisjoint(directory_ids.read_ids(self._root, folders).values())
 
 
-def _by_new_directory(ledger: Ledger, founds: Mapping[str, Found]) -> dict[str, _Entries]:
+def _by_new_directory(ledger: Ledger, founds: Mapping[str, LocalChange]) -> dict[str, _Entries]:
     """Return the new entries of each outermost new directory, the directory itself included."""
     tops: dict[str, str] = {"": ""}
     directories: dict[str, _Entries] = defaultdict(dict)

@@ -37,7 +37,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import PlannedAction, Noted, Planned, ProblemReason
-from aeorsync.folder.model.local import FOLDER, SyncedState, Found
+from aeorsync.folder.model.local import FOLDER, SyncedState, LocalChange
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.observe.renewal import as_agreed, read_contents
@@ -79,7 +79,7 @@ class StaleCopies:
     """The search for stale copies in one pass."""
 
     def __init__(
-        self, work: PassContext, options: Options, founds: dict[str, Found], waiting: Waiting
+        self, work: PassContext, options: Options, founds: dict[str, LocalChange], waiting: Waiting
     ) -> None:
         """Take the local and the pending changes; stale copies are taken out of ``founds``."""
         self._work = work
@@ -128,7 +128,7 @@ class StaleCopies:
         was_ignored = withheld.protection(self._work.ledger)
         has_tombstones = bool(journal.tombstones)
 
-        def is_candidate(path: str, found: Found) -> bool:
+        def is_candidate(path: str, found: LocalChange) -> bool:
             look = found.fingerprint
             if look is None or found.was or found.copy or self._rows.get(path):
                 return False
@@ -370,12 +370,12 @@ def _above(path: str) -> tuple[str, ...]:
     return *local.ways(local.parent(path)), ""
 
 
-def _is_leaf(found: Found | None) -> bool:
+def _is_leaf(found: LocalChange | None) -> bool:
     """Whether a file or symlink is there."""
     return found is not None and found.fingerprint is not None and not is_folder(found.fingerprint)
 
 
-def _agreed(found: Found) -> SyncedState:
+def _agreed(found: LocalChange) -> SyncedState:
     if found.content is not None:
         return as_agreed(found, found.content)
     return SyncedState(found.fingerprint or FOLDER, found.mtime_ns, found.target.encode())

@@ -26,7 +26,7 @@ from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import Found
+from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.scan.ignore import FILE_NAME, Ignore
@@ -86,7 +86,7 @@ class Withholding:
     """Finds the withheld paths among the local changes of one pass. Blocking."""
 
     def __init__(
-        self, work: PassContext, options: Options, scan: Scan, founds: Mapping[str, Found]
+        self, work: PassContext, options: Options, scan: Scan, founds: Mapping[str, LocalChange]
     ) -> None:
         """Take the last scan of the pass, and what it found."""
         self._work = work

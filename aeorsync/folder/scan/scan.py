@@ -13,7 +13,7 @@ it, so two scans of the same state report the same.
     ---------                       ----
     looks as its row                nothing, unless the row is racy: then as below
     a file, other times or inode    it is read; the same content means only that it was touched
-    a file, other size; a new one   it is read when it is sent (`Found.is_unread`)
+    a file, other size; a new one   it is read when it is sent (`LocalChange.is_unread`)
     a symlink, other times          its target is read
     gone, or of another kind now    everything agreed below it is gone as well
 
@@ -46,7 +46,7 @@ from aeorsync.folder.disk.root import SafeRoot, disk_errors
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, ProblemReason
-from aeorsync.folder.model.local import FOLDER, SyncedState, ConflictCopy, Fingerprint, Found
+from aeorsync.folder.model.local import FOLDER, SyncedState, ConflictCopy, Fingerprint, LocalChange
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME, Ignore
 from aeorsync.folder.scan.listing import GONE, Listing, Look
@@ -114,7 +114,7 @@ class Scan:
         self.unread: set[str] = set()
         self.fresh: list[tuple[str, Fingerprint, bool]] = []
 
-    def all(self) -> Iterator[Found]:
+    def all(self) -> Iterator[LocalChange]:
         """Yield everything that is not as agreed.
 
         Raises:
@@ -126,7 +126,7 @@ class Scan:
         self._root.check()
         self._flush()
 
-    def some(self, paths: Iterable[str]) -> Iterator[Found]:
+    def some(self, paths: Iterable[str]) -> Iterator[LocalChange]:
         """Yield what is not as agreed at and below some paths; only these are looked at.
 
         It raises as `all` does.
@@ -206,7 +206,7 @@ class Scan:
             frame = below
         return frame
 
-    def _walk(self, top: _Frame, named: set[str] | None = None) -> Iterator[Found]:
+    def _walk(self, top: _Frame, named: set[str] | None = None) -> Iterator[LocalChange]:
         """Compare a folder and all below it, or only some entries and what is below these."""
         stack = [top]
         try:
@@ -244,7 +244,7 @@ class Scan:
             return None
         return _Frame(folder, frame.rules.enter(name, folder))
 
-    def _visit_some(self, frame: _Frame, named: set[str]) -> Iterator[Found]:
+    def _visit_some(self, frame: _Frame, named: set[str]) -> Iterator[LocalChange]:
         """Compare some entries of a folder."""
         if self._is_locked(frame):
             return
@@ -266,7 +266,7 @@ class Scan:
             self._flush(_BATCH)
         frame.rest = iter(self._taking_part(frame, below))
 
-    def _visit(self, frame: _Frame, depth: int) -> Iterator[Found]:
+    def _visit(self, frame: _Frame, depth: int) -> Iterator[LocalChange]:
         """Compare one folder, and note which folders in it come next."""
         bridge.wait_for_end()
         folder, rules = frame.folder, frame.rules
@@ -361,7 +361,7 @@ class Comparison:
         self.is_settled = True
         self.closed: set[str] = set()
 
-    def run(self, found: Listing) -> Iterator[Found]:
+    def run(self, found: Listing) -> Iterator[LocalChange]:
         """Yield what in the folder is not as agreed, sorted by name, slice by slice."""
         for name in found.broken:
             if not self._rules.ignores(name, is_folder=False):
@@ -382,7 +382,7 @@ class Comparison:
             start, first = stop, f"{last}\0"
         yield from self._copies_gone(found)
 
-    def run_some(self, found: Listing, names: AbstractSet[str]) -> Iterator[Found]:
+    def run_some(self, found: Listing, names: AbstractSet[str]) -> Iterator[LocalChange]:
         """Yield which of some entries are not as agreed; ``found`` lists those that exist."""
         known = {row[0]: row[1:] for row in self._ledger.rows_of(self._folder.path, names)}
         yield from self._others(found.others, found.looks or [], known)
@@ -390,7 +390,7 @@ class Comparison:
         yield from self._gone(known)
         yield from self._copies_gone(found, names)
 
-    def _others(self, some: list[str], looks: list[Look], known: Known) -> Iterator[Found]:
+    def _others(self, some: list[str], looks: list[Look], known: Known) -> Iterator[LocalChange]:
         has_patterns = bool(self._rules.salt)
         ignored: list[tuple[str, Row]] = []
         for name, look in zip(some, looks, strict=True):
@@ -409,7 +409,7 @@ class Comparison:
                 for name, row in ignored:
                     self._forget(name, row)
 
-    def _other(self, path: str, name: str, look: Look, row: Row | None) -> Iterator[Found]:
+    def _other(self, path: str, name: str, look: Look, row: Row | None) -> Iterator[LocalChange]:
         """Yield a file, symlink or special file that does not look as its row, or has none."""
         copy = self._copies.pop(path, None)
         if look == GONE:
@@ -438,13 +438,13 @@ class Comparison:
 
     def _read(
         self, path: str, mode: int, fingerprint: Fingerprint, was: SyncedState | None, copy: ConflictCopy | None
-    ) -> Found | None:
+    ) -> LocalChange | None:
         """Read what may have changed, and return it if it did."""
         name, is_link = local.name(path), fingerprint.kind is Kind.SYMLINK
         has_new_mode = not is_link and self._scan.has_new_mode(was, mode)
         if copy is None and not is_link and self._may_wait(name, was, fingerprint):
             racy = fingerprint.is_racy(self._since)
-            return Found(
+            return LocalChange(
                 path, fingerprint, was, is_racy=racy, is_unread=True, has_new_mode=has_new_mode
             )
         now = self._scan.clock.now_ns()
@@ -455,11 +455,11 @@ class Comparison:
             if (flaw := names.target_flaw(target)) is not None:
                 self._leave(name, ProblemReason.NAME, f"is left out: {flaw}")
                 return None
-            found = Found(path, fingerprint, was, None, target, copy, fingerprint.is_racy(now))
+            found = LocalChange(path, fingerprint, was, None, target, copy, fingerprint.is_racy(now))
             value = target.encode()
         else:
             fingerprint, data = file_content.read_file(self._folder, name)
-            found = Found(path, fingerprint, was, data, "", copy, fingerprint.is_racy(now))
+            found = LocalChange(path, fingerprint, was, data, "", copy, fingerprint.is_racy(now))
             value = data.hash
         if copy is not None and copy.content == value:
             self._ledger.add_copy(path, replace(copy, fingerprint=fingerprint))
@@ -483,7 +483,7 @@ class Comparison:
             return False
         return os.access(name, os.R_OK, dir_fd=self._folder.handle, effective_ids=True)
 
-    def _folders(self, some: list[str], known: Known) -> Iterator[Found]:
+    def _folders(self, some: list[str], known: Known) -> Iterator[LocalChange]:
         for name in some:
             row = known.pop(name, None)
             if self._rules.ignores(name, is_folder=True):
@@ -493,16 +493,16 @@ class Comparison:
             elif row is None or row[0] != Kind.DIRECTORY:
                 yield from self._new_folder(name)
 
-    def _new_folder(self, name: str) -> Iterator[Found]:
+    def _new_folder(self, name: str) -> Iterator[LocalChange]:
         path = local.join(self._folder.path, name)
         flaw = names.flaw(path)
         if flaw is not None:
             self.closed.add(name)
             self._leave(name, ProblemReason.NAME, f"is left out with all that is in it: {flaw}")
             return
-        yield self._found(Found(path, FOLDER, self._ledger.agreed(path)))
+        yield self._found(LocalChange(path, FOLDER, self._ledger.agreed(path)))
 
-    def _gone(self, known: Known) -> Iterator[Found]:
+    def _gone(self, known: Known) -> Iterator[LocalChange]:
         for name, row in known.items():
             is_folder = row[0] == Kind.DIRECTORY
             if self._rules.ignores(name, is_folder=is_folder):
@@ -532,7 +532,7 @@ class Comparison:
         self._leave(name, ProblemReason.DISK, text)
         return False
 
-    def _gone_below(self, path: str) -> Iterator[Found]:
+    def _gone_below(self, path: str) -> Iterator[LocalChange]:
         """Yield what was agreed in a folder that is gone; forget what is ignored by now."""
         ledger, ignored = self._ledger, list[str]()
         for folder, entries in groupby(ledger.below(path), lambda one: local.parent(one[0])):
@@ -564,7 +564,7 @@ class Comparison:
 
     def _copies_gone(
         self, found: Listing, names: AbstractSet[str] | None = None
-    ) -> Iterator[Found]:
+    ) -> Iterator[LocalChange]:
         """Yield the conflict copies that were not met; of these ``names``, or of all."""
         for path, copy in self._copies.items():
             name = local.name(path)
@@ -574,13 +574,13 @@ class Comparison:
             if name in found.folders or name in found.others or self._is_gone(name):
                 yield from self._without(path, copy)
 
-    def _without(self, path: str, copy: ConflictCopy) -> Iterator[Found]:
+    def _without(self, path: str, copy: ConflictCopy) -> Iterator[LocalChange]:
         """Yield a copy that the user has deleted; forget one that was never written."""
         if copy.is_provisional:
             self._ledger.drop_copy(path)
             self.is_settled = False
         else:
-            yield self._found(Found(path, None, copy=copy))
+            yield self._found(LocalChange(path, None, copy=copy))
 
     def _forget(self, name: str, row: Row | None, *, below: bool = True) -> None:
         """Forget what was agreed about an entry that takes no part: it never seems deleted."""
@@ -593,10 +593,10 @@ class Comparison:
         else:
             self._ledger.forget([path])
 
-    def _missing(self, path: str, was: SyncedState | None) -> Found:
-        return self._found(Found(path, None, was, was_looked_up=True))
+    def _missing(self, path: str, was: SyncedState | None) -> LocalChange:
+        return self._found(LocalChange(path, None, was, was_looked_up=True))
 
-    def _found(self, found: Found) -> Found:
+    def _found(self, found: LocalChange) -> LocalChange:
         self.is_settled = False
         return found
 

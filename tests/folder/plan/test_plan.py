@@ -5,7 +5,7 @@ import pytest
 from aeorsync.core.reconcile import Policy
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import SyncedState, ConflictCopy, Fingerprint, Found
+from aeorsync.folder.model.local import SyncedState, ConflictCopy, Fingerprint, LocalChange
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.plan.plan import UNTOLD, Planner
 
@@ -16,7 +16,7 @@ AGREED = SyncedState(LOOK, 1, b"old", b"", "etag", "v1")
 def test_a_version_that_was_deleted_here_as_a_copy_does_not_come_back_as_the_file() -> None:
     planner = Planner(Policy())
     copy = ConflictCopy("plan", "v2", "etag", b"two", LOOK)
-    planner.add_copy(Found("plan (conflict)", None, copy=copy), copy)
+    planner.add_copy(LocalChange("plan (conflict)", None, copy=copy), copy)
     # Released servers show it in the place of what somebody else deleted meanwhile.
     planner.add("plan", None, None, RemoteState(Kind.FILE, b"two", 3, version="v2"))
     assert planner.finish().take == []
@@ -25,7 +25,7 @@ def test_a_version_that_was_deleted_here_as_a_copy_does_not_come_back_as_the_fil
 @pytest.mark.parametrize("was_asked_for", [True, False])
 def test_only_what_the_disk_was_asked_for_by_its_name_is_deleted(*, was_asked_for: bool) -> None:
     planner = Planner(Policy())
-    gone = Found("plan", None, AGREED, was_looked_up=was_asked_for)
+    gone = LocalChange("plan", None, AGREED, was_looked_up=was_asked_for)
     planner.add("plan", AGREED, gone, UNTOLD)
     plan = planner.finish()
     assert [drop.path for drop in plan.drop] == ["plan"] * was_asked_for
@@ -34,7 +34,7 @@ def test_only_what_the_disk_was_asked_for_by_its_name_is_deleted(*, was_asked_fo
 
 def test_another_version_of_the_same_bytes_is_not_deleted() -> None:
     planner = Planner(Policy())
-    gone = Found("plan", None, AGREED, was_looked_up=True)
+    gone = LocalChange("plan", None, AGREED, was_looked_up=True)
     planner.add("plan", AGREED, gone, RemoteState(Kind.FILE, b"old", 3, mtime_ns=1, version="v9"))
     plan = planner.finish()
     assert plan.drop == []
@@ -43,7 +43,7 @@ def test_another_version_of_the_same_bytes_is_not_deleted() -> None:
 
 def test_an_equal_file_that_came_meanwhile_is_not_among_what_was_deleted() -> None:
     planner = Planner(Policy())
-    gone = Found("plan", None, AGREED, was_looked_up=True)
+    gone = LocalChange("plan", None, AGREED, was_looked_up=True)
     wider = RemoteState(
         Kind.FILE, b"old", 3, mtime_ns=1, version=AGREED.version, base="and another one"
     )

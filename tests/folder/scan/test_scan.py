@@ -20,7 +20,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.disk import file_content
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import ConflictCopy, Found
+from aeorsync.folder.model.local import ConflictCopy, LocalChange
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.listing import Listing
 from tests.folder.stories import counted
@@ -305,7 +305,7 @@ def agreed(world: World) -> dict[str, State]:
     }
 
 
-def told(found: dict[str, Found]) -> dict[str, State | None]:
+def told(found: dict[str, LocalChange]) -> dict[str, State | None]:
     states: dict[str, State | None] = {}
     for path, one in found.items():
         if one.fingerprint is None:
