@@ -460,7 +460,7 @@ class _Run(msgspec.Struct):
 
         def was_rechecked(path: str) -> bool:
             shown = local.printable(path)
-            return shown in solved or not scanned.isdisjoint((shown, *local.ways(shown)))
+            return shown in solved or not scanned.isdisjoint((shown, *local.path_and_ancestors(shown)))
 
         return was_rechecked
 

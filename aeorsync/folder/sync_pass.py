@@ -324,7 +324,7 @@ class Pass:
             return
         paths = [step.path for step in plan.local_deletes if step.path in stats.problems]
         paths += sorted(stats.synced_paths & self._pair.problem_paths)
-        self._context.remaining.deferred += [path for path in paths if scanned.isdisjoint(local.ways(path))]
+        self._context.remaining.deferred += [path for path in paths if scanned.isdisjoint(local.path_and_ancestors(path))]
 
     async def _execute_plan(self, plan: Plan) -> None:
         # Most passes find nothing to do.
@@ -533,7 +533,7 @@ class Pass:
             synced = synced or response.ended.get(path)
             state = remote.decode(row)
             is_selected = selection.takes(path, is_folder=remote.is_folder(state or synced))
-            if self._remote_excluded_subtrees and not self._remote_excluded_subtrees.keys().isdisjoint(local.ways(path)):
+            if self._remote_excluded_subtrees and not self._remote_excluded_subtrees.keys().isdisjoint(local.path_and_ancestors(path)):
                 is_selected = False
             if is_selected and not elsewhere.keep_out(path, state):
                 is_unseen = path in response.unseen

@@ -19,7 +19,7 @@ from typing import Any, Final, Generic, Protocol, TypeVar
 import msgspec
 
 from aeorsync.errors import AeorError
-from aeorsync.folder.model.local import ways
+from aeorsync.folder.model.local import path_and_ancestors
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.task_group import end
 from aeorsync.wire.limits import KIB, MIB
@@ -176,7 +176,7 @@ class Lane(Generic[T]):
         If ``seen`` is given, only at and below these paths.
         """
         for path in self._slots.keys() - wanted:
-            if seen is None or not seen.isdisjoint(ways(path)):
+            if seen is None or not seen.isdisjoint(path_and_ancestors(path)):
                 self.drop(path)
 
     def forget(self, path: str) -> None:

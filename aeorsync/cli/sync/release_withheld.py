@@ -43,7 +43,7 @@ def release_withheld(text: str | None, *, as_json: bool) -> int:
 
 
 def _refuse_part_of_directory(ledger: Ledger, path: str) -> None:
-    for above in local.ways(local.parent(path)):
+    for above in local.path_and_ancestors(local.parent(path)):
         if above in ledger.journal.withheld:
             reason = f"all of {redact(above)} is withheld, so nothing was changed"
             advice = "Release that directory, or move this file out of it"

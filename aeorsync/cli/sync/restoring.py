@@ -311,7 +311,7 @@ class LocalFolder:
         """Return the problems in the restored path, and those of directories above it."""
         # Inner private folders and aeorsync's own data are reported, but never synced.
         own_there = places.own_there(ledger, dict(ledger.pending()), is_all=True)
-        skipped = {*ledger.journal.places.all(), *own_there} - {*local.ways(self._inside)}
+        skipped = {*ledger.journal.places.all(), *own_there} - {*local.path_and_ancestors(self._inside)}
         return {
             self._scope.absolute(one.path): one
             for one in problems

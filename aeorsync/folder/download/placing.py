@@ -132,7 +132,7 @@ class Folders:
             self._require_folders(path)
             if not makes or not isinstance(error, FileNotFoundError):
                 raise
-            for way in sorted(local.ways(path)):
+            for way in sorted(local.path_and_ancestors(path)):
                 with self._root.folder(local.parent(way)) as folder:
                     folder.make_folder(local.name(way))
                     folder.sync()
@@ -140,7 +140,7 @@ class Folders:
 
     def _require_folders(self, path: str) -> None:
         """Raise if something on the way is there, and is no folder."""
-        for way in sorted(local.ways(path)):
+        for way in sorted(local.path_and_ancestors(path)):
             with self._root.folder(local.parent(way)) as folder:
                 found = folder.stat(local.name(way))
             if found is None:
@@ -179,7 +179,7 @@ class Placer:
                     continue  # who writes there reports it
         if not refused:
             return takes
-        return [take for take in takes if refused.isdisjoint(local.ways(take.path))]
+        return [take for take in takes if refused.isdisjoint(local.path_and_ancestors(take.path))]
 
     def make_folders(self, takes: Iterable[Download]) -> Settled:
         """Create folders, the outer ones first, in place of files and symlinks."""

@@ -345,5 +345,5 @@ def _twins_last(folders: list[Download]) -> tuple[list[Download], list[Download]
     twins = {take.path for take in folders if counts[names.fold(take.path)] > 1}
     parts: tuple[list[Download], list[Download]] = [], []
     for take in folders:
-        parts[not twins.isdisjoint(local.ways(local.parent(take.path)))].append(take)
+        parts[not twins.isdisjoint(local.path_and_ancestors(local.parent(take.path)))].append(take)
     return parts

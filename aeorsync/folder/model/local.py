@@ -298,7 +298,7 @@ def join(folder: str, name: str) -> str:
     return f"{folder}/{name}" if folder else name
 
 
-def ways(path: str) -> Iterator[str]:
+def path_and_ancestors(path: str) -> Iterator[str]:
     """Yield a path and its parent directories, nearest first, excluding the root."""
     while path:
         yield path

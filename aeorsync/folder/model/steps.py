@@ -11,7 +11,7 @@ import msgspec
 from aeorsync.core.modes import closed_by
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.events import Problem
-from aeorsync.folder.model.local import SyncedState, Content, ConflictCopy, Fingerprint, LocalChange, ways
+from aeorsync.folder.model.local import SyncedState, Content, ConflictCopy, Fingerprint, LocalChange, path_and_ancestors
 from aeorsync.folder.model.permissions import Permissions, after_upload, opened_bits
 from aeorsync.folder.model.remote import Loser, RemoteState
 
@@ -221,7 +221,7 @@ class Plan(msgspec.Struct):
         dropped = {delete.path: delete.was for delete in self.drop} if moves else {}
         sources: dict[str, SyncedState] = {}
         for path, delete in moves.items():
-            for new, old in zip(ways(path), ways(delete.path), strict=False):
+            for new, old in zip(path_and_ancestors(path), path_and_ancestors(delete.path), strict=False):
                 if new in sources or old not in dropped:
                     break
                 sources[new] = dropped[old]

@@ -272,9 +272,9 @@ def withhold_at_signs(work: PassContext, plan: Plan) -> None:
                 signs.add(folder)
     if not signs:
         return
-    met = signs.intersection(way for give in plan.give for way in local.ways(give.path))
+    met = signs.intersection(way for give in plan.give for way in local.path_and_ancestors(give.path))
     met |= signs & clashes
-    plan.give = [give for give in plan.give if met.isdisjoint(local.ways(give.path))]
+    plan.give = [give for give in plan.give if met.isdisjoint(local.path_and_ancestors(give.path))]
     plan.problems = [problem for problem in plan.problems if problem.path not in met]
     for path in sorted(met):
         work.report_problem(path, ProblemReason.CLASH, _NOW_PRIVATE)

@@ -57,7 +57,7 @@ class StandIns:
     def have(self, path: str) -> bool:
         """Whether a path that is not here, or a folder on the way to it, has a stand-in."""
         missing, parent = [], local.parent(path)
-        for folder in local.ways(parent):
+        for folder in local.path_and_ancestors(parent):
             if folder in self._missing or self._root.is_there(folder):
                 break
             missing.append(folder)

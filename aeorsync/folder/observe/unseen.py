@@ -113,7 +113,7 @@ async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> Seen
     work.remaining.retry_paths |= over
     ended = {path: one for path, one in ended.items() if path in unheard}
     emptied = _emptied(rows, ended)
-    emptied |= {path for path in bare if not emptied.isdisjoint(local.ways(path))}
+    emptied |= {path for path in bare if not emptied.isdisjoint(local.path_and_ancestors(path))}
     ended |= dict.fromkeys(emptied, SyncedState(FOLDER))
     late |= {path for path in emptied if any(local.is_inside(one, path) for one in late)}
     unseen = (unheard | emptied) - late
@@ -139,8 +139,8 @@ def _emptied(rows: Mapping[str, bytes], ended: Collection[str]) -> set[str]:
         return set()
     shown = {path: remote.decode(row) for path, row in rows.items() if row}
     folders = {path for path, state in shown.items() if remote.is_folder(state)}
-    left = {way for path in shown.keys() - folders - set(ended) for way in local.ways(path)}
-    gone = {way for path in ended for way in local.ways(path)}
+    left = {way for path in shown.keys() - folders - set(ended) for way in local.path_and_ancestors(path)}
+    gone = {way for path in ended for way in local.path_and_ancestors(path)}
     return (folders & gone) - left
 
 

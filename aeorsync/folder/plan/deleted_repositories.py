@@ -38,7 +38,7 @@ def _only_records(transfers: Iterable[Upload | Download], deleted: Iterable[str]
     heads = (path for path in deleted if f"/{path}".endswith(f"/{GIT}/HEAD"))
     changed: dict[str, list[Upload | Download]] = {local.parent(path): [] for path in heads}
     for step in transfers if changed else ():
-        for directory in changed.keys() & local.ways(step.path):
+        for directory in changed.keys() & local.path_and_ancestors(step.path):
             changed[directory].append(step)
     return {
         step.path

@@ -425,7 +425,7 @@ class DeletionGuard:
         if self._scanned is None:
             return set()
         paths -= self._planned_paths().union(self._work.stats.synced_paths)
-        return {x for x in paths if not any(way in self._scanned for way in local.ways(x))}
+        return {x for x in paths if not any(way in self._scanned for way in local.path_and_ancestors(x))}
 
     def _is_restored(self) -> bool:
         """Whether the server has just undone a change that belongs to the remote side's hold.

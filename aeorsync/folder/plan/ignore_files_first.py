@@ -41,7 +41,7 @@ def has_new_rules(
     named = {local.parent(path) for path in paths if local.name(path) == FILE_NAME}
     # An ignore file is also gone if its folder, or one above it, was moved or deleted.
     is_gone = any(
-        folder in named or not paths.isdisjoint(local.ways(folder))
+        folder in named or not paths.isdisjoint(local.path_and_ancestors(folder))
         for folder in known.keys() - files.keys()
     )
     if not is_gone and files.items() <= known.items():
@@ -58,10 +58,10 @@ def put_first(plan: Plan, ledger: Ledger) -> bool:
     folders = {local.parent(path) for path in coming if _is_ignore_file(path)}
     if not folders:
         return any(_is_ignore_file(step.path) for step in plan.local_deletes)
-    ways = {way for folder in folders for way in local.ways(folder)}
+    ways = {way for folder in folders for way in local.path_and_ancestors(folder)}
 
     def waits(path: str) -> bool:
-        above = (*local.ways(local.parent(path)), "")
+        above = (*local.path_and_ancestors(local.parent(path)), "")
         return not (_is_ignore_file(path) or path in ways or folders.isdisjoint(above))
 
     plan.take = [step for step in plan.take if not waits(step.path)]

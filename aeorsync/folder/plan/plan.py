@@ -31,7 +31,7 @@ from aeorsync.folder.model.local import (
     Fingerprint,
     LocalChange,
     folders_above,
-    ways,
+    path_and_ancestors,
 )
 from aeorsync.folder.model.remote import Loser, RemoteState, is_folder
 from aeorsync.folder.model.steps import (
@@ -322,7 +322,7 @@ def _report_replaced_folders(plan: Plan) -> None:
     clashes = replaced and replaced & folders_above(give.path for give in plan.give)
     if clashes:
         plan.take = [take for take in plan.take if take.path not in clashes]
-        plan.give = [give for give in plan.give if clashes.isdisjoint(ways(give.path))]
+        plan.give = [give for give in plan.give if clashes.isdisjoint(path_and_ancestors(give.path))]
         plan.problems += [Problem(path, *_TEXTS[Reason.CLASH]) for path in sorted(clashes)]
 
 

@@ -247,7 +247,7 @@ class _Meeting:
             path = self._head + name
             if root.is_there(path):
                 continue  # an earlier pass has written it
-            for way in reversed(list(local.ways(local.parent(path)))):
+            for way in reversed(list(local.path_and_ancestors(local.parent(path)))):
                 with root.at(way) as (above, own):
                     above.make_folder(own)
             with root.at(path) as (folder, own), closing(folder.stage()) as staged:

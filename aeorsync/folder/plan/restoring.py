@@ -82,7 +82,7 @@ def keep_unseen(work: PassContext, plan: Plan, unseen: Container[str]) -> None:
 def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
     plan.give = [step for step in plan.give if _needs(restore, step.path)]
     files = {step.path for step in plan.give if step.here.kind is not Kind.DIRECTORY}
-    plan.drop = [step for step in plan.drop if not files.isdisjoint(local.ways(step.path))]
+    plan.drop = [step for step in plan.drop if not files.isdisjoint(local.path_and_ancestors(step.path))]
     plan.copy_edits = [
         one for one in plan.copy_edits if one.change.fingerprint and _covers(restore, one.path)
     ]

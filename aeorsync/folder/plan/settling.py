@@ -58,7 +58,7 @@ class Settling:
         """
 
         def is_whole(top: str) -> bool:
-            return looked is None or any(way in looked for way in local.ways(top))
+            return looked is None or any(way in looked for way in local.path_and_ancestors(top))
 
         directories = _by_new_directory(work.ledger, founds)
         moves = _Moves(work.root, founds if directories else {})
@@ -111,7 +111,7 @@ def _by_new_directory(ledger: Ledger, founds: Mapping[str, LocalChange]) -> dict
         if found.fingerprint is None or found.was is not None or found.copy is not None:
             continue
         folder = path if is_folder(found.fingerprint) else local.parent(path)
-        for way in () if folder in tops else sorted(local.ways(folder)):
+        for way in () if folder in tops else sorted(local.path_and_ancestors(folder)):
             if way not in tops:
                 tops[way] = tops[local.parent(way)] or ("" if ledger.has_entries(way) else way)
         if top := tops[folder]:

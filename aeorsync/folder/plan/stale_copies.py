@@ -367,7 +367,7 @@ def _notice(text: str, paths: list[str], command: Iterable[str]) -> Noted:
 
 
 def _above(path: str) -> tuple[str, ...]:
-    return *local.ways(local.parent(path)), ""
+    return *local.path_and_ancestors(local.parent(path)), ""
 
 
 def _is_leaf(found: LocalChange | None) -> bool:

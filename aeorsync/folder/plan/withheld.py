@@ -53,7 +53,7 @@ class _StoredRules:
         """Return the ignored directory that a path is in, or the path itself if it is ignored."""
         parent = local.parent(path)
         if parent not in self._rules and parent not in self._ignored:
-            for way in sorted(local.ways(parent)):
+            for way in sorted(local.path_and_ancestors(parent)):
                 self._enter(way)
         if parent in self._ignored:
             return self._ignored[parent]
@@ -75,7 +75,7 @@ def protection(ledger: Ledger) -> Callable[[str, bool], bool]:
     rules = _StoredRules(accepted)
 
     def is_protected(path: str, is_directory: bool) -> bool:  # noqa: FBT001
-        if notes and not notes.keys().isdisjoint(local.ways(path)):
+        if notes and not notes.keys().isdisjoint(local.path_and_ancestors(path)):
             return True
         return bool(accepted and rules.outermost_ignored(path, is_folder=is_directory))
 
@@ -120,7 +120,7 @@ class Withholding:
         withheld = {
             path: covering[-1]
             for path in (self._new if notes else ())
-            if (covering := [way for way in local.ways(path) if way in notes])
+            if (covering := [way for way in local.path_and_ancestors(path) if way in notes])
         }
         if not self._options.dry_run:
             with self._work.ledger.transaction():
@@ -144,7 +144,7 @@ class Withholding:
             and (folder in self._current or not self._is_unread(folder))
         }
         for path in self._unread - {""}:
-            if not loosened.isdisjoint(("", *local.ways(path))):
+            if not loosened.isdisjoint(("", *local.path_and_ancestors(path))):
                 # Nobody knows what an unreadable directory contains, so all of it is withheld.
                 is_file = self._work.root.size(path) is not None
                 found.add(rules.outermost_ignored(path, is_folder=False) if is_file else path)
@@ -209,7 +209,7 @@ class Withholding:
         return ended
 
     def _is_unread(self, path: str) -> bool:
-        return not self._unread.isdisjoint(local.ways(path))
+        return not self._unread.isdisjoint(local.path_and_ancestors(path))
 
 
 def report(work: PassContext, notes: Iterable[str]) -> None:

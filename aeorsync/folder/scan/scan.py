@@ -134,7 +134,7 @@ class Scan:
         self._root.check()
         done: set[str] = set()
         for path, named in sorted(self._folders_of(paths).items()):
-            if not done.isdisjoint(local.ways(path)):
+            if not done.isdisjoint(local.path_and_ancestors(path)):
                 continue
             frame = self._reach(path)
             if frame is None:

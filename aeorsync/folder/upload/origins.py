@@ -89,7 +89,7 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
     for give in files:
         if give.was is None or give.was.kind is Kind.DIRECTORY:
             continue
-        is_new = give.path in renamed or not ids.keys().isdisjoint(local.ways(give.path))
+        is_new = give.path in renamed or not ids.keys().isdisjoint(local.path_and_ancestors(give.path))
         if is_new or _was_renamed_earlier(ledger, give, give.was):
             source = moved.get(give.path)
             # The server would take a move from a temporary name for a save of the old file.

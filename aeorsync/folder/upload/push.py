@@ -63,7 +63,7 @@ from aeorsync.folder.model.events import (
     Uploaded,
     ProblemReason,
 )
-from aeorsync.folder.model.local import Content, folders_above, chunk_ids, ways
+from aeorsync.folder.model.local import Content, folders_above, chunk_ids, path_and_ancestors
 from aeorsync.folder.model.remote import RemoteState, Scope
 from aeorsync.folder.model.steps import DeleteRemote, Plan, Sent, Upload
 from aeorsync.folder.observe import interrupted, places
@@ -550,7 +550,7 @@ def _drops(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]]:
             drops.append(DeleteRemote(give.path, was, was.base))
             turned.add(give.path)
     drops.sort(key=lambda drop: drop.path.split("/"), reverse=True)
-    blocking = [drop for drop in drops if turned and not turned.isdisjoint(ways(drop.path))]
+    blocking = [drop for drop in drops if turned and not turned.isdisjoint(path_and_ancestors(drop.path))]
     return blocking, drops
 
 

@@ -286,10 +286,10 @@ async def hear_folder(watch: Watch, root: SafeRoot, ledger: Ledger, reasons: Rea
 def _is_apart(path: str, apart: Mapping[str, str]) -> bool:
     """Whether nothing has to be done about a path; some places end when they change."""
     is_rechecked = apart.get(path) in places.RECHECKED
-    return not is_rechecked and not apart.keys().isdisjoint(local.ways(path))
+    return not is_rechecked and not apart.keys().isdisjoint(local.path_and_ancestors(path))
 
 
 def _as_named(paths: Collection[str] | None) -> Collection[str] | None:
     """Return the folders to list again where the kernel may report other names than were given."""
-    sure = {next((one for one in local.ways(path) if one.isascii()), "") for path in paths or ()}
+    sure = {next((one for one in local.path_and_ancestors(path) if one.isascii()), "") for path in paths or ()}
     return None if "" in sure else sure or paths
