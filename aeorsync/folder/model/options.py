@@ -19,7 +19,7 @@ import msgspec
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import BadRequestError
 
-FEW: Final = 10
+ALWAYS_ALLOWED_DELETIONS: Final = 10
 """Deletions that every percentage limit except 0% allows, since small folders change often."""
 _LIMIT: Final = re.compile(r"(\d{1,9})(%?)\Z", re.ASCII)
 _ALL: Final = 100
@@ -56,7 +56,7 @@ class DeleteLimit(msgspec.Struct, frozen=True):
             return True
         if not self.is_percent:
             return deleted <= self.number
-        return deleted <= FEW * (self.number > 0) or deleted * _ALL <= known * self.number
+        return deleted <= ALWAYS_ALLOWED_DELETIONS * (self.number > 0) or deleted * _ALL <= known * self.number
 
     def __str__(self) -> str:
         return f"{self.number}{'%' * self.is_percent}"

@@ -42,7 +42,7 @@ from aeorsync.folder.ledger.journal import Hold
 from aeorsync.folder.ledger.recent import DAY_MS, Deletion
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Noted, Side, ProblemReason
-from aeorsync.folder.model.options import FEW, DeleteLimit, Options, RestorePass, RestoreStep
+from aeorsync.folder.model.options import ALWAYS_ALLOWED_DELETIONS, DeleteLimit, Options, RestorePass, RestoreStep
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.observe.unseen import SeenAnswer
 from aeorsync.folder.plan import git_checkouts, holds, restoring, routine_deletions
@@ -245,7 +245,7 @@ class DeletionGuard:
         for path in (*self._added(Side.LOCAL), *self._added(Side.REMOTE)):
             agreed = self._ledger.agreed(path)
             if agreed is not None and agreed.fingerprint.size:
-                copies = (copy for copy, _ in self._ledger.by_content(agreed.content, FEW))
+                copies = (copy for copy, _ in self._ledger.by_content(agreed.content, ALWAYS_ALLOWED_DELETIONS))
                 if routine_deletions.is_pack(path) or not held.keys().isdisjoint(copies):
                     self._work.remaining.needs_full_pass = True
                     return
@@ -459,7 +459,7 @@ class DeletionGuard:
             )
 
         deleted, found = await bridge.run(deleted_here), set[str]()
-        for index, was in indexes.items() if len(deleted) > FEW else ():
+        for index, was in indexes.items() if len(deleted) > ALWAYS_ALLOWED_DELETIONS else ():
             found |= await git_checkouts.removed_by_git(self._work, index, was, deleted)
         return found
 
