@@ -47,7 +47,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Conflicted, Settled, Uploaded, ProblemReason
 from aeorsync.folder.model.local import UNKNOWN_FINGERPRINT, SyncedState, ConflictCopy, Fingerprint, LocalChange
-from aeorsync.folder.model.remote import Loser, RemoteState
+from aeorsync.folder.model.remote import LosingVersion, RemoteState
 from aeorsync.folder.model.steps import Download, EditCopy, Upload
 from aeorsync.folder.upload.large_files import send_file, tell_refused
 from aeorsync.folder.upload.push import commit_file
@@ -99,7 +99,7 @@ async def _merge(context: PassContext, path: str, remote_state: RemoteState) -> 
         (one.kind, one.content) == state and not one.deleted for one in remote_state.losers
     ):
         return False
-    versions: tuple[RemoteState | Loser, ...] = (remote_state, *remote_state.losers)
+    versions: tuple[RemoteState | LosingVersion, ...] = (remote_state, *remote_state.losers)
     pick = next((one.version for one in versions if one.executable), remote_state.version)
     try:
         await context.server.resolve(context.scope.absolute(path), pick, remote_state.etag or None)
@@ -176,7 +176,7 @@ def _of_other_pairs(context: PassContext) -> set[tuple[str, int]]:
 
 class _Showing:
     def __init__(
-        self, context: PassContext, placer: Placer, path: str, losers: Sequence[Loser]
+        self, context: PassContext, placer: Placer, path: str, losers: Sequence[LosingVersion]
     ) -> None:
         self._work = context
         self._placer = placer
@@ -212,7 +212,7 @@ class _Showing:
             self._work.ledger.clear_pending([self._path])
         return was_noted
 
-    def _adopt(self, loser: Loser, obsolete: dict[str, ConflictCopy]) -> str | None:
+    def _adopt(self, loser: LosingVersion, obsolete: dict[str, ConflictCopy]) -> str | None:
         """Return the path of an existing file that contains this version, and record it."""
         ledger = self._work.ledger
         for path, copy in obsolete.items():
@@ -235,7 +235,7 @@ class _Showing:
                     return path
         return None
 
-    def _touch(self, path: str, fingerprint: Fingerprint, loser: Loser) -> Fingerprint:
+    def _touch(self, path: str, fingerprint: Fingerprint, loser: LosingVersion) -> Fingerprint:
         """Give a copy the times and the mode of its version, unless it was edited."""
         wanted = loser.mtime_ns, loser.executable
         closed = loser.closed if self._work.root.has_modes else 0
@@ -245,7 +245,7 @@ class _Showing:
                 return folder.touch(name, fingerprint, wanted[0], executable=wanted[1], closed=closed)
         return fingerprint
 
-    async def _write(self, loser: Loser) -> str | None:
+    async def _write(self, loser: LosingVersion) -> str | None:
         """Write the copy of a version, and return its path; None when that failed."""
         taken = await bridge.run(self._used_names)
         if taken is None:
@@ -335,7 +335,7 @@ def _written(copies: dict[str, ConflictCopy]) -> dict[str, ConflictCopy]:
     return {path: copy for path, copy in copies.items() if not copy.is_provisional}
 
 
-def _is_visible(loser: Loser) -> bool:
+def _is_visible(loser: LosingVersion) -> bool:
     return not loser.deleted and loser.kind != Kind.DIRECTORY
 
 
@@ -344,7 +344,7 @@ def _entries(handle: int, original: str) -> list[str]:
     return sorted(entry.name for entry in entries(handle) if may_show(entry.name, original))
 
 
-def _may_be(fingerprint: Fingerprint, loser: Loser) -> bool:
+def _may_be(fingerprint: Fingerprint, loser: LosingVersion) -> bool:
     return fingerprint.kind == loser.kind and (fingerprint.kind is Kind.SYMLINK or fingerprint.size == loser.size)
 
 

@@ -121,7 +121,7 @@ class Server(Protocol):
         """Yield events of the server as they happen."""
 
 
-class Loser(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class LosingVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A version that conflicts with the visible version. See `wire.sync.Loser`."""
 
     version: str
@@ -164,7 +164,7 @@ class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
     mtime_ns: int = 0
     base: str = ""
     version: str = ""
-    losers: tuple[Loser, ...] = ()
+    losers: tuple[LosingVersion, ...] = ()
     closed: int = 0
     etag: str = ""
     is_reopened: bool = False
@@ -319,12 +319,12 @@ def _whole(number: int, minimum: int = 0) -> int:
     return number
 
 
-def _loser(loser: sync.Loser) -> Loser:
+def _loser(loser: sync.Loser) -> LosingVersion:
     kind = _KINDS.get(loser.kind)
     if kind is None:
         raise BadRequestError(f"the server reported an unknown kind of entry: {loser.kind}")
     is_link = kind is Kind.SYMLINK
-    return Loser(
+    return LosingVersion(
         loser.version,
         loser.etag,
         kind,

@@ -13,7 +13,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.model.events import Problem
 from aeorsync.folder.model.local import SyncedState, Content, ConflictCopy, Fingerprint, LocalChange, path_and_ancestors
 from aeorsync.folder.model.permissions import Permissions, after_upload, opened_bits
-from aeorsync.folder.model.remote import Loser, RemoteState
+from aeorsync.folder.model.remote import LosingVersion, RemoteState
 
 
 class Download(NamedTuple):
@@ -174,7 +174,7 @@ class Sent(msgspec.Struct, frozen=True, array_like=True):
             self.permissions,
         )
 
-    def matches_remote(self, remote_state: RemoteState | Loser) -> bool:
+    def matches_remote(self, remote_state: RemoteState | LosingVersion) -> bool:
         """Whether a remote version is the version that was uploaded."""
         if self.look is None or self.look[0] != remote_state.kind or remote_state.kind == Kind.DIRECTORY:
             return False

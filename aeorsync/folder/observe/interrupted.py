@@ -41,7 +41,7 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import SyncedState, Fingerprint
-from aeorsync.folder.model.remote import Loser, RemoteState
+from aeorsync.folder.model.remote import LosingVersion, RemoteState
 from aeorsync.folder.model.steps import Download, Sent
 from aeorsync.runtime import bridge, randomness
 
@@ -85,7 +85,7 @@ def recognise_sent(work: PassContext, path: str, told: RemoteState | None) -> No
         work.recognised.add(path)
     if told is None:
         return
-    versions: list[tuple[RemoteState | Loser, str]] = [(told, told.base)]
+    versions: list[tuple[RemoteState | LosingVersion, str]] = [(told, told.base)]
     versions += [(loser, loser.etag) for loser in told.losers]
     for row in rows:
         for shown, base in versions:

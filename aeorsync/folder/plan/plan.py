@@ -33,7 +33,7 @@ from aeorsync.folder.model.local import (
     folders_above,
     path_and_ancestors,
 )
-from aeorsync.folder.model.remote import Loser, RemoteState, is_folder
+from aeorsync.folder.model.remote import LosingVersion, RemoteState, is_folder
 from aeorsync.folder.model.steps import (
     DeleteLocal,
     DeleteRemote,
@@ -170,7 +170,7 @@ class Planner:
                 self._give_up(path, loser, UNKNOWN_FINGERPRINT)
         return replace(reported, losers=())
 
-    def _give_up(self, path: str, loser: Loser, look: Fingerprint) -> None:
+    def _give_up(self, path: str, loser: LosingVersion, look: Fingerprint) -> None:
         self._plan.copy_edits.append(EditCopy(path, LocalChange(path, None), loser.copy(path, look)))
 
     def _choose_notes(self) -> None:
