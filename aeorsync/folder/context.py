@@ -13,7 +13,7 @@ from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Outcome, Phase, Problem, Progress, Report, ProblemReason
 from aeorsync.folder.model.local import SyncedState
-from aeorsync.folder.model.remote import Scope, Server, is_folder
+from aeorsync.folder.model.remote import RemoteScope, Server, is_folder
 from aeorsync.folder.model.steps import Sent
 from aeorsync.folder.transfers import Line, Traffic
 from aeorsync.wire.blobs import CommitReply
@@ -151,7 +151,7 @@ class PassContext(msgspec.Struct):
     root: SafeRoot
     ledger: Ledger
     server: Server
-    scope: Scope
+    scope: RemoteScope
     report: Report
     began_ns: int
     traffic: Traffic
@@ -289,7 +289,7 @@ class PassContext(msgspec.Struct):
 
 
 def agreed_by(
-    sent: Iterable[Sent], reply: CommitReply, scope: Scope, *, is_racy: bool
+    sent: Iterable[Sent], reply: CommitReply, scope: RemoteScope, *, is_racy: bool
 ) -> dict[str, SyncedState | None]:
     """Return the synced states after a commit. See `SentChange.to_synced_state`."""
     # If two versions were sent, the folder's own version is first or has another kind.

@@ -46,7 +46,7 @@ from aeorsync.folder.model.events import (
     silent,
 )
 from aeorsync.folder.model.options import Options
-from aeorsync.folder.model.remote import Scope, Server
+from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.folder.observe import renewal
 from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.observe.renewal import generation_key
@@ -415,7 +415,7 @@ class FolderSync:
             tag = ledger.journal.tag = content_hash(name.encode()).hex()[:8]
         chunking = PLAIN if self._private is None else self._private.key
         root = SafeRoot(self.root, tag, identity.known(ledger), chunking)
-        scope = Scope.of(self.remote_path)
+        scope = RemoteScope.of(self.remote_path)
         traffic = Traffic(self._clock)
         # A dry run writes nothing, not even the file that is used to read the disk's clock.
         clock = self._clock if self.options.dry_run else DiskClock(root, self._clock)

@@ -38,7 +38,7 @@ from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Noted, Problem, Report, ProblemReason
 from aeorsync.folder.model.local import Content, LocalChange
 from aeorsync.folder.model.options import Options
-from aeorsync.folder.model.remote import Scope, Server
+from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.observe import interrupted, places, renewal, stand_ins
 from aeorsync.folder.observe.changes import Observer
@@ -116,7 +116,7 @@ class Pair(msgspec.Struct):
     root: SafeRoot
     ledger: Ledger
     server: Server
-    scope: Scope
+    scope: RemoteScope
     options: Options
     clock: WallClock
     traffic: Traffic

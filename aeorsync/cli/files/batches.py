@@ -32,7 +32,7 @@ from aeorsync.folder.disk.root import DiskError, RootGoneError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Downloaded, Event, Progress, Uploaded
 from aeorsync.folder.model.local import parent
-from aeorsync.folder.model.remote import RemoteState, Scope, Server, read_page
+from aeorsync.folder.model.remote import RemoteState, RemoteScope, Server, read_page
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.transfers import Traffic
 from aeorsync.folder.watch.progress import ProgressMeter
@@ -73,7 +73,7 @@ class BatchTransfer:
     """Carries out plans between a local folder and a folder on a server."""
 
     def __init__(
-        self, client: AsyncClient, root: SafeRoot, scope: Scope, report: Report, shown: Bar
+        self, client: AsyncClient, root: SafeRoot, scope: RemoteScope, report: Report, shown: Bar
     ) -> None:
         """Prepare for one call of `carry`; the caller closes ``root``."""
         self._client = client
@@ -167,7 +167,7 @@ class BatchTransfer:
                 pass
 
 
-def _server(client: AsyncClient, scope: Scope) -> Server:
+def _server(client: AsyncClient, scope: RemoteScope) -> Server:
     """Return what has the calls of the folder client for a folder, be it plain or private."""
     private = as_private(client)
     return client if private is None else private.store.part(scope.prefix)
@@ -186,7 +186,7 @@ def _size(plan: Plan) -> int:
     return plan.upload_bytes(()) + sum(take.told.size for take in plan.take)
 
 
-async def listed(client: AsyncClient, scope: Scope) -> dict[str, RemoteState]:
+async def listed(client: AsyncClient, scope: RemoteScope) -> dict[str, RemoteState]:
     """Return everything in a folder on the server by relative paths, with the chunks of files.
 
     Raises:

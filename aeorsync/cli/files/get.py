@@ -28,7 +28,7 @@ from aeorsync.errors import BadRequestError, BusyError, ConflictError
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download.pull import pull
 from aeorsync.folder.model.local import name, parent
-from aeorsync.folder.model.remote import RemoteState, Scope
+from aeorsync.folder.model.remote import RemoteState, RemoteScope
 from aeorsync.folder.model.steps import Plan
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
@@ -123,7 +123,7 @@ class _Run:
     ) -> None:
         """Fetch the contents of a folder, or what they were ``then``, into a local folder."""
         path = path if then else await self._real(client, path)
-        found, scope = await self._found(client, path), Scope.of(path)
+        found, scope = await self._found(client, path), RemoteScope.of(path)
         if then is not None:
             await then.apply(client, scope, found, self._report)
         if as_private(client):
@@ -152,7 +152,7 @@ class _Run:
                 jobs.append((path, partial(self._inner, client, root, place, state, inside, to)))
             await each(jobs, self._report, alone=False)
 
-    def _leave_forged(self, scope: Scope, found: dict[str, RemoteState]) -> None:
+    def _leave_forged(self, scope: RemoteScope, found: dict[str, RemoteState]) -> None:
         """Take the files out whose seals do not hold: they are listed as empty ones."""
         from aeorsync.core.private.seals import Marked  # noqa: PLC0415  # loads the ciphers
 
@@ -173,12 +173,12 @@ class _Run:
     async def _found(self, client: AsyncClient, path: str) -> dict[str, RemoteState]:
         """Return the contents of a folder on the server."""
         if self._state.snapshot is None and self._state.fork is None:
-            return await listed(client, Scope.of(path))
+            return await listed(client, RemoteScope.of(path))
         return await self._walked(client, path)
 
     async def _walked(self, client: AsyncClient, path: str) -> dict[str, RemoteState]:
         """Return the contents of a folder in a snapshot or fork, where chunks are not listed."""
-        scope, state = Scope.of(path), self._state
+        scope, state = RemoteScope.of(path), self._state
         found = {}
         async for entry in client.walk(path, snapshot=state.snapshot, fork=state.fork):
             inside = scope.relative(entry.path)

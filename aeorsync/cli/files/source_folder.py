@@ -9,7 +9,7 @@ from aeorsync.client.calls.writing import WriteOptions
 from aeorsync.core.versions import Kind
 from aeorsync.folder.disk import names, temp_names
 from aeorsync.folder.model.local import Fingerprint, join
-from aeorsync.folder.model.remote import Scope
+from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.model.steps import Plan, Upload
 
 _THERE = "it exists there; it was left alone"
@@ -30,7 +30,7 @@ class SourceFolder:
     ) -> None:
         """Read the folder, or ``some`` of its entries; symlinks in it are not followed."""
         self.folder = folder
-        self.scope = Scope.of(path)
+        self.scope = RemoteScope.of(path)
         self.taken: Container[str] = frozenset()
         self.problems: dict[str, str] = {}
         self._wish = wish

@@ -49,7 +49,7 @@ from aeorsync.folder.model.events import (
     ProblemReason,
 )
 from aeorsync.folder.model.options import RestorePass, RestoreStep
-from aeorsync.folder.model.remote import Scope
+from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.observe import places
 from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.session import FolderSync
@@ -102,7 +102,7 @@ def find_folder(where: ServerPath) -> "LocalFolder | None":
     else:
         known = [(one.record, one.note) for one in find_synced(str(where.local))]
     for record, note in known:
-        is_inside = Scope.of(note.path).relative(where.path.rstrip("/")) is not None
+        is_inside = RemoteScope.of(note.path).relative(where.path.rstrip("/")) is not None
         if is_inside and note.is_at(where.node.url) and record.ledger.exists():
             return LocalFolder(where, record, note)
     return None
@@ -121,7 +121,7 @@ class LocalFolder:
         self._node = where.node
         self._record = record
         self._note = note
-        self._scope = Scope.of(note.path)
+        self._scope = RemoteScope.of(note.path)
         self._inside = self._relative(where.path)
         self._problems: dict[str, Problem] = {}
         self._outcome = Outcome()

@@ -190,13 +190,13 @@ class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return after_download(before, self.closed, is_exact=is_exact)
 
 
-class Scope(NamedTuple):
+class RemoteScope(NamedTuple):
     """The path on the server that the folder is synced with: ``""`` for all of it, or ``/a/b``."""
 
     prefix: str
 
     @classmethod
-    def of(cls, path: str) -> "Scope":
+    def of(cls, path: str) -> "RemoteScope":
         """Return the scope of a path, with or without slashes at its ends."""
         inner = path.strip("/")
         return cls(f"/{inner}" if inner else "")
@@ -235,7 +235,7 @@ def decode(row: bytes) -> RemoteState | None:
     return _decoder.decode(row) if row else None
 
 
-def read_page(page: sync.DiffReply, scope: Scope) -> dict[str, RemoteState | None]:
+def read_page(page: sync.DiffReply, scope: RemoteScope) -> dict[str, RemoteState | None]:
     """Return the remote changes in a diff page that lie within the scope.
 
     Raises:

@@ -46,7 +46,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import remote
 from aeorsync.folder.model.events import Phase, Progress
 from aeorsync.folder.model.local import SyncedState
-from aeorsync.folder.model.remote import RemoteState, Scope, Server
+from aeorsync.folder.model.remote import RemoteState, RemoteScope, Server
 from aeorsync.folder.observe import interrupted
 from aeorsync.folder.observe.former_etags import FormerETags
 from aeorsync.runtime import bridge
@@ -306,7 +306,7 @@ class OtherClusterError(ConflictError):
     code = "OTHER_CLUSTER"
 
 
-async def is_known_by(server: Server, scope: Scope, ledger: Path, name: str) -> bool:
+async def is_known_by(server: Server, scope: RemoteScope, ledger: Path, name: str) -> bool:
     """Whether a server can read the ETags of a ledger that has no cluster; if so, store its name.
 
     So a ledger from before clusters had names is recognised, also at another address.

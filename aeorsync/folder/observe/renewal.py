@@ -53,7 +53,7 @@ from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import SyncedState, Content, LocalChange
 from aeorsync.folder.model.options import Options
-from aeorsync.folder.model.remote import RemoteState, Scope
+from aeorsync.folder.model.remote import RemoteState, RemoteScope
 from aeorsync.runtime import bridge, randomness
 from aeorsync.runtime.disk import rename
 
@@ -88,7 +88,7 @@ class Renewal(msgspec.Struct, frozen=True):
         return self != Renewal()
 
 
-def generation_key(ledger: Ledger, scope: Scope) -> str:
+def generation_key(ledger: Ledger, scope: RemoteScope) -> str:
     """Return the name of the folder's generation; empty while its cluster has no name."""
     cluster = ledger.journal.cluster
     return content_hash(f"{cluster}\0{scope.prefix}".encode()).hex()[:16] if cluster else ""

@@ -18,7 +18,7 @@ from aeorsync.folder.ledger.journal import Hold
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Side
-from aeorsync.folder.model.remote import Scope
+from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.runtime.clock import exact_time
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.wire.sync import Held
@@ -49,7 +49,7 @@ def open_holds(ledger: Ledger) -> list[Hold]:
     return [replace(hold, count=counts[hold.side]) for hold in holds if hold.side in counts]
 
 
-def agreed_versions(ledger: Ledger, scope: Scope, paths: Iterable[str]) -> dict[str, Held]:
+def agreed_versions(ledger: Ledger, scope: RemoteScope, paths: Iterable[str]) -> dict[str, Held]:
     """Return the last agreed version of some files, by their paths on the server."""
     agreed = ((x, ledger.agreed(x) or ledger.journal.tombstones.get(x)) for x in paths)
     return {

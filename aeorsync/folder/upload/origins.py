@@ -22,7 +22,7 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import SyncedState, Fingerprint
-from aeorsync.folder.model.remote import Scope
+from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.model.steps import DeleteRemote, Plan, Upload
 from aeorsync.runtime.disk.birth import birth_ns
 from aeorsync.wire.blobs import CommitOrigin
@@ -57,7 +57,7 @@ class Origins:
             return []
         return sorted(self._sources.keys() & {*uploads, *local.folders_above(paths)})
 
-    def for_request(self, paths: Iterable[str], scope: Scope) -> list[CommitOrigin]:
+    def for_request(self, paths: Iterable[str], scope: RemoteScope) -> list[CommitOrigin]:
         """Return the origins of some paths as a commit has them."""
         found = []
         for path in paths:

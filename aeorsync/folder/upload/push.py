@@ -64,7 +64,7 @@ from aeorsync.folder.model.events import (
     ProblemReason,
 )
 from aeorsync.folder.model.local import Content, folders_above, chunk_ids, path_and_ancestors
-from aeorsync.folder.model.remote import RemoteState, Scope
+from aeorsync.folder.model.remote import RemoteState, RemoteScope
 from aeorsync.folder.model.steps import DeleteRemote, Plan, Sent, Upload
 from aeorsync.folder.observe import interrupted, places
 from aeorsync.folder.upload.large_files import LargeUploads, tell_refused, whole_files
@@ -555,7 +555,7 @@ def _drops(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]]:
 
 
 def _request(
-    batch: Batch, scope: Scope, op: str, since: str | None, modes: Mapping[str, int] | None
+    batch: Batch, scope: RemoteScope, op: str, since: str | None, modes: Mapping[str, int] | None
 ) -> CommitRequest:
     """Return the request that commits a batch, of which all files were read.
 

@@ -31,7 +31,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, Report, ProblemReason
 from aeorsync.folder.model.options import Options
-from aeorsync.folder.model.remote import Scope, Server
+from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.folder.observe import places
 from aeorsync.folder.scan.ignore import Ignore, Selection
 from aeorsync.folder.scan.scan import PRIVATE
@@ -232,7 +232,7 @@ class Reasons:
             self._paths[path] = None
 
 
-async def hear_server(server: Server, scope: Scope, reasons: Reasons) -> None:
+async def hear_server(server: Server, scope: RemoteScope, reasons: Reasons) -> None:
     """Tell what happens on the server, until cancelled."""
     prefix = scope.prefix or None
     while True:
@@ -247,7 +247,7 @@ async def hear_server(server: Server, scope: Scope, reasons: Reasons) -> None:
             await asyncio.sleep(_RETRY_S)
 
 
-def _paths_of(event: Any, scope: Scope) -> list[str] | None:  # noqa: ANN401  # of any server
+def _paths_of(event: Any, scope: RemoteScope) -> list[str] | None:  # noqa: ANN401  # of any server
     """Return the paths that an event is about; None if it does not say."""
     if event.kind == DISCONNECTED:
         return []

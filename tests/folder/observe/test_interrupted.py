@@ -20,7 +20,7 @@ from aeorsync.folder.download.placing import Settled
 from aeorsync.folder.download.pull import _Pull
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.options import Options
-from aeorsync.folder.model.remote import Scope
+from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.model.steps import Download, Sent
 from aeorsync.folder.session import FolderSync
 from aeorsync.folder.sync_pass import LookScope, Pass
@@ -247,7 +247,7 @@ def test_of_a_link_and_a_file_that_were_sent_for_one_path_the_folder_has_the_lin
         files=[Committed(path="/f", version="theirs")],
         links=[Committed(path="/f", version="ours")],
     )
-    agreed = agreed_by([sent], reply, Scope.of("/"), is_racy=False)["f"]
+    agreed = agreed_by([sent], reply, RemoteScope.of("/"), is_racy=False)["f"]
     assert agreed is not None
     assert agreed.version == "ours"
 

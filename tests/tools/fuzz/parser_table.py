@@ -422,7 +422,7 @@ def client_page(data: bytes) -> object:
         raise BadRequestError("no page") from error
     return {
         path: None if one is None else remote.decode(remote.encode(one))
-        for path, one in remote.read_page(reply, remote.Scope("/d")).items()
+        for path, one in remote.read_page(reply, remote.RemoteScope("/d")).items()
     }
 
 
