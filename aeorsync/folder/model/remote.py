@@ -281,7 +281,7 @@ def _file(file: sync.FileAdded) -> RemoteState:
     return RemoteState(
         Kind.FILE,
         _hash(file.content_hash),
-        _whole(file.size),
+        _check_range(file.size),
         _ids(file),
         file.executable or False,
         _mtime(file),
@@ -309,10 +309,10 @@ def _link(link: sync.LinkAdded) -> RemoteState:
 
 def _mtime(change: sync.FileAdded | sync.LinkAdded) -> int:
     ms = change.mtime or 0
-    return _whole(ms * NS_PER_MS if change.mtime_ns is None else change.mtime_ns, -MAX_SIZE)
+    return _check_range(ms * NS_PER_MS if change.mtime_ns is None else change.mtime_ns, -MAX_SIZE)
 
 
-def _whole(number: int, minimum: int = 0) -> int:
+def _check_range(number: int, minimum: int = 0) -> int:
     """Return a number from the server after checking that it fits on disk and in the ledger."""
     if not minimum <= number < MAX_SIZE:
         raise BadRequestError("the server reported a size or time that is out of range")
@@ -330,12 +330,12 @@ def _loser(loser: sync.Loser) -> LosingVersion:
         kind,
         loser.deleted,
         loser.target.encode() if is_link else _hash(loser.content_hash),
-        _whole(loser.size),
+        _check_range(loser.size),
         _ids(loser),
         loser.executable,
-        _whole(loser.mtime_ns, -MAX_SIZE),
-        _whole(loser.node_id),
-        _whole(loser.updated_at),
+        _check_range(loser.mtime_ns, -MAX_SIZE),
+        _check_range(loser.node_id),
+        _check_range(loser.updated_at),
         parse_closed(loser.mode),
     )
 
