@@ -14,7 +14,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Outcome, Phase, Problem, Progress, Report, ProblemReason
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.remote import RemoteScope, Server, is_folder
-from aeorsync.folder.model.steps import Sent
+from aeorsync.folder.model.steps import SentChange
 from aeorsync.folder.transfers import Line, Traffic
 from aeorsync.wire.blobs import CommitReply
 
@@ -161,7 +161,7 @@ class PassContext(msgspec.Struct):
     remaining: Rest = msgspec.field(default_factory=Rest)
     conflict_updates: set[str] = msgspec.field(default_factory=set)
     recreated: set[str] = msgspec.field(default_factory=set)
-    sent: dict[str, list[Sent]] = msgspec.field(default_factory=dict)
+    sent: dict[str, list[SentChange]] = msgspec.field(default_factory=dict)
     recognised: set[str] = msgspec.field(default_factory=set)
     placed: dict[str, SyncedState] = msgspec.field(default_factory=dict)
     unreported_edits: set[str] = msgspec.field(default_factory=set)
@@ -218,7 +218,7 @@ class PassContext(msgspec.Struct):
     def record_commit(
         self,
         op: str,
-        sent: Collection[Sent],
+        sent: Collection[SentChange],
         reply: CommitReply,
         cursor: str | None = None,
         *,
@@ -241,7 +241,7 @@ class PassContext(msgspec.Struct):
                 journal.cursor = cursor
 
     def _expected_changes(
-        self, sent: Iterable[Sent], reply: CommitReply, states: Mapping[str, SyncedState | None]
+        self, sent: Iterable[SentChange], reply: CommitReply, states: Mapping[str, SyncedState | None]
     ) -> dict[str, ChangeKind]:
         """Return the changes of a commit that the server will report."""
         deleted = {self.scope.relative(one.path) for one in reply.deletes if one.version}
@@ -289,7 +289,7 @@ class PassContext(msgspec.Struct):
 
 
 def agreed_by(
-    sent: Iterable[Sent], reply: CommitReply, scope: RemoteScope, *, is_racy: bool
+    sent: Iterable[SentChange], reply: CommitReply, scope: RemoteScope, *, is_racy: bool
 ) -> dict[str, SyncedState | None]:
     """Return the synced states after a commit. See `SentChange.to_synced_state`."""
     # If two versions were sent, the folder's own version is first or has another kind.

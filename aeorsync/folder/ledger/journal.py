@@ -30,7 +30,7 @@ from aeorsync.folder.ledger.database import LedgerFile
 from aeorsync.folder.model.events import Side
 from aeorsync.folder.model.local import UNKNOWN_FINGERPRINT, SyncedState
 from aeorsync.folder.model.remote import is_folder
-from aeorsync.folder.model.steps import Sent
+from aeorsync.folder.model.steps import SentChange
 
 T = TypeVar("T")
 
@@ -353,7 +353,7 @@ class Journal:
 
         # What was begun, and is not known to be done
 
-        self.sent = Notes(texts, "sent", as_json(list[Sent]))
+        self.sent = Notes(texts, "sent", as_json(list[SentChange]))
         """Commits without an answer, by their names: what is agreed if they are done."""
         self.made = Notes(texts, "made", Form(attrgetter("value"), ChangeKind))
         """What this folder changed on the server since the cursor (`observe.changes`)."""

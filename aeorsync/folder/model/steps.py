@@ -144,7 +144,7 @@ class EditCopy(NamedTuple):
     copy: ConflictCopy
 
 
-class Sent(msgspec.Struct, frozen=True, array_like=True):
+class SentChange(msgspec.Struct, frozen=True, array_like=True):
     """The state to record for a path if its commit succeeds. See `local.SyncedState`."""
 
     path: str

@@ -42,11 +42,11 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import SyncedState, Fingerprint
 from aeorsync.folder.model.remote import LosingVersion, RemoteState
-from aeorsync.folder.model.steps import Download, Sent
+from aeorsync.folder.model.steps import Download, SentChange
 from aeorsync.runtime import bridge, randomness
 
 
-def note_commit(work: PassContext, sent: list[Sent]) -> str:
+def note_commit(work: PassContext, sent: list[SentChange]) -> str:
     """Note what is about to be sent, durably, and return the name of the commit. Blocking.
 
     The names sort in the order of the commits: the later one of a path counts.

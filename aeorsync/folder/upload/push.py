@@ -65,7 +65,7 @@ from aeorsync.folder.model.events import (
 )
 from aeorsync.folder.model.local import Content, folders_above, chunk_ids, path_and_ancestors
 from aeorsync.folder.model.remote import RemoteState, RemoteScope
-from aeorsync.folder.model.steps import DeleteRemote, Plan, Sent, Upload
+from aeorsync.folder.model.steps import DeleteRemote, Plan, SentChange, Upload
 from aeorsync.folder.observe import interrupted, places
 from aeorsync.folder.upload.large_files import LargeUploads, tell_refused, whole_files
 from aeorsync.folder.upload.origins import Origins, find_origins
@@ -413,7 +413,7 @@ class _Push:
         }
 
     async def _record(
-        self, batch: Batch, op: str, rows: list[Sent], reply: CommitReply, since: str | None
+        self, batch: Batch, op: str, rows: list[SentChange], reply: CommitReply, since: str | None
     ) -> None:
         # `PassContext.seen` still marks as racy what was saved just before the pass.
         await bridge.run(self._work.record_commit, op, rows, reply, since, is_racy=False)
@@ -649,12 +649,12 @@ def _is_refusal(error: AeorError) -> bool:
     return error.path is not None or isinstance(error, ReadOnlyError)
 
 
-def _sent(batch: Batch) -> list[Sent]:
+def _sent(batch: Batch) -> list[SentChange]:
     """Return what is agreed about each path of a batch if its commit is done."""
     return [
-        *(Sent(drop.path, None) for drop in batch.drops),
+        *(SentChange(drop.path, None) for drop in batch.drops),
         *(
-            Sent(
+            SentChange(
                 give.path,
                 give.here,
                 give.here.mtime_ns,

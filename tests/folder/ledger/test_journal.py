@@ -14,7 +14,7 @@ from aeorsync.folder.ledger.database import RecordsError
 from aeorsync.folder.ledger.journal import ChangeKind, Notes
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.local import SyncedState, Fingerprint
-from aeorsync.folder.model.steps import Sent
+from aeorsync.folder.model.steps import SentChange
 
 DAY_NS = 86_400 * 1_000_000_000
 LOOK = (2, 5, 7, 9, 11, True)
@@ -41,7 +41,7 @@ FORMS: list[tuple[str, str, str, object]] = [
         "sent 0a",
         '[["a",[2,5,7,9,11,true],7,"aGFzaA==","Y2h1bmtz",true],["b",null,0,"","",false]]',
         "sent",
-        {"0a": [Sent("a", LOOK, 7, b"hash", b"chunks", is_new=True), Sent("b", None)]},
+        {"0a": [SentChange("a", LOOK, 7, b"hash", b"chunks", is_new=True), SentChange("b", None)]},
     ),
     ("made a b/c", "", "made", {"a b/c": ChangeKind.NEW}),
     ("made edited", "edited", "made", {"edited": ChangeKind.EDITED}),

@@ -21,7 +21,7 @@ from aeorsync.folder.download.pull import _Pull
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope
-from aeorsync.folder.model.steps import Download, Sent
+from aeorsync.folder.model.steps import Download, SentChange
 from aeorsync.folder.session import FolderSync
 from aeorsync.folder.sync_pass import LookScope, Pass
 from aeorsync.runtime import randomness
@@ -239,7 +239,7 @@ def test_a_dry_run_knows_what_was_sent_and_never_answered(
 
 
 def test_of_a_link_and_a_file_that_were_sent_for_one_path_the_folder_has_the_link() -> None:
-    sent = Sent("f", (Kind.SYMLINK, 4, 0, 0, 0, False), content=b"ours")
+    sent = SentChange("f", (Kind.SYMLINK, 4, 0, 0, 0, False), content=b"ours")
     reply = CommitReply(
         committed=2,
         deletes=[],
