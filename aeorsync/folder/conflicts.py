@@ -67,7 +67,7 @@ _REFUSALS: Final = (
 )
 
 
-async def show(
+async def update_conflict_copies(
     context: PassContext, placer: Placer, shown: Mapping[str, RemoteState | None], *, pushes: bool
 ) -> None:
     """Update the conflict copies of the given paths to match the remote changes.

@@ -25,7 +25,7 @@ from msgspec.structs import replace
 from aeorsync.core.reconcile import Direction, Policy
 from aeorsync.core.versions import Kind
 from aeorsync.errors import StaleError
-from aeorsync.folder.conflicts import push_edits, show, take_up
+from aeorsync.folder.conflicts import push_edits, update_conflict_copies, take_up
 from aeorsync.folder.context import PassContext, PassStats, Rest, Urgency
 from aeorsync.folder.disk import directory_ids, identity, temp_names
 from aeorsync.folder.disk.file_content import read_fresh
@@ -343,7 +343,7 @@ class Pass:
             deletes = self._sends and self._options.delete_remote
             await push_edits(context, plan.copy_edits, pushes=self._sends, deletes=deletes)
         if plan.conflict_updates:
-            await show(context, Placer(context, self._pair.clock), plan.conflict_updates, pushes=self._sends)
+            await update_conflict_copies(context, Placer(context, self._pair.clock), plan.conflict_updates, pushes=self._sends)
         if last.take or last.local_deletes:
             await pull(context, last, self._pair.clock)
 
