@@ -77,14 +77,14 @@ async def update_conflict_copies(
     for path, remote_state in shown.items():
         synced = await bridge.run(context.ledger.agreed, path)
         version = None if synced is None else synced.version
-        if pushes and remote_state and remote_state.losers and await _merge(context, path, remote_state):
+        if pushes and remote_state and remote_state.losers and await _resolve_identical_versions(context, path, remote_state):
             continue
         if version == (None if remote_state is None else remote_state.version):
             losers = () if remote_state is None else remote_state.losers
             await _Showing(context, placer, path, losers).run()
 
 
-async def _merge(context: PassContext, path: str, remote_state: RemoteState) -> bool:
+async def _resolve_identical_versions(context: PassContext, path: str, remote_state: RemoteState) -> bool:
     """Resolve the conflict at a path if all its versions have the same content.
 
     Two users who add the same photos at the same time create two versions of each. The versions
