@@ -111,7 +111,7 @@ async def _resolve_identical_versions(context: PassContext, path: str, remote_st
     return True
 
 
-def take_up(
+def adopt_conflict_copies(
     context: PassContext, local_changes: dict[str, LocalChange], remote_changes: Iterable[tuple[str, bytes]]
 ) -> None:
     """Recognize conflict copies among new local files, so they are not uploaded. Blocking.

@@ -25,7 +25,7 @@ from msgspec.structs import replace
 from aeorsync.core.reconcile import Direction, Policy
 from aeorsync.core.versions import Kind
 from aeorsync.errors import StaleError
-from aeorsync.folder.conflicts import push_edits, update_conflict_copies, take_up
+from aeorsync.folder.conflicts import push_edits, update_conflict_copies, adopt_conflict_copies
 from aeorsync.folder.context import PassContext, PassStats, Rest, Urgency
 from aeorsync.folder.disk import directory_ids, identity, temp_names
 from aeorsync.folder.disk.file_content import read_fresh
@@ -276,7 +276,7 @@ class Pass:
             The updated local changes, the pending remote changes and the server's response.
         """
         waiting, pair = await bridge.run(self._pending, local_changes, new_remote_paths), self._pair
-        await bridge.run(take_up, self._context, local_changes, waiting)
+        await bridge.run(adopt_conflict_copies, self._context, local_changes, waiting)
         if pair.is_rolled_back or self._options.direction is not Direction.PUSH:
             gone = await renewal.recall(self._context, local_changes, waiting, is_behind=pair.is_rolled_back)
             waiting = sorted([*waiting, *gone.items()])
@@ -292,7 +292,7 @@ class Pass:
         response = await judge(self._context, waiting)
         if response.hidden:  # these paths no longer have a synced state
             local_changes = await bridge.run(self._scan)
-            await bridge.run(take_up, self._context, local_changes, waiting)
+            await bridge.run(adopt_conflict_copies, self._context, local_changes, waiting)
         if pair.private is not None:
             from aeorsync.folder.observe import forgeries  # noqa: PLC0415  # loads the ciphers
 
