@@ -129,11 +129,11 @@ def adopt_conflict_copies(
         if fingerprint is None or fingerprint.kind is Kind.DIRECTORY or changes.get(copy) is not None:
             continue  # the server has an ordinary file with this name
         names = {(local.name(copy), inode) for inode in (fingerprint.inode, _ANY)}
-        if _shows_one(context, copy, fingerprint, changes) or not others().isdisjoint(names):
+        if _adopt_if_copy(context, copy, fingerprint, changes) or not others().isdisjoint(names):
             del local_changes[copy]
 
 
-def _shows_one(
+def _adopt_if_copy(
     context: PassContext, copy: str, fingerprint: Fingerprint, changes: Mapping[str, RemoteState | None]
 ) -> bool:
     """Record a file as the copy of a losing version that has none. Return whether it matched."""
