@@ -123,7 +123,7 @@ def adopt_conflict_copies(
     if not copies:
         return
     changes = {path: remote.decode(row) for path, row in remote_changes}
-    others = cache(partial(_of_other_pairs, context))  # read once, if at all
+    others = cache(partial(_copies_of_other_pairs, context))  # read once, if at all
     for copy in copies:
         fingerprint = local_changes[copy].fingerprint
         if fingerprint is None or fingerprint.kind is Kind.DIRECTORY or changes.get(copy) is not None:
@@ -154,7 +154,7 @@ def _adopt_if_copy(
     return False
 
 
-def _of_other_pairs(context: PassContext) -> set[tuple[str, int]]:
+def _copies_of_other_pairs(context: PassContext) -> set[tuple[str, int]]:
     """Return the names and inodes of the conflict copies that other synced folders manage.
 
     The same folder may be synced with several servers. In that case the inode is `_ANY`, because
