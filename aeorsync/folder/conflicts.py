@@ -81,7 +81,7 @@ async def update_conflict_copies(
             continue
         if version == (None if remote_state is None else remote_state.version):
             losers = () if remote_state is None else remote_state.losers
-            await _Showing(context, placer, path, losers).run()
+            await _CopyUpdater(context, placer, path, losers).run()
 
 
 async def _resolve_identical_versions(context: PassContext, path: str, remote_state: RemoteState) -> bool:
@@ -174,7 +174,7 @@ def _copies_of_other_pairs(context: PassContext) -> set[tuple[str, int]]:
     return found
 
 
-class _Showing:
+class _CopyUpdater:
     def __init__(
         self, context: PassContext, placer: Placer, path: str, losers: Sequence[LosingVersion]
     ) -> None:
