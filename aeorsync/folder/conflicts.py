@@ -145,7 +145,7 @@ def _adopt_if_copy(
             continue
         known = {one.version for one in context.ledger.copies_of(path).values()}
         for loser in remote_state.losers:
-            if loser.version in known or not (_is_visible(loser) and _may_be(fingerprint, loser)):
+            if loser.version in known or not (_needs_copy(loser) and _may_be(fingerprint, loser)):
                 continue
             with suppress(AeorError), context.root.at(copy) as (held, _):
                 if content_of(held, name, fingerprint.kind) == loser.content:
@@ -193,7 +193,7 @@ class _CopyUpdater:
             by_version.get(loser.version)
             or await bridge.run(self._adopt, loser, obsolete)
             or await self._write(loser)
-            for loser in filter(_is_visible, self._losers)
+            for loser in filter(_needs_copy, self._losers)
         ]
         is_done = await bridge.run(self._delete_obsolete_copies, obsolete) and all(names)
         was_noted = await bridge.run(self._record_conflict, is_done=is_done)
@@ -335,7 +335,7 @@ def _written(copies: dict[str, ConflictCopy]) -> dict[str, ConflictCopy]:
     return {path: copy for path, copy in copies.items() if not copy.is_provisional}
 
 
-def _is_visible(loser: LosingVersion) -> bool:
+def _needs_copy(loser: LosingVersion) -> bool:
     return not loser.deleted and loser.kind != Kind.DIRECTORY
 
 
