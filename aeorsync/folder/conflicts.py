@@ -145,7 +145,7 @@ def _adopt_if_copy(
             continue
         known = {one.version for one in context.ledger.copies_of(path).values()}
         for loser in remote_state.losers:
-            if loser.version in known or not (_needs_copy(loser) and _may_be(fingerprint, loser)):
+            if loser.version in known or not (_needs_copy(loser) and _may_match(fingerprint, loser)):
                 continue
             with suppress(AeorError), context.root.at(copy) as (held, _):
                 if content_of(held, name, fingerprint.kind) == loser.content:
@@ -225,7 +225,7 @@ class _CopyUpdater:
             taken = _written(ledger.copies_in(self._folder))
             for name in _entries(folder.handle, original):
                 path, fingerprint = local.join(self._folder, name), folder.look(name)
-                if path in taken or fingerprint is None or not _may_be(fingerprint, loser):
+                if path in taken or fingerprint is None or not _may_match(fingerprint, loser):
                     continue
                 if ledger.agreed(path) is not None and ledger.change_of(path) != b"":
                     continue  # the server has an ordinary file with this name
@@ -344,7 +344,7 @@ def _entries(handle: int, original: str) -> list[str]:
     return sorted(entry.name for entry in entries(handle) if may_show(entry.name, original))
 
 
-def _may_be(fingerprint: Fingerprint, loser: LosingVersion) -> bool:
+def _may_match(fingerprint: Fingerprint, loser: LosingVersion) -> bool:
     return fingerprint.kind == loser.kind and (fingerprint.kind is Kind.SYMLINK or fingerprint.size == loser.size)
 
 
