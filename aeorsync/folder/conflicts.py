@@ -348,7 +348,7 @@ def _may_match(fingerprint: Fingerprint, loser: LosingVersion) -> bool:
     return fingerprint.kind == loser.kind and (fingerprint.kind is Kind.SYMLINK or fingerprint.size == loser.size)
 
 
-async def push_edits(
+async def push_copy_edits(
     context: PassContext, edits: Iterable[EditCopy], *, pushes: bool, deletes: bool
 ) -> None:
     """Send edits and deletions of conflict copies to the server, if the options allow it."""

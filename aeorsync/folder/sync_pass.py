@@ -25,7 +25,7 @@ from msgspec.structs import replace
 from aeorsync.core.reconcile import Direction, Policy
 from aeorsync.core.versions import Kind
 from aeorsync.errors import StaleError
-from aeorsync.folder.conflicts import push_edits, update_conflict_copies, adopt_conflict_copies
+from aeorsync.folder.conflicts import push_copy_edits, update_conflict_copies, adopt_conflict_copies
 from aeorsync.folder.context import PassContext, PassStats, Rest, Urgency
 from aeorsync.folder.disk import directory_ids, identity, temp_names
 from aeorsync.folder.disk.file_content import read_fresh
@@ -341,7 +341,7 @@ class Pass:
         # replace: so `push` comes first.
         if plan.copy_edits:
             deletes = self._sends and self._options.delete_remote
-            await push_edits(context, plan.copy_edits, pushes=self._sends, deletes=deletes)
+            await push_copy_edits(context, plan.copy_edits, pushes=self._sends, deletes=deletes)
         if plan.conflict_updates:
             await update_conflict_copies(context, Placer(context, self._pair.clock), plan.conflict_updates, pushes=self._sends)
         if last.take or last.local_deletes:
