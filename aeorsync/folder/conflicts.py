@@ -359,7 +359,7 @@ async def push_copy_edits(
             continue
         try:
             if edit.change.fingerprint is None:
-                await _give_up(context, edit)
+                await _push_copy_deletion(context, edit)
             else:
                 await _edit(context, edit)
         except StaleError:
@@ -368,7 +368,7 @@ async def push_copy_edits(
             tell_refused(context, edit.change.path, error)
 
 
-async def _give_up(context: PassContext, edit: EditCopy) -> None:
+async def _push_copy_deletion(context: PassContext, edit: EditCopy) -> None:
     synced = await bridge.run(context.ledger.agreed, edit.path)
     path = context.scope.absolute(edit.path)
     if synced is None:
