@@ -379,7 +379,7 @@ async def _push_copy_deletion(context: PassContext, edit: EditCopy) -> None:
     elif synced.version != edit.copy.version:
         # If the IDs are equal, the user chose this version by moving the copy over the file, and
         # the server may have recognized it by its content.
-        await _drop(context, path, edit)
+        await _discard_version(context, path, edit)
         context.stats.deleted_remote += 1
     await bridge.run(context.ledger.drop_copy, edit.change.path)
     context.remaining.has_remote_changes = True
@@ -388,7 +388,7 @@ async def _push_copy_deletion(context: PassContext, edit: EditCopy) -> None:
         context.remaining.retry_paths.add(edit.change.path)
 
 
-async def _drop(context: PassContext, path: str, edit: EditCopy) -> None:
+async def _discard_version(context: PassContext, path: str, edit: EditCopy) -> None:
     try:
         await context.server.give_up(path, edit.copy.version)
     except NotFoundError:
