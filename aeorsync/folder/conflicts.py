@@ -361,7 +361,7 @@ async def push_copy_edits(
             if edit.change.fingerprint is None:
                 await _push_copy_deletion(context, edit)
             else:
-                await _edit(context, edit)
+                await _push_copy_edit(context, edit)
         except StaleError:
             context.remaining.retry_paths.add(edit.change.path)
         except _REFUSALS as error:
@@ -405,7 +405,7 @@ async def _delete(context: PassContext, path: str, copy: ConflictCopy) -> None:
     await context.server.commit(CommitRequest(deletes=[gone]))
 
 
-async def _edit(context: PassContext, edit: EditCopy) -> None:
+async def _push_copy_edit(context: PassContext, edit: EditCopy) -> None:
     found = edit.change
     fingerprint = found.fingerprint
     if fingerprint is None or fingerprint.kind is not Kind.FILE or found.content is None:
