@@ -425,7 +425,7 @@ async def _push_copy_edit(context: PassContext, edit: EditCopy) -> None:
     files = [commit_file(path, upload.with_mode(mode, winner), mode)]
     links = []
     if winner is not None and winner.kind is Kind.FILE:
-        files.append(_file_again(path, winner, has_modes=context.root.has_modes))
+        files.append(_resubmit_file(path, winner, has_modes=context.root.has_modes))
     elif winner is not None and winner.kind is Kind.SYMLINK:
         links.append(CommitLink(path=path, target=winner.content.decode(), base=winner.base))
     await context.server.commit(CommitRequest(files=files, links=links))
@@ -437,7 +437,7 @@ async def _push_copy_edit(context: PassContext, edit: EditCopy) -> None:
     await bridge.run(context.ledger.add_copy, found.path, copy)
 
 
-def _file_again(path: str, winner: SyncedState, *, has_modes: bool) -> CommitFile:
+def _resubmit_file(path: str, winner: SyncedState, *, has_modes: bool) -> CommitFile:
     return CommitFile(
         path=path,
         chunks=[name.hex() for name in local.chunk_ids(winner.chunks)],
