@@ -47,7 +47,7 @@ class Urgency(msgspec.Struct):
             self.is_set = True
 
 
-class Rest(msgspec.Struct):
+class RemainingWork(msgspec.Struct):
     """The work that a pass leaves for the next pass.
 
     Attributes:
@@ -158,7 +158,7 @@ class PassContext(msgspec.Struct):
     stats: PassStats = msgspec.field(default_factory=PassStats)
     urgency: Urgency = msgspec.field(default_factory=Urgency)
     tries: dict[str, int] = msgspec.field(default_factory=dict)
-    remaining: Rest = msgspec.field(default_factory=Rest)
+    remaining: RemainingWork = msgspec.field(default_factory=RemainingWork)
     conflict_updates: set[str] = msgspec.field(default_factory=set)
     recreated: set[str] = msgspec.field(default_factory=set)
     sent: dict[str, list[SentChange]] = msgspec.field(default_factory=dict)

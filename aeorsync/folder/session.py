@@ -25,7 +25,7 @@ from msgspec.structs import replace
 from aeorsync.core.chunks.chunking import PLAIN
 from aeorsync.core.hashing import content_hash
 from aeorsync.errors import AeorError, OtherFolderError, StartupError
-from aeorsync.folder.context import MAX_TRIES, PassStats, Rest, Urgency
+from aeorsync.folder.context import MAX_TRIES, PassStats, RemainingWork, Urgency
 from aeorsync.folder.disk import identity, names
 from aeorsync.folder.disk.root import DiskClock, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
@@ -228,7 +228,7 @@ class FolderSync:
                 following, passes = replace(scan_scope, paths=frozenset(), remote=True), 0
         return await self._end(run, report)
 
-    async def _follow_up_scope(self, scan_scope: LookScope, remaining: Rest, passes: int) -> LookScope | None:
+    async def _follow_up_scope(self, scan_scope: LookScope, remaining: RemainingWork, passes: int) -> LookScope | None:
         """Return the scope of the next pass, or None if only large transfers are left."""
         tries, has_news = self._opened.tries, remaining.has_remote_changes
         again = frozenset(path for path in remaining.retry_paths if tries[path] < MAX_TRIES)
@@ -317,7 +317,7 @@ class FolderSync:
 
     # Passes
 
-    async def _pass(self, scan_scope: LookScope, report: Report, run: "_Run") -> Rest:
+    async def _pass(self, scan_scope: LookScope, report: Report, run: "_Run") -> RemainingWork:
         if run.paths is not None:
             run.paths = None if scan_scope.paths is None else run.paths | scan_scope.paths
         return await Pass(self._opened, scan_scope, report, run.stats, run.urgency).run()

@@ -26,7 +26,7 @@ from aeorsync.core.reconcile import Direction, Policy
 from aeorsync.core.versions import Kind
 from aeorsync.errors import StaleError
 from aeorsync.folder.conflicts import push_copy_edits, update_conflict_copies, adopt_conflict_copies
-from aeorsync.folder.context import PassContext, PassStats, Rest, Urgency
+from aeorsync.folder.context import PassContext, PassStats, RemainingWork, Urgency
 from aeorsync.folder.disk import directory_ids, identity, temp_names
 from aeorsync.folder.disk.file_content import read_fresh
 from aeorsync.folder.disk.leftovers import end_needless, sweep
@@ -171,7 +171,7 @@ class Pass:
             pair.options.include, pair.options.exclude, self._problems.append
         )
 
-    async def run(self) -> Rest:
+    async def run(self) -> RemainingWork:
         """Sync both sides and return the remaining work.
 
         Raises the same errors as `FolderSync.run_once`.

@@ -27,7 +27,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.core.chunks.chunking import PLAIN
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, UnavailableError
-from aeorsync.folder.context import PassContext, PassStats, Rest
+from aeorsync.folder.context import PassContext, PassStats, RemainingWork
 from aeorsync.folder.disk.root import DiskError, RootGoneError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Downloaded, Event, Progress, Uploaded
@@ -123,7 +123,7 @@ class BatchTransfer:
         tries: Counter[str] = Counter()
         while True:
             self._folders |= _folders(plan)
-            work.remaining = Rest()
+            work.remaining = RemainingWork()
             try:
                 await act(work, plan)
             except DiskError:

@@ -25,7 +25,7 @@ from contextlib import aclosing
 from typing import Any, Final
 
 from aeorsync.errors import AeorError
-from aeorsync.folder.context import Rest, Urgency
+from aeorsync.folder.context import RemainingWork, Urgency
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
@@ -141,7 +141,7 @@ class Reasons:
         else:
             self._add(look.paths)
 
-    def ended(self, rest: Rest, tries: Mapping[str, int], now: float, *, is_much: bool) -> None:
+    def ended(self, rest: RemainingWork, tries: Mapping[str, int], now: float, *, is_much: bool) -> None:
         """Take what a pass has left.
 
         ``tries`` says in how many passes in a row paths have changed. If the pass has changed
