@@ -230,7 +230,7 @@ class PassContext(msgspec.Struct):
         uncertain, and the server will then report this commit too. For ``is_racy`` see
         `SentChange.to_synced_state`.
         """
-        journal, states = self.ledger.journal, agreed_by(sent, reply, self.scope, is_racy=is_racy)
+        journal, states = self.ledger.journal, synced_states_after_commit(sent, reply, self.scope, is_racy=is_racy)
         # If a power failure undoes this, the next pass queries the result of the commit.
         with self.ledger.transaction(lasts=False):
             made = self._expected_changes(sent, reply, states) if cursor is None else {}
@@ -288,7 +288,7 @@ class PassContext(msgspec.Struct):
             self.ledger.record(directory_ids.with_ids(self.root, self.ledger, states))
 
 
-def agreed_by(
+def synced_states_after_commit(
     sent: Iterable[SentChange], reply: CommitReply, scope: RemoteScope, *, is_racy: bool
 ) -> dict[str, SyncedState | None]:
     """Return the synced states after a commit. See `SentChange.to_synced_state`."""

@@ -14,7 +14,7 @@ import pytest
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError, NotFoundError, OverloadedError, UnavailableError
-from aeorsync.folder.context import PassContext, agreed_by
+from aeorsync.folder.context import PassContext, synced_states_after_commit
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.download.placing import Settled
 from aeorsync.folder.download.pull import _Pull
@@ -247,7 +247,7 @@ def test_of_a_link_and_a_file_that_were_sent_for_one_path_the_folder_has_the_lin
         files=[Committed(path="/f", version="theirs")],
         links=[Committed(path="/f", version="ours")],
     )
-    agreed = agreed_by([sent], reply, RemoteScope.of("/"), is_racy=False)["f"]
+    agreed = synced_states_after_commit([sent], reply, RemoteScope.of("/"), is_racy=False)["f"]
     assert agreed is not None
     assert agreed.version == "ours"
 
