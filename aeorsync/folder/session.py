@@ -65,7 +65,7 @@ if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer
 
 RELEASE_S: Final = 1.0
-MANY: Final = 500
+LARGE_PASS_PATHS: Final = 500
 """After a pass changes this many paths, reading the server's report of them is slow."""
 _PATIENCE_S: Final = 0.05
 _GROWS_S: Final = 60.0
@@ -277,7 +277,7 @@ class FolderSync:
         report(PassStarted(scan_scope.reason, scan_scope.paths is None))
         remaining = await self._pass(scan_scope, report, run)
         # Before the end is reported, so that no report says that nothing is left.
-        is_much = len(run.stats.synced_paths) >= MANY
+        is_much = len(run.stats.synced_paths) >= LARGE_PASS_PATHS
         reasons.ended(remaining, self._opened.tries, _now(), is_much=is_much)
         outcome = await self._end(run, report)
         reasons.refused(scan_scope, outcome.problems, _now())
