@@ -64,7 +64,7 @@ from aeorsync.runtime.concurrency.task_group import task_group
 if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer
 
-RELEASE_S: Final = 1.0
+RELEASE_POLL_S: Final = 1.0
 LARGE_PASS_PATHS: Final = 500
 """After a pass changes this many paths, reading the server's report of them is slow."""
 _PATIENCE_S: Final = 0.05
@@ -311,7 +311,7 @@ class FolderSync:
             return bool(rescan or ledger.journal.released)
 
         while True:
-            await asyncio.sleep(RELEASE_S)
+            await asyncio.sleep(RELEASE_POLL_S)
             if await bridge.run(is_released):
                 return
 
