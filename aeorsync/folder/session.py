@@ -67,7 +67,7 @@ if TYPE_CHECKING:
 RELEASE_POLL_S: Final = 1.0
 LARGE_PASS_PATHS: Final = 500
 """After a pass changes this many paths, reading the server's report of them is slow."""
-_PATIENCE_S: Final = 0.05
+_RETRY_DELAY_S: Final = 0.05
 _GROWS_S: Final = 60.0
 """The minimum interval between increments of the generation, except on closing."""
 _MAX_STORED_PROBLEMS: Final = 1000
@@ -236,7 +236,7 @@ class FolderSync:
             # A dry run reports everything in one pass. Only paths that changed get a second.
             again, has_news = again if passes == 1 else frozenset(), False
         if again and passes > 1:
-            await asyncio.sleep(_PATIENCE_S * min(passes - 1, MAX_TRIES))
+            await asyncio.sleep(_RETRY_DELAY_S * min(passes - 1, MAX_TRIES))
         if again or ((remaining.needs_full_pass or has_news) and passes < MAX_TRIES):
             return replace(scan_scope, paths=None if remaining.needs_full_pass else again, remote=True)
         return None
