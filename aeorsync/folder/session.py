@@ -68,7 +68,7 @@ RELEASE_POLL_S: Final = 1.0
 LARGE_PASS_PATHS: Final = 500
 """After a pass changes this many paths, reading the server's report of them is slow."""
 _RETRY_DELAY_S: Final = 0.05
-_GROWS_S: Final = 60.0
+_GENERATION_INTERVAL_S: Final = 60.0
 """The minimum interval between increments of the generation, except on closing."""
 _MAX_STORED_PROBLEMS: Final = 1000
 _UNFINISHED: Final = Problem(
@@ -123,7 +123,7 @@ class FolderSync:
         self.ledger = ledger
         self._clock = SystemClock() if clock is None else clock
         self._pair: Pair | None = None
-        self._generation_incremented_at = -_GROWS_S
+        self._generation_incremented_at = -_GENERATION_INTERVAL_S
         """Monotonic time of the last increment of the folder's generation."""
         self._held = ExitStack()
 
@@ -333,7 +333,7 @@ class FolderSync:
     def _record_end(self, run: "_Run") -> Outcome:
         pair, stats, is_dry = self._opened, run.stats, self.options.dry_run
         pair.is_generation_current = pair.is_generation_current and not stats.synced_paths
-        if self._clock.monotonic() >= self._generation_incremented_at + _GROWS_S:
+        if self._clock.monotonic() >= self._generation_incremented_at + _GENERATION_INTERVAL_S:
             self._increment_generation()
         seconds = self._clock.monotonic() - run.began
         outcome = stats.outcome(seconds, len(pair.ledger.journal.conflicts), is_dry=is_dry)
