@@ -268,7 +268,7 @@ class FolderSync:
                     seconds = retry.failed(error, is_listening=True)
                     reasons.failed(scan_scope)
                     meter.failed()
-                    await retry.wait(seconds, partial(_until_news, reasons))
+                    await retry.wait(seconds, partial(_wait_for_remote_change, reasons))
                 scan_scope = await self._wait_for_trigger(reasons)
 
     async def _run_triggered_pass(self, reasons: Reasons, scan_scope: LookScope, report: Report) -> None:
@@ -473,7 +473,7 @@ class _Run(msgspec.Struct):
         return mended
 
 
-async def _until_news(reasons: Reasons) -> None:
+async def _wait_for_remote_change(reasons: Reasons) -> None:
     """Wait until the server reports a change."""
     while not (reasons.has_news and reasons.urgency.is_set):
         reasons.rung.clear()
