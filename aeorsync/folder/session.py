@@ -51,7 +51,7 @@ from aeorsync.folder.observe import renewal
 from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.observe.renewal import generation_key
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
-from aeorsync.folder.sync_pass import LookScope, Pair, Pass
+from aeorsync.folder.sync_pass import ScanScope, Pair, Pass
 from aeorsync.folder.transfers import Traffic
 from aeorsync.folder.watch.confirmations import poll_confirmations
 from aeorsync.folder.watch.progress import ProgressMeter
@@ -155,7 +155,7 @@ class FolderSync:
                 recorded.
         """
         async with ProgressMeter(self._opened.traffic, report).running() as metered:
-            return await self._run(LookScope(), metered)
+            return await self._run(ScanScope(), metered)
 
     async def watch(self, report: Report = silent, retry: Retry | None = None) -> None:
         """Sync continuously until cancelled, retrying while the server is unreachable.
@@ -205,11 +205,11 @@ class FolderSync:
 
     # A single run
 
-    async def _run(self, scan_scope: LookScope, report: Report) -> Outcome:
+    async def _run(self, scan_scope: ScanScope, report: Report) -> Outcome:
         """Run passes until no work is left, and report them as one pass."""
         traffic, run = self._opened.traffic, _Run(self._clock.monotonic())
         report(PassStarted(scan_scope.reason, scan_scope.paths is None))
-        following: LookScope | None = scan_scope
+        following: ScanScope | None = scan_scope
         passes, settling = 0, dict[str, float]()
         while following is not None:
             remaining = await self._pass(following, report, run)
@@ -228,7 +228,7 @@ class FolderSync:
                 following, passes = replace(scan_scope, paths=frozenset(), remote=True), 0
         return await self._end(run, report)
 
-    async def _follow_up_scope(self, scan_scope: LookScope, remaining: RemainingWork, passes: int) -> LookScope | None:
+    async def _follow_up_scope(self, scan_scope: ScanScope, remaining: RemainingWork, passes: int) -> ScanScope | None:
         """Return the scope of the next pass, or None if only large transfers are left."""
         tries, has_news = self._opened.tries, remaining.has_remote_changes
         again = frozenset(path for path in remaining.retry_paths if tries[path] < MAX_TRIES)
@@ -252,7 +252,7 @@ class FolderSync:
                 if isinstance(event, PassEnded | Uploaded | Downloaded):
                     retry.succeeded()
 
-            scan_scope = LookScope()
+            scan_scope = ScanScope()
             while True:
                 try:
                     await self._run_triggered_pass(reasons, scan_scope, report)
@@ -260,7 +260,7 @@ class FolderSync:
                     report(PassEnded(Outcome(problems=(Problem("", ProblemReason.HELD, error.message),))))
                     await bridge.run(self._opened.ledger.journal.held.update, {"": False})
                     await self._wait_for_release()
-                    scan_scope = LookScope()
+                    scan_scope = ScanScope()
                     continue
                 except AeorError as error:
                     if not keeps_folder_open(error):
@@ -271,7 +271,7 @@ class FolderSync:
                     await retry.wait(seconds, partial(_wait_for_remote_change, reasons))
                 scan_scope = await self._wait_for_trigger(reasons)
 
-    async def _run_triggered_pass(self, reasons: Reasons, scan_scope: LookScope, report: Report) -> None:
+    async def _run_triggered_pass(self, reasons: Reasons, scan_scope: ScanScope, report: Report) -> None:
         """Run one pass and schedule its remaining work for later passes."""
         run = _Run(self._clock.monotonic(), reasons.urgency)
         report(PassStarted(scan_scope.reason, scan_scope.paths is None))
@@ -282,7 +282,7 @@ class FolderSync:
         outcome = await self._end(run, report)
         reasons.refused(scan_scope, outcome.problems, _now())
 
-    async def _wait_for_trigger(self, reasons: Reasons) -> LookScope:
+    async def _wait_for_trigger(self, reasons: Reasons) -> ScanScope:
         """Wait for a trigger and return the scope of the next pass."""
         traffic = self._opened.traffic
         while (scan_scope := reasons.next(_now(), has_arrived=traffic.has_arrived)) is None:
@@ -317,7 +317,7 @@ class FolderSync:
 
     # Passes
 
-    async def _pass(self, scan_scope: LookScope, report: Report, run: "_Run") -> RemainingWork:
+    async def _pass(self, scan_scope: ScanScope, report: Report, run: "_Run") -> RemainingWork:
         if run.paths is not None:
             run.paths = None if scan_scope.paths is None else run.paths | scan_scope.paths
         return await Pass(self._opened, scan_scope, report, run.stats, run.urgency).run()

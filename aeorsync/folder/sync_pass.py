@@ -75,7 +75,7 @@ if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer
 
 
-class LookScope(msgspec.Struct, frozen=True):
+class ScanScope(msgspec.Struct, frozen=True):
     """The paths and sides that a pass examines.
 
     Attributes:
@@ -139,7 +139,7 @@ class Pass:
     _last_scan: Scan
 
     def __init__(
-        self, pair: Pair, scan_scope: LookScope, report: Report, stats: PassStats, urgency: Urgency
+        self, pair: Pair, scan_scope: ScanScope, report: Report, stats: PassStats, urgency: Urgency
     ) -> None:
         self._pair = pair
         self._scan_scope = scan_scope

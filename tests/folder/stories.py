@@ -18,7 +18,7 @@ from aeorsync.errors import UnavailableError
 from aeorsync.folder.model.events import Outcome, PassEnded, Problem, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.session import FolderSync
-from aeorsync.folder.sync_pass import LookScope
+from aeorsync.folder.sync_pass import ScanScope
 from tests.support.clock import PassingClock
 from tests.support.hosts import Hook, Host, Wire
 from tests.support.loops import until
@@ -167,7 +167,7 @@ def interrupt(who: Synced, owner: type, name: str, error: BaseException | None =
 
 def lose_answer(
     who: Synced,
-    look: LookScope | None = None,
+    look: ScanScope | None = None,
     *,
     server: type = SyncCalls,
     error: type[Exception] = UnavailableError,

@@ -17,7 +17,7 @@ from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.download.pull import _Pull
 from aeorsync.folder.model.events import Conflicted, Settled
 from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.sync_pass import LookScope
+from aeorsync.folder.sync_pass import ScanScope
 from tests.folder.stories import (
     Make,
     Person,
@@ -30,7 +30,7 @@ from tests.folder.stories import (
 )
 from tests.support.people import tree
 
-NEWS = LookScope("remote", frozenset())
+NEWS = ScanScope("remote", frozenset())
 """A pass for news of the server; what changed here meanwhile is not known yet."""
 
 

@@ -18,7 +18,7 @@ from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.plan.git_checkouts import parse_index
-from aeorsync.folder.sync_pass import LookScope
+from aeorsync.folder.sync_pass import ScanScope
 from tests.folder.stories import ANY, Make, Person, are_equal, has, interrupt, share, sync, watched
 from tests.support.loops import until
 from tests.support.nodes import NodeProcess
@@ -471,7 +471,7 @@ def test_a_rename_whose_new_half_was_synced_first_is_no_mass_deletion(a: Person)
     a.sync()
     for old, new in (("photos", "one"), ("one", "two")):
         a.move(old, new)
-        a.look(LookScope(paths=frozenset({new})))
+        a.look(ScanScope(paths=frozenset({new})))
         a.sync()
     assert {path.partition("/")[0] for path in a.names} == {"two"}
 
@@ -554,6 +554,6 @@ async def test_a_watcher_looks_at_everything_before_it_reports_a_hold(a: Person)
         await folder.run_once()
         folder._opened.is_watching = True
         a.move("photos", "pictures")  # the event for the new name comes later
-        await folder._run(LookScope(paths=frozenset({"photos"})), a.events.append)
+        await folder._run(ScanScope(paths=frozenset({"photos"})), a.events.append)
     assert not has(a, Problem)
     assert (held(a), (await a.synced()).changes) == ({}, 0)

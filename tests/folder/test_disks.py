@@ -15,7 +15,7 @@ import pytest
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import is_recent_timestamp
-from aeorsync.folder.sync_pass import LookScope
+from aeorsync.folder.sync_pass import ScanScope
 from aeorsync.runtime.disk import mounts
 from tests.folder.stories import Make, Person, share, sync, told
 from tests.support.mounts import disk, run
@@ -164,7 +164,7 @@ def test_an_edit_that_left_no_date_is_sent_while_the_disk_is_watched(
     home: Person, there: Person, reason: str
 ) -> None:
     edit_without_a_date(there)
-    there.look(LookScope(reason, frozenset({"vault"})))
+    there.look(ScanScope(reason, frozenset({"vault"})))
     home.sync()
     assert home.read("vault") == "secret 2"
 

@@ -19,7 +19,7 @@ from aeorsync.folder.model.events import Deleted, Mended, Planned, Side, Problem
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
-from aeorsync.folder.sync_pass import LookScope
+from aeorsync.folder.sync_pass import ScanScope
 from aeorsync.runtime.clock import WallClock
 from tests.folder.stories import ANY, PULL, PUSH, Person, are_equal, contend, share, sync, told
 from tests.support.cycles import noise
@@ -258,7 +258,7 @@ async def test_a_problem_is_over_by_whatever_look_finds_it_so_and_the_others_sta
         async def look(path: str) -> tuple[list[str], set[str]]:
             """The paths that are told to be mended, and those that are still problems."""
             a.events.clear()
-            await folder._run(LookScope("local", frozenset({path}), remote=False), a.events.append)
+            await folder._run(ScanScope("local", frozenset({path}), remote=False), a.events.append)
             mended = [event.path for event in a.events if isinstance(event, Mended)]
             return mended, {problem.path for problem in folder.status().problems}
 

@@ -17,7 +17,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan import withheld
 from aeorsync.folder.scan import program_files
 from aeorsync.folder.scan.ignore import FILE_NAME
-from aeorsync.folder.sync_pass import LookScope
+from aeorsync.folder.sync_pass import ScanScope
 from tests.folder.stories import (
     PULL,
     Make,
@@ -150,7 +150,7 @@ def test_an_ignore_file_that_only_changed_here_is_followed_by_a_folder_that_only
     share(a, b, "x/1")
     assert b.names == [FILE_NAME]
     b.write(FILE_NAME, "")
-    b.look(LookScope("local", frozenset({FILE_NAME}), remote=False))
+    b.look(ScanScope("local", frozenset({FILE_NAME}), remote=False))
     assert b.read("x/1") == "x/1"
     with Ledger(b.ledger) as ledger:
         assert set(ledger.journal.ignore_files or ()) == {""}
@@ -244,7 +244,7 @@ def test_an_empty_folder_goes_as_soon_as_the_last_ignored_file_in_it_is_gone(
     a.delete("d")
     sync(a, b)
     b.delete("d/e/y.o")
-    b.look(LookScope("local", frozenset({"d/e/y.o"}), remote=False))
+    b.look(ScanScope("local", frozenset({"d/e/y.o"}), remote=False))
     assert b.names == [FILE_NAME]
 
 

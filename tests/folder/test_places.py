@@ -13,7 +13,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.observe import places
 from aeorsync.folder.scan.scan import Scan
-from aeorsync.folder.sync_pass import LookScope
+from aeorsync.folder.sync_pass import ScanScope
 from tests.folder.stories import (
     Make,
     Person,
@@ -252,7 +252,7 @@ def test_a_data_folder_that_an_older_client_sent_stays_here_when_it_is_deleted_t
     a.make("data/other")
     a.sync()
     assert told(c.sync().problems) == [("data.aeorsync", ProblemReason.REMOTE_CHANGE)]
-    c.look(LookScope("remote", frozenset()))
+    c.look(ScanScope("remote", frozenset()))
     assert c.names == ["data", "data/other"]
     a.ask("DELETE", f"/files{a.remote}/data.aeorsync?recursive=true")
     sync(a, b)

@@ -18,7 +18,7 @@ from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.observe import forgeries
 from aeorsync.folder.plan.holds import release_forged
-from aeorsync.folder.sync_pass import LookScope
+from aeorsync.folder.sync_pass import ScanScope
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitFile, CommitRequest
 from tests.folder.stories import are_equal, lose_answer, sync, told
@@ -139,7 +139,7 @@ def test_equal_files_that_two_homes_bring_at_once_are_settled_without_anybody(di
     a.write("photo", "the same")
     shutil.copy2(a.path / "photo", b.path / "photo")
     a.sync()
-    b.look(LookScope("local", frozenset({"photo"}), remote=False))
+    b.look(ScanScope("local", frozenset({"photo"}), remote=False))
     in_step(a, b)
     assert (a.names, a.status().conflicts) == (["other", "photo"], ())
 
@@ -297,7 +297,7 @@ def test_a_home_stops_and_sends_nothing_where_the_node_has_not_its_folder(diary,
         diary.call(lambda client: client.delete(diary.root))
         diary.call(lambda client: client.put(f"{diary.root}/plain", b"text"))
     a.write("new", "text")
-    for look in (LookScope(), LookScope("local", frozenset({"new"}), remote=False)):
+    for look in (ScanScope(), ScanScope("local", frozenset({"new"}), remote=False)):
         with pytest.raises(OtherFolderError):
             a.look(look)
     assert a.names == ["new", "old"]

@@ -13,7 +13,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan import settling, withheld
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME
-from aeorsync.folder.sync_pass import LookScope, Pass
+from aeorsync.folder.sync_pass import ScanScope, Pass
 from tests.folder.stories import PULL, Person, arrives, interrupt, sync, told, watched
 from tests.support.loops import until
 
@@ -296,5 +296,5 @@ def test_withheld_files_stay_listed_when_their_directory_is_uploaded_again(
     a.delete("shop")
     sync(a, b)
     b.make("shop/new")
-    b.look(LookScope("local", frozenset({"shop/new"}), remote=False))
+    b.look(ScanScope("local", frozenset({"shop/new"}), remote=False))
     assert [one for one in told(b.status().problems) if one[1] is ProblemReason.WITHHELD] == WITHHELD

@@ -11,7 +11,7 @@ from aeorsync.client.call import PATIENCE_S
 from aeorsync.folder.model.events import Event, Outcome
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.session import FolderSync, Status
-from aeorsync.folder.sync_pass import LookScope
+from aeorsync.folder.sync_pass import ScanScope
 from tests.support.loops import run
 from tests.support.nodes import NodeProcess
 
@@ -37,7 +37,7 @@ class Synced:
         """One pass."""
         return run(self._sync(options or self.options), 60)
 
-    def look(self, look: LookScope) -> Outcome:
+    def look(self, look: ScanScope) -> Outcome:
         """A pass over a part, as one that watches makes it."""
         return run(self._sync(self.options, look), 60)
 
@@ -51,7 +51,7 @@ class Synced:
         client = AsyncClient(self.node.url, self.node.key)
         return FolderSync(self.path, client, self.remote, self.options, self.ledger).status()
 
-    async def _sync(self, options: Options, look: LookScope | None = None) -> Outcome:
+    async def _sync(self, options: Options, look: ScanScope | None = None) -> Outcome:
         self.events = []
         patience_s = PATIENCE_S if self.consistency is None else 0
         async with AsyncClient(

@@ -35,7 +35,7 @@ from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.folder.observe import places
 from aeorsync.folder.scan.ignore import Ignore, Selection
 from aeorsync.folder.scan.scan import PRIVATE
-from aeorsync.folder.sync_pass import LookScope
+from aeorsync.folder.sync_pass import ScanScope
 from aeorsync.folder.watch.watch import Pace, Skip, Watch
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.backoff import backoff
@@ -131,7 +131,7 @@ class Reasons:
         self.urgency.register_changes(paths)
         self.rung.set()
 
-    def failed(self, look: LookScope) -> None:
+    def failed(self, look: ScanScope) -> None:
         """Have the next pass look at what a failed one was to look at."""
         # The server may have taken a commit whose answer was lost.
         self._has_failed = self._has_news = True
@@ -158,7 +158,7 @@ class Reasons:
         if rest.has_remote_changes and is_much:
             self._echo_at, self._echo_end = now + _ECHO_S, now + MAX_ECHO_S
 
-    def refused(self, look: LookScope, problems: Iterable[Problem], now: float) -> None:
+    def refused(self, look: ScanScope, problems: Iterable[Problem], now: float) -> None:
         """Take the problems of a pass: some are worth another try in a while."""
         again = [problem for problem in problems if problem.why in _RETRIED]
         paths = {problem.path for problem in again}
@@ -174,7 +174,7 @@ class Reasons:
             self._refused_s = min(max(self._refused_s * 2, _REFUSED_S), maximum)
             self._refused_at = now + self._refused_s
 
-    def next(self, now: float, *, has_arrived: bool = False) -> LookScope | None:
+    def next(self, now: float, *, has_arrived: bool = False) -> ScanScope | None:
         """Return what to look at now, which is no reason any more; None while there is none.
 
         What has just changed comes first, then what earlier passes left.
@@ -200,17 +200,17 @@ class Reasons:
             # `_paths` stay: only a pass that is told them reads files whose dates did not change.
             self._left.clear()
             self._read_news()
-            return LookScope("retry" if is_retry else "interval", None)
+            return ScanScope("retry" if is_retry else "interval", None)
         paths = frozenset(self._paths.popitem()[0] for _ in range(min(len(self._paths), SLICE)))
         if is_retry or has_news or (paths and not is_early):
             reason = "retry" if is_retry else "local" if paths else "remote"
-            return LookScope(reason, paths, remote=self._read_news(), waiting=is_retry)
+            return ScanScope(reason, paths, remote=self._read_news(), waiting=is_retry)
         if paths:
             self._echo_at = min(now + _ECHO_S, self._echo_end)
         else:
             count = min(len(self._left), SLICE)
             paths = frozenset(self._left.popleft() for _ in range(count))
-        return LookScope("local", paths, remote=False)
+        return ScanScope("local", paths, remote=False)
 
     def next_at(self) -> float | None:
         """Return when `next` will have a reason, if no other comes up; None for never."""

@@ -23,7 +23,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.model.steps import Download, SentChange
 from aeorsync.folder.session import FolderSync
-from aeorsync.folder.sync_pass import LookScope, Pass
+from aeorsync.folder.sync_pass import ScanScope, Pass
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitReply, Committed
 from tests.folder.stories import Person, are_equal, counted, interrupt, lose_answer, share, sync
@@ -179,7 +179,7 @@ def test_what_nobody_heard_the_answer_of_is_heard_before_we_stand_after_what_cam
 ) -> None:
     share(a, b, "other")
     a.sync()
-    again = LookScope("retry", frozenset({"x"}), remote=False, waiting=True)
+    again = ScanScope("retry", frozenset({"x"}), remote=False, waiting=True)
     a.make("x")
     with nullcontext() if came else patch.object(SyncCalls, "commit"):
         lose_answer(a, again)

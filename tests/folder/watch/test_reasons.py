@@ -4,7 +4,7 @@ import pytest
 
 from aeorsync.folder.context import RemainingWork
 from aeorsync.folder.model.events import Problem, ProblemReason
-from aeorsync.folder.sync_pass import LookScope
+from aeorsync.folder.sync_pass import ScanScope
 from aeorsync.folder.watch.reasons import MAX_AGAIN_S, MAX_ECHO_S, SLICE, Reasons
 
 SOME = frozenset({"x"})
@@ -14,7 +14,7 @@ def test_what_changed_here_is_looked_at_once() -> None:
     reasons = Reasons()
     assert (reasons.next(0), reasons.next_at()) == (None, None)
     reasons.local(["x"])
-    assert reasons.next(0) == LookScope("local", SOME, remote=False)
+    assert reasons.next(0) == ScanScope("local", SOME, remote=False)
     assert reasons.next(0) is None
 
 
@@ -23,8 +23,8 @@ def test_the_latest_changes_go_first() -> None:
     reasons.local(map(str, range(SLICE + 1)))
     reasons.local(["0"])
     latest = frozenset({"0", *map(str, range(2, SLICE + 1))})
-    assert reasons.next(0) == LookScope("local", latest, remote=False)
-    assert reasons.next(0) == LookScope("local", frozenset({"1"}), remote=False)
+    assert reasons.next(0) == ScanScope("local", latest, remote=False)
+    assert reasons.next(0) == ScanScope("local", frozenset({"1"}), remote=False)
 
 
 def test_the_report_of_our_own_commit_is_no_reason() -> None:
@@ -45,11 +45,11 @@ def test_what_others_committed_before_or_after_ours_is_a_reason(*, is_late: bool
     told = ["ours", "theirs"] if is_late else ["theirs"]
     for root in told:
         reasons.remote(["x"], root)
-    assert reasons.next(0) == LookScope("remote", frozenset())
+    assert reasons.next(0) == ScanScope("remote", frozenset())
     # The same state as before is news to who has read another one since.
     reasons.ended(RemainingWork(root_hash="theirs"), {}, 0, is_much=False)
     reasons.remote(["x"], "ours")
-    assert reasons.next(0) == LookScope("remote", frozenset())
+    assert reasons.next(0) == ScanScope("remote", frozenset())
 
 
 def test_a_server_that_does_not_say_what_its_changes_led_to_is_always_asked() -> None:
@@ -57,25 +57,25 @@ def test_a_server_that_does_not_say_what_its_changes_led_to_is_always_asked() ->
     reasons.ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
     reasons.remote(["x"])
     reasons.remote(["x"], "ours")
-    assert reasons.next(0) == LookScope("remote", frozenset())
+    assert reasons.next(0) == ScanScope("remote", frozenset())
 
 
 def test_news_wait_for_an_edit_only_after_much_was_sent() -> None:
     reasons = Reasons()
     reasons.remote()
     reasons.local(["x"])
-    assert reasons.next(0) == LookScope("local", SOME)
+    assert reasons.next(0) == ScanScope("local", SOME)
     reasons.ended(RemainingWork(has_remote_changes=True), {}, 0, is_much=True)
     reasons.remote()
     assert reasons.next(0) is None
     reasons.local(["x"])
-    assert reasons.next(0) == LookScope("local", SOME, remote=False)
+    assert reasons.next(0) == ScanScope("local", SOME, remote=False)
     at = reasons.next_at()
     assert at
-    assert reasons.next(at) == LookScope("remote", frozenset())
+    assert reasons.next(at) == ScanScope("remote", frozenset())
     reasons.ended(RemainingWork(has_remote_changes=True), {}, 0, is_much=True)
     reasons.local(None)
-    assert reasons.next(0) == LookScope("interval", None)
+    assert reasons.next(0) == ScanScope("interval", None)
 
 
 def test_news_do_not_wait_for_edits_for_ever() -> None:
@@ -84,20 +84,20 @@ def test_news_do_not_wait_for_edits_for_ever() -> None:
     now = 0.0
     while now < MAX_ECHO_S:
         reasons.local(["x"])
-        assert reasons.next(now) == LookScope("local", SOME, remote=False)
+        assert reasons.next(now) == ScanScope("local", SOME, remote=False)
         now += 0.1
     reasons.local(["x"])
-    assert reasons.next(now) == LookScope("local", SOME)
+    assert reasons.next(now) == ScanScope("local", SOME)
 
 
 def test_what_was_left_for_something_urgent_goes_on_once_there_is_nothing_else() -> None:
     reasons = Reasons()
     reasons.ended(RemainingWork(deferred=["x"]), {}, 0, is_much=False)
     reasons.local(["urgent"])
-    assert reasons.next(0) == LookScope("local", frozenset({"urgent"}), remote=False)
-    assert reasons.next(0) == LookScope("local", SOME, remote=False)
+    assert reasons.next(0) == ScanScope("local", frozenset({"urgent"}), remote=False)
+    assert reasons.next(0) == ScanScope("local", SOME, remote=False)
     assert reasons.next(0) is None
-    assert reasons.next(0, has_arrived=True) == LookScope("local", frozenset(), remote=False)
+    assert reasons.next(0, has_arrived=True) == ScanScope("local", frozenset(), remote=False)
 
 
 def test_what_changed_here_is_named_to_a_pass_also_after_one_over_everything() -> None:
@@ -105,16 +105,16 @@ def test_what_changed_here_is_named_to_a_pass_also_after_one_over_everything() -
     reasons = Reasons()
     reasons.local(SOME)
     reasons.local(None)
-    assert reasons.next(0) == LookScope("interval", None)
-    assert reasons.next(0) == LookScope("local", SOME, remote=False)
+    assert reasons.next(0) == ScanScope("interval", None)
+    assert reasons.next(0) == ScanScope("local", SOME, remote=False)
 
 
 def test_after_a_failure_the_same_is_tried_again_and_the_server_is_asked_what_it_got() -> None:
     reasons = Reasons()
-    reasons.failed(LookScope("local", SOME, remote=False))
-    assert reasons.next(0) == LookScope("retry", SOME, remote=True, waiting=True)
-    reasons.failed(LookScope())
-    assert reasons.next(0) == LookScope("retry", None)
+    reasons.failed(ScanScope("local", SOME, remote=False))
+    assert reasons.next(0) == ScanScope("retry", SOME, remote=True, waiting=True)
+    reasons.failed(ScanScope())
+    assert reasons.next(0) == ScanScope("retry", None)
     assert reasons.next(0) is None
 
 
@@ -123,13 +123,13 @@ def test_what_is_open_for_days_is_looked_at_again_every_half_minute() -> None:
     reasons.ended(RemainingWork(retry_paths={"x"}), {"x": 5000}, 100, is_much=False)
     assert reasons.next_at() == 100 + MAX_AGAIN_S
     assert reasons.next(100) is None
-    assert reasons.next(100 + MAX_AGAIN_S) == LookScope("local", SOME, remote=False)
+    assert reasons.next(100 + MAX_AGAIN_S) == ScanScope("local", SOME, remote=False)
 
 
 def test_what_the_disk_refused_is_tried_again_after_longer_and_longer_pauses() -> None:
     reasons, now, pauses = Reasons(), 0.0, list[float]()
     problems = [Problem("x", ProblemReason.DISK, ""), Problem("y", ProblemReason.NAME, "")]
-    look = LookScope("local", SOME)
+    look = ScanScope("local", SOME)
     for _ in range(8):
         reasons.refused(look, problems, now)
         at = reasons.next_at()
@@ -138,7 +138,7 @@ def test_what_the_disk_refused_is_tried_again_after_longer_and_longer_pauses() -
         pauses.append(at - now)
         now = at
         again = reasons.next(now)
-        assert again == LookScope("retry", SOME, remote=False, waiting=True)
+        assert again == ScanScope("retry", SOME, remote=False, waiting=True)
         look = again
     assert pauses == [5, 10, 20, 40, 80, 160, 300, 300]
     reasons.refused(look, [], now)
@@ -147,9 +147,9 @@ def test_what_the_disk_refused_is_tried_again_after_longer_and_longer_pauses() -
 
 def test_a_server_that_lags_is_asked_again_about_everything() -> None:
     reasons = Reasons()
-    reasons.refused(LookScope(), [Problem("x", ProblemReason.UNHEARD, "")], 0)
+    reasons.refused(ScanScope(), [Problem("x", ProblemReason.UNHEARD, "")], 0)
     at = reasons.next_at()
     assert at
-    assert reasons.next(at) == LookScope("retry", None)
-    reasons.refused(LookScope(), [], at)
+    assert reasons.next(at) == ScanScope("retry", None)
+    reasons.refused(ScanScope(), [], at)
     assert reasons.next_at() is None
