@@ -51,7 +51,7 @@ from aeorsync.folder.observe import renewal
 from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.observe.renewal import generation_key
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
-from aeorsync.folder.sync_pass import ScanScope, Pair, Pass
+from aeorsync.folder.sync_pass import ScanScope, SyncPair, Pass
 from aeorsync.folder.transfers import Traffic
 from aeorsync.folder.watch.confirmations import poll_confirmations
 from aeorsync.folder.watch.progress import ProgressMeter
@@ -122,7 +122,7 @@ class FolderSync:
         self.options = options
         self.ledger = ledger
         self._clock = SystemClock() if clock is None else clock
-        self._pair: Pair | None = None
+        self._pair: SyncPair | None = None
         self._generation_incremented_at = -_GENERATION_INTERVAL_S
         """Monotonic time of the last increment of the folder's generation."""
         self._held = ExitStack()
@@ -387,7 +387,7 @@ class FolderSync:
     # Opening
 
     @property
-    def _opened(self) -> Pair:
+    def _opened(self) -> SyncPair:
         if self._pair is None:
             raise StartupError("the folder is not open", 1)
         return self._pair
@@ -400,7 +400,7 @@ class FolderSync:
             held.enter_context(self._pair.root)
             self._held = held.pop_all()
 
-    def _make_pair(self, ledger: Ledger) -> Pair:
+    def _make_pair(self, ledger: Ledger) -> SyncPair:
         if self._private is None and ledger.is_private:
             raise OtherFolderError(
                 "this folder is private, but its key is missing. Nothing was sent"
@@ -419,7 +419,7 @@ class FolderSync:
         traffic = Traffic(self._clock)
         # A dry run writes nothing, not even the file that is used to read the disk's clock.
         clock = self._clock if self.options.dry_run else DiskClock(root, self._clock)
-        return Pair(
+        return SyncPair(
             root,
             ledger,
             self.client,

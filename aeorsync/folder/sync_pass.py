@@ -92,7 +92,7 @@ class ScanScope(msgspec.Struct, frozen=True):
     waiting: bool = False
 
 
-class Pair(msgspec.Struct):
+class SyncPair(msgspec.Struct):
     """A local folder, its path on a server, and the state that all their passes share.
 
     Attributes:
@@ -139,7 +139,7 @@ class Pass:
     _last_scan: Scan
 
     def __init__(
-        self, pair: Pair, scan_scope: ScanScope, report: Report, stats: PassStats, urgency: Urgency
+        self, pair: SyncPair, scan_scope: ScanScope, report: Report, stats: PassStats, urgency: Urgency
     ) -> None:
         self._pair = pair
         self._scan_scope = scan_scope
