@@ -51,7 +51,7 @@ from aeorsync.folder.observe import renewal
 from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.observe.renewal import generation_key
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
-from aeorsync.folder.sync_pass import ScanScope, SyncPair, Pass
+from aeorsync.folder.sync_pass import ScanScope, SyncPair, SyncPass
 from aeorsync.folder.transfers import Traffic
 from aeorsync.folder.watch.confirmations import poll_confirmations
 from aeorsync.folder.watch.progress import ProgressMeter
@@ -320,7 +320,7 @@ class FolderSync:
     async def _pass(self, scan_scope: ScanScope, report: Report, run: "_Run") -> RemainingWork:
         if run.paths is not None:
             run.paths = None if scan_scope.paths is None else run.paths | scan_scope.paths
-        return await Pass(self._opened, scan_scope, report, run.stats, run.urgency).run()
+        return await SyncPass(self._opened, scan_scope, report, run.stats, run.urgency).run()
 
     async def _end(self, run: "_Run", report: Report) -> Outcome:
         """Record and report the outcome of a run."""

@@ -133,7 +133,7 @@ class SyncPair(msgspec.Struct):
     settling: Settling = msgspec.field(default_factory=Settling)
 
 
-class Pass:
+class SyncPass:
     """One comparison of both sides, and the changes that result from it."""
 
     _last_scan: Scan

@@ -14,7 +14,7 @@ from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.plan.holds import release
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME
-from aeorsync.folder.sync_pass import ScanScope, Pass
+from aeorsync.folder.sync_pass import ScanScope, SyncPass
 from aeorsync.folder.watch.reasons import Reasons
 from tests.folder.stories import (
     PUSH,
@@ -32,7 +32,7 @@ from tests.support.loops import until
 
 def test_a_run_that_never_completes_a_full_pass_does_not_report_success(a: Person) -> None:
     a.make("new")
-    with patch.object(Pass, "_selection_changed", return_value=True):
+    with patch.object(SyncPass, "_selection_changed", return_value=True):
         outcome = a.sync()
     assert told(outcome.problems) == [("", ProblemReason.CHANGING)]
 

@@ -13,7 +13,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan import settling, withheld
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME
-from aeorsync.folder.sync_pass import ScanScope, Pass
+from aeorsync.folder.sync_pass import ScanScope, SyncPass
 from tests.folder.stories import PULL, Person, arrives, interrupt, sync, told, watched
 from tests.support.loops import until
 
@@ -147,7 +147,7 @@ def test_ignored_files_are_withheld_whatever_happens_after_their_rule_was_remove
     if between == "pull only":
         b.sync(PULL)
     else:
-        interrupt(b, Pass, "_remove_stale_temps")
+        interrupt(b, SyncPass, "_remove_stale_temps")
     assert RULES not in b.names
     if between == "dry run":
         assert told(b.sync(Options(dry_run=True)).failures) == WITHHELD
@@ -263,16 +263,16 @@ def test_a_single_run_waits_for_a_directory_that_grows_during_the_run(
     a: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.make("shop/.env")
-    plan = Pass._plan
+    plan = SyncPass._plan
 
-    def copy_on(self: Pass, *given: object) -> object:
+    def copy_on(self: SyncPass, *given: object) -> object:
         while RULES not in a.names or (a.path / "shop").stat().st_ctime_ns <= self._context.began_ns:
             a.write("rules", ".env\n")
             a.move("rules", RULES)
-        monkeypatch.setattr(Pass, "_plan", plan)
+        monkeypatch.setattr(SyncPass, "_plan", plan)
         return plan(self, *given)
 
-    monkeypatch.setattr(Pass, "_plan", copy_on)
+    monkeypatch.setattr(SyncPass, "_plan", copy_on)
     monkeypatch.setattr(settling, "QUIET_S", 0.1)
     assert a.sync().uploaded == 2
     assert leaked(a) == []

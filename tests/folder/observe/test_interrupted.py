@@ -23,7 +23,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.model.steps import Download, SentChange
 from aeorsync.folder.session import FolderSync
-from aeorsync.folder.sync_pass import ScanScope, Pass
+from aeorsync.folder.sync_pass import ScanScope, SyncPass
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitReply, Committed
 from tests.folder.stories import Person, are_equal, counted, interrupt, lose_answer, share, sync
@@ -63,13 +63,13 @@ def test_what_was_placed_and_not_written_down_goes_if_it_was_deleted_meanwhile(
     assert b.read("new") == "new"
     a.move("new", "moved")
     a.sync()
-    scan = Pass._scan
+    scan = SyncPass._scan
 
-    def scan_late(self: Pass) -> object:
+    def scan_late(self: SyncPass) -> object:
         time.sleep(0.3)  # the deletion is read before
         return scan(self)
 
-    monkeypatch.setattr(Pass, "_scan", scan_late)
+    monkeypatch.setattr(SyncPass, "_scan", scan_late)
     b.sync()
     assert are_equal(a, b)
 
