@@ -45,8 +45,14 @@ from aeorsync.folder.download.large_files import fetch_file
 from aeorsync.folder.download.placing import Placer
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.events import Conflicted, Settled, Uploaded, ProblemReason
-from aeorsync.folder.model.local import UNKNOWN_FINGERPRINT, SyncedState, ConflictCopy, Fingerprint, LocalChange
+from aeorsync.folder.model.events import Conflicted, ProblemReason, Settled, Uploaded
+from aeorsync.folder.model.local import (
+    UNKNOWN_FINGERPRINT,
+    ConflictCopy,
+    Fingerprint,
+    LocalChange,
+    SyncedState,
+)
 from aeorsync.folder.model.remote import LosingVersion, RemoteState
 from aeorsync.folder.model.steps import Download, EditCopy, Upload
 from aeorsync.folder.upload.large_files import send_file, tell_refused
@@ -77,14 +83,21 @@ async def update_conflict_copies(
     for path, remote_state in shown.items():
         synced = await bridge.run(context.ledger.agreed, path)
         version = None if synced is None else synced.version
-        if pushes and remote_state and remote_state.losers and await _resolve_identical_versions(context, path, remote_state):
+        if (
+            pushes
+            and remote_state
+            and remote_state.losers
+            and await _resolve_identical_versions(context, path, remote_state)
+        ):
             continue
         if version == (None if remote_state is None else remote_state.version):
             losers = () if remote_state is None else remote_state.losers
             await _CopyUpdater(context, placer, path, losers).run()
 
 
-async def _resolve_identical_versions(context: PassContext, path: str, remote_state: RemoteState) -> bool:
+async def _resolve_identical_versions(
+    context: PassContext, path: str, remote_state: RemoteState
+) -> bool:
     """Resolve the conflict at a path if all its versions have the same content.
 
     Two users who add the same photos at the same time create two versions of each. The versions
@@ -112,7 +125,9 @@ async def _resolve_identical_versions(context: PassContext, path: str, remote_st
 
 
 def adopt_conflict_copies(
-    context: PassContext, local_changes: dict[str, LocalChange], remote_changes: Iterable[tuple[str, bytes]]
+    context: PassContext,
+    local_changes: dict[str, LocalChange],
+    remote_changes: Iterable[tuple[str, bytes]],
 ) -> None:
     """Recognize conflict copies among new local files, so they are not uploaded. Blocking.
 
@@ -126,7 +141,11 @@ def adopt_conflict_copies(
     others = cache(partial(_copies_of_other_pairs, context))  # read once, if at all
     for copy in copies:
         fingerprint = local_changes[copy].fingerprint
-        if fingerprint is None or fingerprint.kind is Kind.DIRECTORY or changes.get(copy) is not None:
+        if (
+            fingerprint is None
+            or fingerprint.kind is Kind.DIRECTORY
+            or changes.get(copy) is not None
+        ):
             continue  # the server has an ordinary file with this name
         names = {(local.name(copy), inode) for inode in (fingerprint.inode, _ANY)}
         if _adopt_if_copy(context, copy, fingerprint, changes) or not others().isdisjoint(names):
@@ -134,7 +153,10 @@ def adopt_conflict_copies(
 
 
 def _adopt_if_copy(
-    context: PassContext, copy: str, fingerprint: Fingerprint, changes: Mapping[str, RemoteState | None]
+    context: PassContext,
+    copy: str,
+    fingerprint: Fingerprint,
+    changes: Mapping[str, RemoteState | None],
 ) -> bool:
     """Record a file as the copy of a losing version that has none. Return whether it matched."""
     folder, name = local.parent(copy), local.name(copy)
@@ -145,7 +167,9 @@ def _adopt_if_copy(
             continue
         known = {one.version for one in context.ledger.copies_of(path).values()}
         for loser in remote_state.losers:
-            if loser.version in known or not (_needs_copy(loser) and _may_match(fingerprint, loser)):
+            if loser.version in known or not (
+                _needs_copy(loser) and _may_match(fingerprint, loser)
+            ):
                 continue
             with suppress(AeorError), context.root.at(copy) as (held, _):
                 if content_of(held, name, fingerprint.kind) == loser.content:
@@ -242,7 +266,9 @@ class _CopyUpdater:
         is_as_wanted = (fingerprint.mtime_ns, fingerprint.executable) == wanted and not closed
         if fingerprint.kind is Kind.FILE and not is_as_wanted:
             with suppress(AeorError), self._work.root.at(path) as (folder, name):
-                return folder.touch(name, fingerprint, wanted[0], executable=wanted[1], closed=closed)
+                return folder.touch(
+                    name, fingerprint, wanted[0], executable=wanted[1], closed=closed
+                )
         return fingerprint
 
     async def _write(self, loser: LosingVersion) -> str | None:
@@ -327,7 +353,9 @@ class _CopyUpdater:
             if content_of(folder, local.name(path), fingerprint.kind) == copy.content:
                 return
             # Reset the ctime, so that the next scan sees a change and reads the file.
-            self._work.ledger.add_copy(path, replace(copy, fingerprint=fingerprint._replace(ctime_ns=0)))
+            self._work.ledger.add_copy(
+                path, replace(copy, fingerprint=fingerprint._replace(ctime_ns=0))
+            )
         raise StaleError("it was edited")
 
 
@@ -345,7 +373,9 @@ def _entries(handle: int, original: str) -> list[str]:
 
 
 def _may_match(fingerprint: Fingerprint, loser: LosingVersion) -> bool:
-    return fingerprint.kind == loser.kind and (fingerprint.kind is Kind.SYMLINK or fingerprint.size == loser.size)
+    return fingerprint.kind == loser.kind and (
+        fingerprint.kind is Kind.SYMLINK or fingerprint.size == loser.size
+    )
 
 
 async def push_copy_edits(

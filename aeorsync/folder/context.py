@@ -11,7 +11,7 @@ from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Outcome, Phase, Problem, Progress, Report, ProblemReason
+from aeorsync.folder.model.events import Outcome, Phase, Problem, ProblemReason, Progress, Report
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.remote import RemoteScope, Server, is_folder
 from aeorsync.folder.model.steps import SentChange
@@ -230,7 +230,10 @@ class PassContext(msgspec.Struct):
         uncertain, and the server will then report this commit too. For ``is_racy`` see
         `SentChange.to_synced_state`.
         """
-        journal, states = self.ledger.journal, synced_states_after_commit(sent, reply, self.scope, is_racy=is_racy)
+        journal, states = (
+            self.ledger.journal,
+            synced_states_after_commit(sent, reply, self.scope, is_racy=is_racy),
+        )
         # If a power failure undoes this, the next pass queries the result of the commit.
         with self.ledger.transaction(lasts=False):
             made = self._expected_changes(sent, reply, states) if cursor is None else {}
@@ -241,7 +244,10 @@ class PassContext(msgspec.Struct):
                 journal.cursor = cursor
 
     def _expected_changes(
-        self, sent: Iterable[SentChange], reply: CommitReply, states: Mapping[str, SyncedState | None]
+        self,
+        sent: Iterable[SentChange],
+        reply: CommitReply,
+        states: Mapping[str, SyncedState | None],
     ) -> dict[str, ChangeKind]:
         """Return the changes of a commit that the server will report."""
         deleted = {self.scope.relative(one.path) for one in reply.deletes if one.version}
@@ -275,7 +281,10 @@ class PassContext(msgspec.Struct):
             self.stats.synced_paths.update(states)
             for path in self.stats.problems.keys() & states.keys():
                 # The directory may be in sync while the problem concerns its local contents.
-                is_inside = self.stats.problems[path].why in {ProblemReason.UNREADABLE, ProblemReason.WITHHELD}
+                is_inside = self.stats.problems[path].why in {
+                    ProblemReason.UNREADABLE,
+                    ProblemReason.WITHHELD,
+                }
                 is_inside |= path in self.stats.unscanned
                 if not (is_inside and is_folder(states[path])):
                     del self.stats.problems[path]

@@ -40,9 +40,9 @@ from aeorsync.folder.model.events import (
     PassEnded,
     PassStarted,
     Problem,
+    ProblemReason,
     Report,
     Uploaded,
-    ProblemReason,
     silent,
 )
 from aeorsync.folder.model.options import Options
@@ -72,7 +72,9 @@ _GENERATION_INTERVAL_S: Final = 60.0
 """The minimum interval between increments of the generation, except on closing."""
 _MAX_STORED_PROBLEMS: Final = 1000
 _UNFINISHED: Final = Problem(
-    "", ProblemReason.CHANGING, "the folder kept changing, so not all of it was compared; sync again"
+    "",
+    ProblemReason.CHANGING,
+    "the folder kept changing, so not all of it was compared; sync again",
 )
 
 
@@ -196,7 +198,9 @@ class FolderSync:
             return Status(
                 tuple(Conflicted(path, tuple(beside)) for path, beside in sorted(copies.items())),
                 tuple(
-                    Problem(at, ProblemReason.WITHHELD if at in withheld else ProblemReason(why), text)
+                    Problem(
+                        at, ProblemReason.WITHHELD if at in withheld else ProblemReason(why), text
+                    )
                     for at, why, text in ledger.journal.problems or []
                 ),
                 ledger.count_pending() if waiting is None else waiting,
@@ -228,7 +232,9 @@ class FolderSync:
                 following, passes = replace(scan_scope, paths=frozenset(), remote=True), 0
         return await self._end(run, report)
 
-    async def _follow_up_scope(self, scan_scope: ScanScope, remaining: RemainingWork, passes: int) -> ScanScope | None:
+    async def _follow_up_scope(
+        self, scan_scope: ScanScope, remaining: RemainingWork, passes: int
+    ) -> ScanScope | None:
         """Return the scope of the next pass, or None if only large transfers are left."""
         tries, has_news = self._opened.tries, remaining.has_remote_changes
         again = frozenset(path for path in remaining.retry_paths if tries[path] < MAX_TRIES)
@@ -238,12 +244,16 @@ class FolderSync:
         if again and passes > 1:
             await asyncio.sleep(_RETRY_DELAY_S * min(passes - 1, MAX_TRIES))
         if again or ((remaining.needs_full_pass or has_news) and passes < MAX_TRIES):
-            return replace(scan_scope, paths=None if remaining.needs_full_pass else again, remote=True)
+            return replace(
+                scan_scope, paths=None if remaining.needs_full_pass else again, remote=True
+            )
         return None
 
     # While watching
 
-    async def _sync_continuously(self, reasons: Reasons, meter: ProgressMeter, retry: Retry) -> None:
+    async def _sync_continuously(
+        self, reasons: Reasons, meter: ProgressMeter, retry: Retry
+    ) -> None:
         async with meter.running() as metered:
 
             def report(event: Event) -> None:
@@ -257,7 +267,11 @@ class FolderSync:
                 try:
                     await self._run_triggered_pass(reasons, scan_scope, report)
                 except MassDeletionError as error:
-                    report(PassEnded(Outcome(problems=(Problem("", ProblemReason.HELD, error.message),))))
+                    report(
+                        PassEnded(
+                            Outcome(problems=(Problem("", ProblemReason.HELD, error.message),))
+                        )
+                    )
                     await bridge.run(self._opened.ledger.journal.held.update, {"": False})
                     await self._wait_for_release()
                     scan_scope = ScanScope()
@@ -271,7 +285,9 @@ class FolderSync:
                     await retry.wait(seconds, partial(_wait_for_remote_change, reasons))
                 scan_scope = await self._wait_for_trigger(reasons)
 
-    async def _run_triggered_pass(self, reasons: Reasons, scan_scope: ScanScope, report: Report) -> None:
+    async def _run_triggered_pass(
+        self, reasons: Reasons, scan_scope: ScanScope, report: Report
+    ) -> None:
         """Run one pass and schedule its remaining work for later passes."""
         run = _Run(self._clock.monotonic(), reasons.urgency)
         report(PassStarted(scan_scope.reason, scan_scope.paths is None))
@@ -347,14 +363,20 @@ class FolderSync:
         if pair.waiting:
             pair.waiting &= ledger.pending_paths()
             # Such a folder stays only for ignored files, so nothing is left to be applied.
-            pair.waiting -= {one.path for one in outcome.problems if one.why is ProblemReason.NOT_EMPTY}
+            pair.waiting -= {
+                one.path for one in outcome.problems if one.why is ProblemReason.NOT_EMPTY
+            }
         ledger.journal.waiting = len(pair.waiting)
 
     def _store_problems(self, outcome: Outcome, run: "_Run") -> None:
         ledger, journal = self._opened.ledger, self._opened.ledger.journal
         # Released clients cannot open a ledger with a reason that they do not know.
         problems = [
-            (one.path, (ProblemReason.REFUSED if one.why is ProblemReason.WITHHELD else one.why).value, one.message)
+            (
+                one.path,
+                (ProblemReason.REFUSED if one.why is ProblemReason.WITHHELD else one.why).value,
+                one.message,
+            )
             for one in outcome.problems
         ]
         if run.paths is not None:
@@ -382,7 +404,10 @@ class FolderSync:
         if key := generation_key(pair.ledger, pair.scope):
             with suppress(AeorError, OSError):
                 renewal.grow_generation(pair.root, pair.ledger, key)
-                pair.is_generation_current, self._generation_incremented_at = True, self._clock.monotonic()
+                pair.is_generation_current, self._generation_incremented_at = (
+                    True,
+                    self._clock.monotonic(),
+                )
 
     # Opening
 
@@ -460,7 +485,9 @@ class _Run(msgspec.Struct):
 
         def was_rechecked(path: str) -> bool:
             shown = local.printable(path)
-            return shown in solved or not scanned.isdisjoint((shown, *local.path_and_ancestors(shown)))
+            return shown in solved or not scanned.isdisjoint(
+                (shown, *local.path_and_ancestors(shown))
+            )
 
         return was_rechecked
 

@@ -25,7 +25,11 @@ from msgspec.structs import replace
 from aeorsync.core.reconcile import Direction, Policy
 from aeorsync.core.versions import Kind
 from aeorsync.errors import StaleError
-from aeorsync.folder.conflicts import push_copy_edits, update_conflict_copies, adopt_conflict_copies
+from aeorsync.folder.conflicts import (
+    adopt_conflict_copies,
+    push_copy_edits,
+    update_conflict_copies,
+)
 from aeorsync.folder.context import PassContext, PassStats, RemainingWork, Urgency
 from aeorsync.folder.disk import directory_ids, identity, temp_names
 from aeorsync.folder.disk.file_content import read_fresh
@@ -35,7 +39,7 @@ from aeorsync.folder.download.placing import Placer, respell_folders
 from aeorsync.folder.download.pull import pull
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.events import Noted, Problem, Report, ProblemReason
+from aeorsync.folder.model.events import Noted, Problem, ProblemReason, Report
 from aeorsync.folder.model.local import Content, LocalChange
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
@@ -139,7 +143,12 @@ class SyncPass:
     _last_scan: Scan
 
     def __init__(
-        self, pair: SyncPair, scan_scope: ScanScope, report: Report, stats: PassStats, urgency: Urgency
+        self,
+        pair: SyncPair,
+        scan_scope: ScanScope,
+        report: Report,
+        stats: PassStats,
+        urgency: Urgency,
     ) -> None:
         self._pair = pair
         self._scan_scope = scan_scope
@@ -214,13 +223,19 @@ class SyncPass:
         ):
             self._context.remaining.needs_full_pass = True
             return
-        local_changes, waiting, response = await self._verify_with_server(local_changes, new_remote_paths)
+        local_changes, waiting, response = await self._verify_with_server(
+            local_changes, new_remote_paths
+        )
         plan = await bridge.run(self._plan, local_changes, waiting, response)
         await self._report_problems()
         if plan.drop:
             await bridge.run(read_moved, self._context.root, plan)
         is_dry = self._options.dry_run
-        if not is_dry and plan.local_deletes and await bridge.run(respell_folders, self._context, plan):
+        if (
+            not is_dry
+            and plan.local_deletes
+            and await bridge.run(respell_folders, self._context, plan)
+        ):
             self._context.remaining.needs_full_pass = True
             return
         scanned, is_watching = self._scan_scope.paths, self._pair.is_watching
@@ -252,7 +267,9 @@ class SyncPass:
         await interrupted.ask_about_commits(self._context)
         if self._scan_scope.paths is None:
             await look_at_hidden(self._context)
-        if (self._scan_scope.waiting or not self._pair.temps_cleaned) and not self._options.dry_run:
+        if (
+            self._scan_scope.waiting or not self._pair.temps_cleaned
+        ) and not self._options.dry_run:
             self._context.placed = await bridge.run(interrupted.find_placed, self._context)
         # The scan forgets newly ignored paths; only then does a listing store them as pending.
         scans_first = self._needs_listing and not await bridge.run(self._ledger.is_empty)
@@ -260,7 +277,9 @@ class SyncPass:
         observer = Observer(self._context, self._conflicted, sends=self._sends)
         observing = asyncio.create_task(observer.run())
         try:
-            local_changes = await bridge.run(self._scan) if local_changes is None else local_changes
+            local_changes = (
+                await bridge.run(self._scan) if local_changes is None else local_changes
+            )
             new_remote_paths = await observing
             self._has_listed = observer.has_listed
             return local_changes, new_remote_paths
@@ -275,10 +294,15 @@ class SyncPass:
         Returns:
             The updated local changes, the pending remote changes and the server's response.
         """
-        waiting, pair = await bridge.run(self._pending, local_changes, new_remote_paths), self._pair
+        waiting, pair = (
+            await bridge.run(self._pending, local_changes, new_remote_paths),
+            self._pair,
+        )
         await bridge.run(adopt_conflict_copies, self._context, local_changes, waiting)
         if pair.is_rolled_back or self._options.direction is not Direction.PUSH:
-            gone = await renewal.recall(self._context, local_changes, waiting, is_behind=pair.is_rolled_back)
+            gone = await renewal.recall(
+                self._context, local_changes, waiting, is_behind=pair.is_rolled_back
+            )
             waiting = sorted([*waiting, *gone.items()])
         stale = stale_copies.StaleCopies(self._context, self._options, local_changes, waiting)
         waiting = await stale.find(is_full=self._scan_scope.paths is None)
@@ -308,7 +332,9 @@ class SyncPass:
             self._context.troubles(self._problems)
         if self._scan_scope.paths is None:
             rules = self._rules.without(())
-            here = await bridge.run(places.problems, self._pair.root, self._excluded_subtrees, rules)
+            here = await bridge.run(
+                places.problems, self._pair.root, self._excluded_subtrees, rules
+            )
             self._context.troubles(here + places.problems_there(self._remote_excluded_subtrees))
 
     def _plan_deleted_directories(self, plan: Plan) -> None:
@@ -324,7 +350,9 @@ class SyncPass:
             return
         paths = [step.path for step in plan.local_deletes if step.path in stats.problems]
         paths += sorted(stats.synced_paths & self._pair.problem_paths)
-        self._context.remaining.deferred += [path for path in paths if scanned.isdisjoint(local.path_and_ancestors(path))]
+        self._context.remaining.deferred += [
+            path for path in paths if scanned.isdisjoint(local.path_and_ancestors(path))
+        ]
 
     async def _execute_plan(self, plan: Plan) -> None:
         # Most passes find nothing to do.
@@ -343,7 +371,12 @@ class SyncPass:
             deletes = self._sends and self._options.delete_remote
             await push_copy_edits(context, plan.copy_edits, pushes=self._sends, deletes=deletes)
         if plan.conflict_updates:
-            await update_conflict_copies(context, Placer(context, self._pair.clock), plan.conflict_updates, pushes=self._sends)
+            await update_conflict_copies(
+                context,
+                Placer(context, self._pair.clock),
+                plan.conflict_updates,
+                pushes=self._sends,
+            )
         if last.take or last.local_deletes:
             await pull(context, last, self._pair.clock)
 
@@ -379,7 +412,9 @@ class SyncPass:
         private_folders.refresh()
         if self._pair.private is None:
             private_folders.require_outside(self._pair.root.path)
-        self._excluded_subtrees = places.look(self._pair.root, self._ledger, private_folders.is_private)
+        self._excluded_subtrees = places.look(
+            self._pair.root, self._ledger, private_folders.is_private
+        )
         rules = replace(self._rules, is_private=private_folders.is_private)
         self._rules = rules.without(self._excluded_subtrees)
         if not self._pair.ledger_checked:
@@ -424,7 +459,9 @@ class SyncPass:
 
         Newly found excluded subtrees are recorded, and the next pass compares without them.
         """
-        found = self._new_excluded_subtrees | places.recognise(self._pair.root, self._ledger, local_changes.values())
+        found = self._new_excluded_subtrees | places.recognise(
+            self._pair.root, self._ledger, local_changes.values()
+        )
         places.note(self._ledger, found)
         if self._has_new_placeholders:
             self._ledger.journal.cursor = None
@@ -495,7 +532,10 @@ class SyncPass:
     # Planning
 
     def _plan(
-        self, local_changes: dict[str, LocalChange], remote_changes: list[tuple[str, bytes]], response: SeenAnswer
+        self,
+        local_changes: dict[str, LocalChange],
+        remote_changes: list[tuple[str, bytes]],
+        response: SeenAnswer,
     ) -> Plan:
         options = self._options
         policy = Policy(options.direction, options.delete_local, options.delete_remote)
@@ -504,7 +544,9 @@ class SyncPass:
         selection = Selection(self._pair.root, self._rules)
         elsewhere = stand_ins.StandIns(self._pair.root)
         is_all = self._scan_scope.paths is None or self._scan_scope.waiting
-        self._remote_excluded_subtrees = places.own_there(self._ledger, dict(remote_changes), is_all=is_all)
+        self._remote_excluded_subtrees = places.own_there(
+            self._ledger, dict(remote_changes), is_all=is_all
+        )
         is_new = self._ledger.is_empty()
         if is_all:
             self._pair.waiting.clear()
@@ -516,14 +558,23 @@ class SyncPass:
         aside = response.late | response.hidden
         remote_changes = [(path, row) for path, row in remote_changes if path not in aside]
         left = self._postpone_recognised(local_changes)
-        left |= read_told(self._context, local_changes, remote_changes) | response.stands
-        left |= deleted_directories.in_moved_stores(local_changes, (path for path, _ in remote_changes))
-        copies = {path: found.copy for path, found in local_changes.items() if found.copy is not None}
+        left |= (
+            read_files_changed_remotely(self._context, local_changes, remote_changes)
+            | response.stands
+        )
+        left |= deleted_directories.in_moved_stores(
+            local_changes, (path for path, _ in remote_changes)
+        )
+        copies = {
+            path: found.copy for path, found in local_changes.items() if found.copy is not None
+        }
         for path, copy in copies.items():
             planner.add_copy(local_changes.pop(path), copy)
         self._add_gone_copies(planner, remote_changes, copies)
         # Our own edits that the server has never seen count as if it had deleted the paths.
-        lost = (self._context.unreported_edits & response.unseen).difference(path for path, _ in remote_changes)
+        lost = (self._context.unreported_edits & response.unseen).difference(
+            path for path, _ in remote_changes
+        )
         for path, row in (*remote_changes, *((path, b"") for path in sorted(lost))):
             if path in left or path in copies:
                 continue
@@ -533,7 +584,12 @@ class SyncPass:
             synced = synced or response.ended.get(path)
             state = remote.decode(row)
             is_selected = selection.takes(path, is_folder=remote.is_folder(state or synced))
-            if self._remote_excluded_subtrees and not self._remote_excluded_subtrees.keys().isdisjoint(local.path_and_ancestors(path)):
+            if (
+                self._remote_excluded_subtrees
+                and not self._remote_excluded_subtrees.keys().isdisjoint(
+                    local.path_and_ancestors(path)
+                )
+            ):
                 is_selected = False
             if is_selected and not elsewhere.keep_out(path, state):
                 is_unseen = path in response.unseen
@@ -547,10 +603,14 @@ class SyncPass:
             planner.add(path, found.was or response.ended.get(path), found, UNTOLD)
         plan = self._finish(planner)
         if not self._context.remaining.needs_full_pass:  # else the next pass reports them
-            withheld.report(self._context, (notes[path] for path in planner.skipped & notes.keys()))
+            withheld.report(
+                self._context, (notes[path] for path in planner.skipped & notes.keys())
+            )
         return plan
 
-    def _not_to_upload(self, local_changes: dict[str, LocalChange]) -> tuple[dict[str, str], set[str]]:
+    def _not_to_upload(
+        self, local_changes: dict[str, LocalChange]
+    ) -> tuple[dict[str, str], set[str]]:
         """Return the withheld paths with their notes, and the paths in growing directories."""
         pair, context, scanned = self._pair, self._context, self._scan_scope.paths
         withholding = withheld.Withholding(context, self._options, self._last_scan, local_changes)
@@ -559,7 +619,9 @@ class SyncPass:
             return notes, set()
         others = {path: one for path, one in local_changes.items() if path not in notes}
         is_watching = pair.is_watching
-        growing = pair.settling.postpone(context, pair.clock, others, scanned, is_watching=is_watching)
+        growing = pair.settling.postpone(
+            context, pair.clock, others, scanned, is_watching=is_watching
+        )
         return notes, growing
 
     def _add_gone_copies(
@@ -598,7 +660,9 @@ class SyncPass:
             places.withhold_at_signs(self._context, plan)
         return plan
 
-    def _pending(self, local_changes: dict[str, LocalChange], new_remote_paths: set[str]) -> list[tuple[str, bytes]]:
+    def _pending(
+        self, local_changes: dict[str, LocalChange], new_remote_paths: set[str]
+    ) -> list[tuple[str, bytes]]:
         if self._scan_scope.paths is None or self._scan_scope.waiting:
             return self._ledger.pending()
         scanned = self._scan_scope.paths
@@ -611,7 +675,7 @@ class SyncPass:
         return [(path, row) for path, row in rows if row is not None]
 
 
-def read_told(
+def read_files_changed_remotely(
     context: PassContext, local_changes: dict[str, LocalChange], waiting: list[tuple[str, bytes]]
 ) -> frozenset[str]:
     """Read the changed local files that also have a remote change. Blocking.

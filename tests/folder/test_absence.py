@@ -390,7 +390,10 @@ def sync_seeing(who: Person, listed: set[str]) -> None:
         listing, "entries", lambda it: (one for one in real(it) if one.name in listed)
     ):
         outcome = who.sync()
-    assert (outcome.deleted_remote, {one.why for one in outcome.failures}) == (0, {ProblemReason.DISK})
+    assert (outcome.deleted_remote, {one.why for one in outcome.failures}) == (
+        0,
+        {ProblemReason.DISK},
+    )
 
 
 @pytest.mark.parametrize("listed", [set(), {"a"}], ids=["none", "one"])

@@ -110,7 +110,11 @@ def test_of_what_two_bring_at_the_same_moment_only_different_contents_are_a_conf
 def test_an_edit_that_comes_just_before_equal_versions_are_merged_stays(
     a: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    url, anew, real = f"/files{a.remote}/f", {"X-AeorSync-Base": '""'}, sync_pass.update_conflict_copies
+    url, anew, real = (
+        f"/files{a.remote}/f",
+        {"X-AeorSync-Base": '""'},
+        sync_pass.update_conflict_copies,
+    )
     for mode in ("644", "755"):
         a.ask("PUT", url, content=b"the same", headers=anew | {"X-AeorSync-Mode": mode})
 

@@ -89,7 +89,11 @@ def test_what_a_disk_cannot_hold_is_told_and_stays_on_the_server(
         b.path = stick.path
         for _ in range(2):
             problems = {problem.path.lower(): problem.why for problem in b.sync().problems}
-            assert problems == {"a:b": ProblemReason.NAME, "case": ProblemReason.CLASH, "link": ProblemReason.DISK}
+            assert problems == {
+                "a:b": ProblemReason.NAME,
+                "case": ProblemReason.CLASH,
+                "link": ProblemReason.DISK,
+            }
     assert (a.sync().changes, len(a.names)) == (0, 5)
 
 
@@ -257,7 +261,9 @@ def test_a_second_write_to_a_mapped_page_is_sent(a: Person, b: Person) -> None:
     a.write("table", "0")
     with (a.path / "table").open("r+b") as file, mmap.mmap(file.fileno(), 0) as page:
         page[:] = b"1"
-        wait_until(lambda: not is_recent_timestamp((a.path / "table").stat().st_ctime_ns, time.time_ns()))
+        wait_until(
+            lambda: not is_recent_timestamp((a.path / "table").stat().st_ctime_ns, time.time_ns())
+        )
         a.sync()
         page[:] = b"2"
     sync(a, b)

@@ -15,7 +15,7 @@ from aeorsync.folder.disk import temp_names
 from aeorsync.folder.disk.root import DiskClock
 from aeorsync.folder.download.pull import pull
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Deleted, Mended, Planned, Side, ProblemReason
+from aeorsync.folder.model.events import Deleted, Mended, Planned, ProblemReason, Side
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
@@ -161,7 +161,9 @@ def test_a_folder_that_only_pulls_keeps_what_was_changed_in_it(a: Person, b: Per
     a.sync()
     outcome = b.sync()
     assert outcome.uploaded == outcome.deleted_remote == 0
-    assert told(outcome.problems) == [(name, ProblemReason.LOCAL_CHANGE) for name in ("f", "g", "new")]
+    assert told(outcome.problems) == [
+        (name, ProblemReason.LOCAL_CHANGE) for name in ("f", "g", "new")
+    ]
     assert outcome.failures == ()
     assert b.read("f") == "edited where nobody should"
     assert a.sync().changes == 0
@@ -199,7 +201,10 @@ def test_a_mass_deletion_changes_nothing_until_it_is_allowed(a: Person, b: Perso
         b.sync()
     assert "on the server" in refused.value.message
     dry = b.sync(Options(dry_run=True))
-    assert (dry.deleted_remote, [problem.why for problem in dry.problems]) == (11, [ProblemReason.HELD])
+    assert (dry.deleted_remote, [problem.why for problem in dry.problems]) == (
+        11,
+        [ProblemReason.HELD],
+    )
     assert {one.path for one in b.events if isinstance(one, Planned)} == {"new", *names[:11]}
     assert a.sync().changes == 0
     b.sync(ANY)
@@ -306,7 +311,9 @@ def test_a_folder_that_became_something_else_here_while_somebody_added_to_it(
     a.write("rest", "edited")
     for _ in range(2):
         problems = a.sync().problems
-        assert {one.why for one in problems} & {ProblemReason.CLASH, ProblemReason.CHANGING} == {ProblemReason.CLASH}
+        assert {one.why for one in problems} & {ProblemReason.CLASH, ProblemReason.CHANGING} == {
+            ProblemReason.CLASH
+        }
         assert any("Rename" in one.message for one in problems)
         b.sync()
         assert (b.read("docs/plan/new/c"), b.read("rest")) == ("c", "edited")

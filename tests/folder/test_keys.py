@@ -71,7 +71,10 @@ def test_who_may_only_read_takes_all_and_hears_of_each_own_file_whatever_its_siz
     assert are_equal(a, b)
     b.make("small")
     b.write("large", big)
-    assert told(b.sync().failures) == [("large", ProblemReason.REFUSED), ("small", ProblemReason.REFUSED)]
+    assert told(b.sync().failures) == [
+        ("large", ProblemReason.REFUSED),
+        ("small", ProblemReason.REFUSED),
+    ]
 
 
 def test_who_may_only_read_and_edits_a_conflict_copy_hears_of_it_and_keeps_it(

@@ -138,7 +138,10 @@ def test_a_link_to_outside_that_is_a_folder_for_others_is_told_once(
     (b.path / "films").symlink_to(tmp_path / "large")
     for _ in range(2):
         outcome = b.sync()
-        assert (told(outcome.problems), outcome.bytes_received) == ([("films", ProblemReason.CLASH)], 0)
+        assert (told(outcome.problems), outcome.bytes_received) == (
+            [("films", ProblemReason.CLASH)],
+            0,
+        )
     assert not list((tmp_path / "large").iterdir())
     a.sync()
     assert a.names == ["films", "films/one"]

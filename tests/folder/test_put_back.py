@@ -144,7 +144,9 @@ def test_the_recommended_release_accepts_a_server_that_forgot(
     assert b.texts == {"x": "old"}
 
 
-@pytest.mark.parametrize("yes", [ANY, Options(confirmed_paths=frozenset("x"))], ids=["flag", "terminal"])
+@pytest.mark.parametrize(
+    "yes", [ANY, Options(confirmed_paths=frozenset("x"))], ids=["flag", "terminal"]
+)
 def test_who_only_takes_is_asked_whether_a_server_that_forgot_is_right(
     a: Person, b: Person, host: Host, loop: asyncio.Runner, yes: Options
 ) -> None:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import PlannedAction, Noted, Planned, ProblemReason
+from aeorsync.folder.model.events import Noted, Planned, PlannedAction, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.observe import forgeries
 from aeorsync.folder.plan.deletion_limit import MassDeletionError

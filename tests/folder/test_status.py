@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.ledger.ledger import Ledger, Part
-from aeorsync.folder.model.events import Mended, PassEnded, Problem, Side, ProblemReason
+from aeorsync.folder.model.events import Mended, PassEnded, Problem, ProblemReason, Side
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.plan.holds import release

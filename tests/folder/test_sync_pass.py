@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from aeorsync.folder.disk import file_content
 from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.model.local import SyncedState, Fingerprint
+from aeorsync.folder.model.local import Fingerprint, SyncedState
 from aeorsync.folder.model.steps import DeleteRemote, Plan, Upload
 from aeorsync.folder.sync_pass import read_moved
 

@@ -19,9 +19,9 @@ from aeorsync.folder.model.events import (
     Outcome,
     PassEnded,
     PassStarted,
+    ProblemReason,
     Uploaded,
     Waiting,
-    ProblemReason,
 )
 from aeorsync.folder.transfers import Traffic
 from aeorsync.folder.watch.progress import EVERY_S, ProgressMeter

@@ -19,9 +19,9 @@ from aeorsync.folder.model.events import (
     PassEnded,
     PassStarted,
     Problem,
+    ProblemReason,
     Side,
     Uploaded,
-    ProblemReason,
 )
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.plan.holds import release
@@ -230,7 +230,9 @@ async def test_too_many_deletions_wait_while_all_else_goes_on_until_a_person_rel
         for name in names[:28]:
             a.delete(name)  # in pieces, as a program does it
             await asyncio.sleep(0.01)
-        await until(lambda: any(isinstance(e, Problem) and e.why is ProblemReason.HELD for e in a.events))
+        await until(
+            lambda: any(isinstance(e, Problem) and e.why is ProblemReason.HELD for e in a.events)
+        )
         a.make("note")
         await arrives(b, "note", "note")
         with Ledger(a.ledger) as ledger:

@@ -8,7 +8,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Uploaded, Waiting, ProblemReason
+from aeorsync.folder.model.events import ProblemReason, Uploaded, Waiting
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan import settling, withheld
 from aeorsync.folder.scan import listing
@@ -266,7 +266,9 @@ def test_a_single_run_waits_for_a_directory_that_grows_during_the_run(
     plan = SyncPass._plan
 
     def copy_on(self: SyncPass, *given: object) -> object:
-        while RULES not in a.names or (a.path / "shop").stat().st_ctime_ns <= self._context.began_ns:
+        while (
+            RULES not in a.names or (a.path / "shop").stat().st_ctime_ns <= self._context.began_ns
+        ):
             a.write("rules", ".env\n")
             a.move("rules", RULES)
         monkeypatch.setattr(SyncPass, "_plan", plan)
@@ -297,4 +299,6 @@ def test_withheld_files_stay_listed_when_their_directory_is_uploaded_again(
     sync(a, b)
     b.make("shop/new")
     b.look(ScanScope("local", frozenset({"shop/new"}), remote=False))
-    assert [one for one in told(b.status().problems) if one[1] is ProblemReason.WITHHELD] == WITHHELD
+    assert [
+        one for one in told(b.status().problems) if one[1] is ProblemReason.WITHHELD
+    ] == WITHHELD

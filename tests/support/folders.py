@@ -11,7 +11,7 @@ from aeorsync.folder.disk.file_content import read_fresh
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Problem
-from aeorsync.folder.model.local import SyncedState, Fingerprint, LocalChange
+from aeorsync.folder.model.local import Fingerprint, LocalChange, SyncedState
 from aeorsync.folder.scan.ignore import Ignore
 from aeorsync.folder.scan.scan import Scan
 from aeorsync.runtime.clock import SystemClock

@@ -32,7 +32,7 @@ from aeorsync.folder.disk.root import DiskError, RootGoneError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Downloaded, Event, Progress, Uploaded
 from aeorsync.folder.model.local import parent
-from aeorsync.folder.model.remote import RemoteState, RemoteScope, Server, read_page
+from aeorsync.folder.model.remote import RemoteScope, RemoteState, Server, read_page
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.transfers import Traffic
 from aeorsync.folder.watch.progress import ProgressMeter

@@ -11,7 +11,7 @@ from aeorsync.core.hashing import parse_hash
 from aeorsync.core.private.layout import SUFFIX
 from aeorsync.core.versions import Kind
 from aeorsync.errors import NotFoundError
-from aeorsync.folder.model.remote import RemoteState, RemoteScope
+from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.wire.headers import parse_closed
 
 
@@ -51,7 +51,11 @@ class FolderThen:
                 return
 
     async def apply(
-        self, client: AsyncClient, scope: RemoteScope, found: dict[str, RemoteState], report: Report
+        self,
+        client: AsyncClient,
+        scope: RemoteScope,
+        found: dict[str, RemoteState],
+        report: Report,
     ) -> None:
         """Turn the contents of the folder, as they were listed, into those of then."""
         await self.ask(client)  # the listing has what was written since the first time

@@ -28,7 +28,7 @@ from aeorsync.errors import BadRequestError, BusyError, ConflictError
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download.pull import pull
 from aeorsync.folder.model.local import name, parent
-from aeorsync.folder.model.remote import RemoteState, RemoteScope
+from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.folder.model.steps import Plan
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock

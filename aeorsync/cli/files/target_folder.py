@@ -34,7 +34,7 @@ from aeorsync.folder.disk.root import LostError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import Fingerprint
-from aeorsync.folder.model.remote import RemoteState, RemoteScope
+from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.folder.model.steps import Download, Plan
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.limits import MIB

@@ -279,7 +279,9 @@ class FolderKeeper:
                 except MassDeletionError as error:
                     if not await self._agrees(error):
                         raise
-                    options = replace(options, confirmed_paths=options.confirmed_paths | error.paths)
+                    options = replace(
+                        options, confirmed_paths=options.confirmed_paths | error.paths
+                    )
 
     async def _open_private(self, client: FolderClient) -> "PrivateServer | None":
         """Return the private folder that is synced; None for a plain one."""

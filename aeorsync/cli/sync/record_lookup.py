@@ -39,7 +39,9 @@ async def look_up_cluster(
         else:
             is_it = note.is_at(url)
             if server.cluster and place.ledger.exists() and not note.is_private:
-                is_it |= await is_known_by(client, RemoteScope.of(path), place.ledger, server.cluster)
+                is_it |= await is_known_by(
+                    client, RemoteScope.of(path), place.ledger, server.cluster
+                )
         if is_it:
             return place, server.cluster
     return places.new(folder.local, server.cluster or url, path), server.cluster

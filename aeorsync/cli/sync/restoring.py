@@ -40,11 +40,11 @@ from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, 
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import (
     EXPECTED_REASONS,
-    PlannedAction,
     Event,
     Outcome,
     PassEnded,
     Planned,
+    PlannedAction,
     Problem,
     ProblemReason,
 )
@@ -65,7 +65,9 @@ _ACTIVITIES: Final = {
     RestoreStep.APPLY: "Restoring this disk",
     RestoreStep.REFILL: "Downloading missing files",
 }
-_NOT_SYNCED: Final = frozenset({ProblemReason.WITHHELD, ProblemReason.SPECIAL, ProblemReason.NOT_EMPTY})
+_NOT_SYNCED: Final = frozenset(
+    {ProblemReason.WITHHELD, ProblemReason.SPECIAL, ProblemReason.NOT_EMPTY}
+)
 """Problems about files that take no part in the sync, and so none in a restore."""
 
 
@@ -311,7 +313,9 @@ class LocalFolder:
         """Return the problems in the restored path, and those of directories above it."""
         # Inner private folders and aeorsync's own data are reported, but never synced.
         own_there = places.own_there(ledger, dict(ledger.pending()), is_all=True)
-        skipped = {*ledger.journal.places.all(), *own_there} - {*local.path_and_ancestors(self._inside)}
+        skipped = {*ledger.journal.places.all(), *own_there} - {
+            *local.path_and_ancestors(self._inside)
+        }
         return {
             self._scope.absolute(one.path): one
             for one in problems

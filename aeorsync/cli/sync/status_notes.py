@@ -214,7 +214,9 @@ class StatusWriter:
         """Return the fields of the note that tell of problems."""
         problems = list(self._problems.values())
         return {
-            "problem_count": sum(problem.why not in events.EXPECTED_REASONS for problem in problems),
+            "problem_count": sum(
+                problem.why not in events.EXPECTED_REASONS for problem in problems
+            ),
             "problems": [
                 *self._remarks.values(),
                 *(Trouble(p.path, p.why.value, p.message) for p in problems[:MAX_LISTED]),
@@ -227,7 +229,9 @@ class StatusWriter:
         self.set(**facts)
         if self.note.offline_since or self.note.cause:
             return
-        failures = [one for one in self._problems.values() if one.why not in events.EXPECTED_REASONS]
+        failures = [
+            one for one in self._problems.values() if one.why not in events.EXPECTED_REASONS
+        ]
         if any(problem.why is not events.ProblemReason.CHANGING for problem in failures):
             state = State.PROBLEMS
         elif failures or self._waiting or self.note.is_starting:

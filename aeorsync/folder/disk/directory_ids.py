@@ -1,8 +1,9 @@
 """Remembers which directory on the disk each agreed directory is.
 
 A directory's *id* is a hash of its inode number and birth time. It survives a rename, and a new
-directory under the same name has another one. The ledger stores it as `SyncedState.mtime_ns`, which
-directories do not use otherwise, so it is forgotten with its row and released clients ignore it.
+directory under the same name has another one. The ledger stores it as `SyncedState.mtime_ns`,
+which directories do not use otherwise, so it is forgotten with its row and released clients ignore
+it.
 
 The upper bits are those of the top folder. After the whole folder was copied or restored they
 differ, and the ids from before count as unknown. Blocking.

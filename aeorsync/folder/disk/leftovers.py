@@ -100,4 +100,6 @@ def _is_needless(folder: Directory, ledger: Ledger, wanted: str, seen: Fingerpri
     if there is None:
         return False
     agreed = ledger.agreed(local.join(folder.path, wanted))
-    return there.inode == seen.inode or (agreed is not None and agreed.fingerprint.equals_ignoring_ctime(seen))
+    return there.inode == seen.inode or (
+        agreed is not None and agreed.fingerprint.equals_ignoring_ctime(seen)
+    )

@@ -18,8 +18,8 @@ for that. They do on the file systems of Linux; of other disks a temporary file 
                             mtime in its place: who edits a file and sets its old date again
                             leaves no trace, so a file is read before it is replaced or deleted
     by a clock we know      a file that changed just now may change again without another date
-                            (`local.is_recent_timestamp`). A file server dates by its own clock, which may
-                            be behind ours or ahead of it (`DiskClock`)
+                            (`local.is_recent_timestamp`). A file server dates by its own clock,
+                            which may be behind ours or ahead of it (`DiskClock`)
 """
 
 import errno

@@ -22,7 +22,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.file_content import Holder, read_place
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.local import ChunkRange, name, chunk_ranges
+from aeorsync.folder.model.local import ChunkRange, chunk_ranges, name
 from aeorsync.folder.model.steps import Download
 from aeorsync.runtime import bridge
 from aeorsync.runtime.compression import apply_delta, decompress
@@ -57,7 +57,9 @@ def find_sources(ledger: Ledger, take: Download) -> ChunkLocations:
     """Return where chunks of a file may lie on the disk. Blocking."""
     found: ChunkLocations = {}
     if take.was is not None and take.here == take.was.fingerprint:
-        found = {place.id: ChunkLocation(take.path, place) for place in chunk_ranges(take.was.chunks)}
+        found = {
+            place.id: ChunkLocation(take.path, place) for place in chunk_ranges(take.was.chunks)
+        }
     if take.told.size >= MIN_TWIN:
         for path, agreed in ledger.by_content(take.told.content, limit=2):
             for place in chunk_ranges(agreed.chunks):

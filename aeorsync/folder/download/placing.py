@@ -38,7 +38,7 @@ from aeorsync.folder.download.chunks import ChunkLocations, ChunkSources, Damage
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import SyncedState, Content, Fingerprint
+from aeorsync.folder.model.local import Content, Fingerprint, SyncedState
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import DeleteLocal, Download, Plan
 from aeorsync.runtime.clock import WallClock
@@ -190,7 +190,9 @@ class Placer:
                 self._require_content(folder, take.path, take.here, take.local_content)
                 folder.remove(name, take.here)
             folder.make_folder(name, take.told.closed)
-            return {take.path: SyncedState(local.FOLDER, permissions=take.told.permissions(take.was))}
+            return {
+                take.path: SyncedState(local.FOLDER, permissions=take.told.permissions(take.was))
+            }
 
         return self._each(takes, make)
 
@@ -215,7 +217,11 @@ class Placer:
             folder = folders.of(take.path)
             if take.here is None or take.local_content is None:
                 raise StaleError("it is not there any more")
-            return {take.path: self._touch(folder, take, take.here, take.local_content.chunks, syncs=syncs)}
+            return {
+                take.path: self._touch(
+                    folder, take, take.here, take.local_content.chunks, syncs=syncs
+                )
+            }
 
         return self._each(takes, touch, are_many=not syncs)
 

@@ -37,7 +37,7 @@ from aeorsync.folder.download.chunks import (
 from aeorsync.folder.download.large_files import OF_ONE_FILE, LargeDownload
 from aeorsync.folder.download.placing import MAX_HELD, Move, Placer, Settled, Writing
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Deleted, Downloaded, Moved, Phase, Side, ProblemReason
+from aeorsync.folder.model.events import Deleted, Downloaded, Moved, Phase, ProblemReason, Side
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import Download, Plan
 from aeorsync.folder.observe import interrupted
@@ -88,7 +88,9 @@ class _Pull:
         if flaw is None and take.told.kind == Kind.SYMLINK:
             flaw = names.target_flaw(take.told.content.decode())
         if flaw is not None:
-            self._work.report_problem(take.path, ProblemReason.NAME, f"{flaw} It stays on the server.")
+            self._work.report_problem(
+                take.path, ProblemReason.NAME, f"{flaw} It stays on the server."
+            )
         return flaw is None
 
     async def _in_reach(self, takes: list[Download]) -> list[Download]:
@@ -98,7 +100,9 @@ class _Pull:
         takes = await self._in_reach(takes)
         right = [take for take in takes if take.has_same_content]
         await self._step(self._placer.touch, right)
-        takes = await self._move([take for take in takes if not take.has_same_content] if right else takes)
+        takes = await self._move(
+            [take for take in takes if not take.has_same_content] if right else takes
+        )
         links = [take for take in takes if take.told.kind == Kind.SYMLINK]
         await self._step(self._placer.make_links, links)
         await self._files([take for take in takes if take.told.kind == Kind.FILE])

@@ -37,7 +37,7 @@ from aeorsync.folder.ledger.database import LedgerFile
 from aeorsync.folder.ledger.journal import Journal
 from aeorsync.folder.ledger.recent import RecentChanges
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import FOLDER, SyncedState, ConflictCopy, Fingerprint
+from aeorsync.folder.model.local import FOLDER, ConflictCopy, Fingerprint, SyncedState
 from aeorsync.folder.model.permissions import Permissions
 
 _REMEMBERED: Final = 4096

@@ -57,7 +57,9 @@ class ProblemReason(Enum):
     NOT_EMPTY = "not-empty"
 
 
-EXPECTED_REASONS = frozenset({ProblemReason.LOCAL_CHANGE, ProblemReason.REMOTE_CHANGE, ProblemReason.NOT_EMPTY})
+EXPECTED_REASONS = frozenset(
+    {ProblemReason.LOCAL_CHANGE, ProblemReason.REMOTE_CHANGE, ProblemReason.NOT_EMPTY}
+)
 
 
 class PassStarted(msgspec.Struct, frozen=True):

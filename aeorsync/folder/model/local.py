@@ -63,7 +63,11 @@ class Fingerprint(NamedTuple):
     def of(cls, stat_result: os.stat_result) -> "Fingerprint | None":
         """Return the fingerprint for the result of a `stat`; None for a pipe, socket or device."""
         return cls.from_stat_fields(
-            stat_result.st_mode, stat_result.st_size, stat_result.st_mtime_ns, stat_result.st_ctime_ns, stat_result.st_ino
+            stat_result.st_mode,
+            stat_result.st_size,
+            stat_result.st_mtime_ns,
+            stat_result.st_ctime_ns,
+            stat_result.st_ino,
         )
 
     @classmethod
@@ -200,7 +204,9 @@ class SyncedState(msgspec.Struct, frozen=True):
     def state(self) -> State:
         """The state that `core.reconcile` compares."""
         fingerprint = self.fingerprint
-        return state(fingerprint.kind, self.content, self.mtime_ns, executable=fingerprint.executable)
+        return state(
+            fingerprint.kind, self.content, self.mtime_ns, executable=fingerprint.executable
+        )
 
 
 class ConflictCopy(msgspec.Struct, frozen=True):
@@ -213,7 +219,8 @@ class ConflictCopy(msgspec.Struct, frozen=True):
         version: Id of the version on the server.
         etag: ETag of just that version, with its quotes.
         content: Hash of the version's bytes, or target of a symlink.
-        fingerprint: How the file looked when it was written; `UNKNOWN_FINGERPRINT` when it is about to be.
+        fingerprint: How the file looked when it was written; `UNKNOWN_FINGERPRINT` when it is
+            about to be.
     """
 
     path: str
@@ -268,7 +275,9 @@ class LocalChange(msgspec.Struct, frozen=True):
         """The state that `core.reconcile` compares."""
         fingerprint = self.fingerprint
         content = self.target.encode() if self.content is None else self.content.hash
-        return fingerprint and state(fingerprint.kind, content, self.mtime_ns, executable=fingerprint.executable)
+        return fingerprint and state(
+            fingerprint.kind, content, self.mtime_ns, executable=fingerprint.executable
+        )
 
 
 def inode(stat_result: os.stat_result) -> int:

@@ -56,7 +56,10 @@ class DeleteLimit(msgspec.Struct, frozen=True):
             return True
         if not self.is_percent:
             return deleted <= self.number
-        return deleted <= ALWAYS_ALLOWED_DELETIONS * (self.number > 0) or deleted * _ALL <= known * self.number
+        return (
+            deleted <= ALWAYS_ALLOWED_DELETIONS * (self.number > 0)
+            or deleted * _ALL <= known * self.number
+        )
 
     def __str__(self) -> str:
         return f"{self.number}{'%' * self.is_percent}"

@@ -24,7 +24,7 @@ from aeorsync.core.reconcile import State
 from aeorsync.core.versions import MAX_SIZE, Kind
 from aeorsync.errors import BadRequestError
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import SyncedState, Content, ConflictCopy, Fingerprint
+from aeorsync.folder.model.local import ConflictCopy, Content, Fingerprint, SyncedState
 from aeorsync.folder.model.permissions import Permissions, after_download
 from aeorsync.wire import sync
 from aeorsync.wire.blobs import CommitReply, CommitRequest, ConfigReply
@@ -177,7 +177,9 @@ class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
     def to_synced_state(self, fingerprint: Fingerprint, content: Content | None) -> SyncedState:
         """Return the synced state, given the local fingerprint and the content if it was read."""
         chunks = b"" if content is None else content.chunks
-        agreed = SyncedState(fingerprint, self.mtime_ns, self.content, chunks, self.base, self.version)
+        agreed = SyncedState(
+            fingerprint, self.mtime_ns, self.content, chunks, self.base, self.version
+        )
         return replace(agreed, permissions=self.permissions(None))
 
     def permissions(self, synced: SyncedState | None) -> Permissions | None:

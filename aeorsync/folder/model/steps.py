@@ -11,7 +11,14 @@ import msgspec
 from aeorsync.core.modes import closed_by
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.events import Problem
-from aeorsync.folder.model.local import SyncedState, Content, ConflictCopy, Fingerprint, LocalChange, path_and_ancestors
+from aeorsync.folder.model.local import (
+    ConflictCopy,
+    Content,
+    Fingerprint,
+    LocalChange,
+    SyncedState,
+    path_and_ancestors,
+)
 from aeorsync.folder.model.permissions import Permissions, after_upload, opened_bits
 from aeorsync.folder.model.remote import LosingVersion, RemoteState
 
@@ -86,7 +93,9 @@ class Upload(NamedTuple):
         if mode is None or self.here.kind is Kind.SYMLINK:
             return self
         synced = source or self.was
-        before = synced.permissions if synced is not None and synced.kind is self.here.kind else None
+        before = (
+            synced.permissions if synced is not None and synced.kind is self.here.kind else None
+        )
         after = after_upload(before, mode)
         if is_replaced and self.was is not None and self.was.permissions is not None:
             after = Permissions(after.shared | self.was.permissions.shared, after.local)
@@ -96,7 +105,12 @@ class Upload(NamedTuple):
     def was_restricted(self) -> bool:
         """Whether the upload replaces a file that some users were not allowed to read."""
         synced = self.was
-        return bool(synced and synced.kind is Kind.FILE and synced.permissions and synced.permissions.shared)
+        return bool(
+            synced
+            and synced.kind is Kind.FILE
+            and synced.permissions
+            and synced.permissions.shared
+        )
 
     def restricted_bits(self, mode: int) -> int:
         """Return the restricted mode bits to send to the server, given the local mode."""
@@ -155,7 +169,9 @@ class SentChange(msgspec.Struct, frozen=True, array_like=True):
     is_new: bool = False
     permissions: Permissions | None = None
 
-    def to_synced_state(self, base: str, version: str, *, is_racy: bool = True) -> SyncedState | None:
+    def to_synced_state(
+        self, base: str, version: str, *, is_racy: bool = True
+    ) -> SyncedState | None:
         """Return the synced state with the server's ETag and version, or None for a deletion.
 
         With ``is_racy`` the file may have changed since, so the next scan reads it again.
@@ -176,7 +192,11 @@ class SentChange(msgspec.Struct, frozen=True, array_like=True):
 
     def matches_remote(self, remote_state: RemoteState | LosingVersion) -> bool:
         """Whether a remote version is the version that was uploaded."""
-        if self.look is None or self.look[0] != remote_state.kind or remote_state.kind == Kind.DIRECTORY:
+        if (
+            self.look is None
+            or self.look[0] != remote_state.kind
+            or remote_state.kind == Kind.DIRECTORY
+        ):
             return False
         ours = self.content, self.mtime_ns, self.look[5]
         return ours == (remote_state.content, remote_state.mtime_ns, remote_state.executable)
@@ -221,7 +241,9 @@ class Plan(msgspec.Struct):
         dropped = {delete.path: delete.was for delete in self.drop} if moves else {}
         sources: dict[str, SyncedState] = {}
         for path, delete in moves.items():
-            for new, old in zip(path_and_ancestors(path), path_and_ancestors(delete.path), strict=False):
+            for new, old in zip(
+                path_and_ancestors(path), path_and_ancestors(delete.path), strict=False
+            ):
                 if new in sources or old not in dropped:
                     break
                 sources[new] = dropped[old]

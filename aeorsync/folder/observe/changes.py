@@ -46,7 +46,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import remote
 from aeorsync.folder.model.events import Phase, Progress
 from aeorsync.folder.model.local import SyncedState
-from aeorsync.folder.model.remote import RemoteState, RemoteScope, Server
+from aeorsync.folder.model.remote import RemoteScope, RemoteState, Server
 from aeorsync.folder.observe import interrupted
 from aeorsync.folder.observe.former_etags import FormerETags
 from aeorsync.runtime import bridge

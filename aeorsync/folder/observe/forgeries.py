@@ -71,7 +71,9 @@ async def set_aside(
     advice = _ADVICE.format(local.printable(release))
     for path in sorted(forged.keys() - first - released):
         if forged[path] == NO_SEAL:
-            work.report_problem(path, ProblemReason.MISSING_CONTENT, f"{NO_SEAL}; it is tried again")
+            work.report_problem(
+                path, ProblemReason.MISSING_CONTENT, f"{NO_SEAL}; it is tried again"
+            )
         else:
             work.report_problem(path, ProblemReason.FORGED, f"{forged[path]}. {advice}")
     work.remaining.retry_paths |= first | released
@@ -206,7 +208,9 @@ def _take_releases(
             text = bare(state.base) if state else ""
             base = str(Marked(text, history))
             look = FOLDER if is_folder(state) else UNKNOWN_FINGERPRINT
-            ledger.record([(path, SyncedState(look, content=_UNLIKE_ALL, base=base, is_racy=True))])
+            ledger.record(
+                [(path, SyncedState(look, content=_UNLIKE_ALL, base=base, is_racy=True))]
+            )
             ledger.clear_pending([path])
     return released
 

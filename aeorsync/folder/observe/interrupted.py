@@ -40,7 +40,7 @@ from aeorsync.folder.disk.names import is_misnamed
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.local import SyncedState, Fingerprint
+from aeorsync.folder.model.local import Fingerprint, SyncedState
 from aeorsync.folder.model.remote import LosingVersion, RemoteState
 from aeorsync.folder.model.steps import Download, SentChange
 from aeorsync.runtime import bridge, randomness

@@ -198,7 +198,10 @@ def _beginning(rows: Mapping[str, bytes], name: str) -> bytes:
 
 def problems_there(found: Mapping[str, str]) -> list[Problem]:
     """Say of each folder of `own_there` why it is not fetched."""
-    return [_problem(path, ProblemReason.REMOTE_CHANGE, _KEYS.format(what)) for path, what in found.items()]
+    return [
+        _problem(path, ProblemReason.REMOTE_CHANGE, _KEYS.format(what))
+        for path, what in found.items()
+    ]
 
 
 def problems(root: SafeRoot, places: Mapping[str, str], rules: Ignore) -> list[Problem]:
@@ -213,7 +216,11 @@ def problems(root: SafeRoot, places: Mapping[str, str], rules: Ignore) -> list[P
             told.append(_problem(path, ProblemReason.CLASH, _OUT))
         elif what == PRIVATE:
             unmark = shlex.join(["aeorsync", "private", "unmark", str(root.path / path)])
-            told.append(_problem(path, ProblemReason.LOCAL_CHANGE, _PRIVATE.format(local.printable(unmark))))
+            told.append(
+                _problem(
+                    path, ProblemReason.LOCAL_CHANGE, _PRIVATE.format(local.printable(unmark))
+                )
+            )
         elif what == DISK:
             is_there = path in mounted or root.is_elsewhere(path)
             forget = forget_command(root.path)
@@ -272,7 +279,9 @@ def withhold_at_signs(work: PassContext, plan: Plan) -> None:
                 signs.add(folder)
     if not signs:
         return
-    met = signs.intersection(way for give in plan.give for way in local.path_and_ancestors(give.path))
+    met = signs.intersection(
+        way for give in plan.give for way in local.path_and_ancestors(give.path)
+    )
     met |= signs & clashes
     plan.give = [give for give in plan.give if met.isdisjoint(local.path_and_ancestors(give.path))]
     plan.problems = [problem for problem in plan.problems if problem.path not in met]

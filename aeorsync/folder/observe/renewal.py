@@ -51,9 +51,9 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import SyncedState, Content, LocalChange
+from aeorsync.folder.model.local import Content, LocalChange, SyncedState
 from aeorsync.folder.model.options import Options
-from aeorsync.folder.model.remote import RemoteState, RemoteScope
+from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.runtime import bridge, randomness
 from aeorsync.runtime.disk import rename
 

@@ -39,7 +39,7 @@ from aeorsync.folder.disk import file_content
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import FOLDER, SyncedState, Fingerprint, LocalChange
+from aeorsync.folder.model.local import FOLDER, Fingerprint, LocalChange, SyncedState
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.model.steps import Plan, Upload
 from aeorsync.folder.scan.same_file import is_same_file
@@ -78,7 +78,8 @@ class SeenAnswer(msgspec.Struct, frozen=True):
 async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> SeenAnswer:
     """Ask about all versions that the server's changes would delete, replace or bring back.
 
-    Our own edits that the server does not report are asked about, too (`PassContext.unreported_edits`).
+    Our own edits that the server does not report are asked about, too
+    (`PassContext.unreported_edits`).
 
     Raises:
         UnavailableError: The server cannot say; it is too old.
@@ -105,7 +106,9 @@ async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> Seen
     # Folders have no versions: a missing one was deleted, unless the node lags behind.
     folders = {path for path, one in held.items() if not one.version}
     unheard = held.keys() - stands - set(map(relative, reply.past)) - (folders - late)
-    await bridge.run(work.ledger.journal.made.remove, work.unreported_edits - unheard)  # edits that it knows
+    await bridge.run(
+        work.ledger.journal.made.remove, work.unreported_edits - unheard
+    )  # edits that it knows
     for path in sorted(late):
         work.report_problem(path, ProblemReason.UNHEARD, _LATE)
     over = {path for path in ended.keys() - unheard if _is_over(rows[path], ended[path].version)}
@@ -139,7 +142,11 @@ def _emptied(rows: Mapping[str, bytes], ended: Collection[str]) -> set[str]:
         return set()
     shown = {path: remote.decode(row) for path, row in rows.items() if row}
     folders = {path for path, state in shown.items() if remote.is_folder(state)}
-    left = {way for path in shown.keys() - folders - set(ended) for way in local.path_and_ancestors(path)}
+    left = {
+        way
+        for path in shown.keys() - folders - set(ended)
+        for way in local.path_and_ancestors(path)
+    }
     gone = {way for path in ended for way in local.path_and_ancestors(path)}
     return (folders & gone) - left
 
@@ -192,7 +199,9 @@ def _has(shown: RemoteState | None, version: str) -> bool:
     return shown is not None and version in {shown.version, *(x.version for x in shown.losers)}
 
 
-def as_found(work: PassContext, path: str, agreed: SyncedState, answer: SeenAnswer) -> LocalChange | None:
+def as_found(
+    work: PassContext, path: str, agreed: SyncedState, answer: SeenAnswer
+) -> LocalChange | None:
     """Read an entry again that is as agreed, so that it can be sent. Blocking.
 
     Returns None if it is changing now; the next pass looks at it again.

@@ -66,9 +66,15 @@ def in_moved_stores(founds: Mapping[str, LocalChange], pending: Iterable[str]) -
     moved = {
         store
         for store, marker in markers.items()
-        if store in founds and founds[store].fingerprint is None and any(map(marker.equals_ignoring_ctime, new))
+        if store in founds
+        and founds[store].fingerprint is None
+        and any(map(marker.equals_ignoring_ctime, new))
     }
-    return {path for path in pending if not moved.isdisjoint(local.path_and_ancestors(local.parent(path)))}
+    return {
+        path
+        for path in pending
+        if not moved.isdisjoint(local.path_and_ancestors(local.parent(path)))
+    }
 
 
 def plan_remote(ledger: Ledger, selection: Selection, plan: Plan) -> None:

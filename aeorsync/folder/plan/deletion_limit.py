@@ -41,8 +41,14 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.journal import Hold
 from aeorsync.folder.ledger.recent import DAY_MS, Deletion
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Noted, Side, ProblemReason
-from aeorsync.folder.model.options import ALWAYS_ALLOWED_DELETIONS, DeleteLimit, Options, RestorePass, RestoreStep
+from aeorsync.folder.model.events import Noted, ProblemReason, Side
+from aeorsync.folder.model.options import (
+    ALWAYS_ALLOWED_DELETIONS,
+    DeleteLimit,
+    Options,
+    RestorePass,
+    RestoreStep,
+)
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.observe.unseen import SeenAnswer
 from aeorsync.folder.plan import git_checkouts, holds, restoring, routine_deletions
@@ -231,21 +237,32 @@ class DeletionGuard:
         held = {path for one in decisions for path in one.held}
         _keep_files(self._plan, held)
         if self._scanned is not None and self._stored.keys().isdisjoint(held):
-            self._work.remaining.needs_full_pass = True  # the other half of a rename may be on its way
+            self._work.remaining.needs_full_pass = (
+                True  # the other half of a rename may be on its way
+            )
         else:
             message = holds.describe(self._work.root.path, summaries)
-            self._work.report_problem("", ProblemReason.HELD, f"{message} Everything else is still synced")
+            self._work.report_problem(
+                "", ProblemReason.HELD, f"{message} Everything else is still synced"
+            )
 
     def _finish(self) -> None:
         held = self._journal.held.all()
-        self._journal.held.remove(x for x in held.keys() & self._work.stats.synced_paths if held[x])
+        self._journal.held.remove(
+            x for x in held.keys() & self._work.stats.synced_paths if held[x]
+        )
         if all(held.values()):
             return
         # The second half of a rename, or the pack of ``git gc``, may come after the deletions.
         for path in (*self._added(Side.LOCAL), *self._added(Side.REMOTE)):
             agreed = self._ledger.agreed(path)
             if agreed is not None and agreed.fingerprint.size:
-                copies = (copy for copy, _ in self._ledger.by_content(agreed.content, ALWAYS_ALLOWED_DELETIONS))
+                copies = (
+                    copy
+                    for copy, _ in self._ledger.by_content(
+                        agreed.content, ALWAYS_ALLOWED_DELETIONS
+                    )
+                )
                 if routine_deletions.is_pack(path) or not held.keys().isdisjoint(copies):
                     self._work.remaining.needs_full_pass = True
                     return
@@ -377,7 +394,9 @@ class DeletionGuard:
         if side is Side.REMOTE:
             drops = (drop for drop in self._plan.drop if drop.kind is not Kind.DIRECTORY)
             return {drop.path: drop.was.content for drop in drops}
-        paths = (step.path for step in self._plan.local_deletes if step.here.kind is not Kind.DIRECTORY)
+        paths = (
+            step.path for step in self._plan.local_deletes if step.here.kind is not Kind.DIRECTORY
+        )
         return {path: was.content if (was := self._ledger.agreed(path)) else b"" for path in paths}
 
     def _written(self, side: Side) -> list[str]:
@@ -420,12 +439,18 @@ class DeletionGuard:
     def _unchecked(self, paths: set[str]) -> set[str]:
         """Return those of some paths without a planned deletion that may still be missing."""
         paths = paths - {""} - self._plan.state_updates.keys()
-        if self._work.remaining.needs_full_pass or not paths:  # then a part of the plan may have been put off
+        if (
+            self._work.remaining.needs_full_pass or not paths
+        ):  # then a part of the plan may have been put off
             return paths
         if self._scanned is None:
             return set()
         paths -= self._planned_paths().union(self._work.stats.synced_paths)
-        return {x for x in paths if not any(way in self._scanned for way in local.path_and_ancestors(x))}
+        return {
+            x
+            for x in paths
+            if not any(way in self._scanned for way in local.path_and_ancestors(x))
+        }
 
     def _is_restored(self) -> bool:
         """Whether the server has just undone a change that belongs to the remote side's hold.
@@ -448,7 +473,11 @@ class DeletionGuard:
     async def _removed_by_git(self) -> set[str]:
         """Return the planned, held and recent deletions on the server that git has caused."""
         indexes = git_checkouts.changed_indexes(self._plan)
-        if not indexes or not self._options.max_delete.number or self._options.max_delete.is_unlimited:
+        if (
+            not indexes
+            or not self._options.max_delete.number
+            or self._options.max_delete.is_unlimited
+        ):
             return set()
 
         def deleted_here() -> set[str]:
@@ -472,7 +501,9 @@ class DeletionGuard:
         """
         options, deleted, notes = self._options, self._deleted(Side.LOCAL), self._held[Side.LOCAL]
         files = deleted.keys() - self._moves(Side.LOCAL, deleted).keys()
-        if options.max_delete.is_unlimited or all(x in options.confirmed_paths or notes.get(x) for x in files):
+        if options.max_delete.is_unlimited or all(
+            x in options.confirmed_paths or notes.get(x) for x in files
+        ):
             if not options.dry_run:
                 self._journal.remote_gone = None
             return False
@@ -502,7 +533,11 @@ class DeletionGuard:
             gone = [
                 path for path, content in deleted if path in unseen and content not in arriving
             ]
-            takes = [take for take in self._plan.take if take.path in unseen and not take.has_same_content]
+            takes = [
+                take
+                for take in self._plan.take
+                if take.path in unseen and not take.has_same_content
+            ]
             replaced = [take.path for take in takes if take.here is not None]
             paths = {*gone, *replaced}
             if not paths <= options.confirmed_paths:
@@ -601,7 +636,9 @@ class DeletionGuard:
         was_holding = not all(stored.values())
         is_holding = any(decision.held for decision in decisions)
         if self._scanned is not None and was_holding and not is_holding:
-            self._work.remaining.needs_full_pass = True  # only a full pass withdraws the reported problem
+            self._work.remaining.needs_full_pass = (
+                True  # only a full pass withdraws the reported problem
+            )
 
     async def _share_confirmation(self, decision: _Decision) -> None:
         """Tell the server of this machine's confirmation, so that no other machine asks."""
@@ -626,7 +663,9 @@ def _keep_files(plan: Plan, held: Collection[str]) -> None:
     kept = local.folders_above(held).union(held)
     plan.local_deletes = [step for step in plan.local_deletes if step.path not in kept]
     plan.drop = [drop for drop in plan.drop if drop.path not in kept]
-    plan.copy_edits = [one for one in plan.copy_edits if one.change.fingerprint or one.path not in kept]
+    plan.copy_edits = [
+        one for one in plan.copy_edits if one.change.fingerprint or one.path not in kept
+    ]
 
 
 def _restrict_to_deletions(plan: Plan, files: Collection[str]) -> None:
@@ -635,5 +674,9 @@ def _restrict_to_deletions(plan: Plan, files: Collection[str]) -> None:
     plan.take, plan.give, plan.state_updates = [], [], {}
     plan.local_deletes = [step for step in plan.local_deletes if step.path in paths]
     plan.drop = [drop for drop in plan.drop if drop.path in paths]
-    plan.copy_edits = [one for one in plan.copy_edits if not one.change.fingerprint and one.path in files]
-    plan.conflict_updates = {path: state for path, state in plan.conflict_updates.items() if path in files}
+    plan.copy_edits = [
+        one for one in plan.copy_edits if not one.change.fingerprint and one.path in files
+    ]
+    plan.conflict_updates = {
+        path: state for path, state in plan.conflict_updates.items() if path in files
+    }

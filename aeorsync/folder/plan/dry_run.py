@@ -1,7 +1,7 @@
 """Reports a plan instead of carrying it out."""
 
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.model.events import PlannedAction, Planned
+from aeorsync.folder.model.events import Planned, PlannedAction
 from aeorsync.folder.model.steps import Plan
 
 

@@ -54,7 +54,9 @@ def put_first(plan: Plan, ledger: Ledger) -> bool:
     """Leave out what has to wait for ignore files; return whether any are written or deleted."""
     coming = [take.path for take in plan.take]
     coming += [give.path for give in plan.give if give.is_conflict]
-    coming += [path for path, told in plan.conflict_updates.items() if _lacks_copies(ledger, path, told)]
+    coming += [
+        path for path, told in plan.conflict_updates.items() if _lacks_copies(ledger, path, told)
+    ]
     folders = {local.parent(path) for path in coming if _is_ignore_file(path)}
     if not folders:
         return any(_is_ignore_file(step.path) for step in plan.local_deletes)
@@ -71,8 +73,12 @@ def put_first(plan: Plan, ledger: Ledger) -> bool:
     plan.copy_edits = [step for step in plan.copy_edits if not waits(step.path)]
     # Recording such a path as equal would drop the server's change before its copies are updated.
     postponed = set(filter(waits, plan.conflict_updates))
-    plan.state_updates = {path: one for path, one in plan.state_updates.items() if path not in postponed}
-    plan.conflict_updates = {path: told for path, told in plan.conflict_updates.items() if path not in postponed}
+    plan.state_updates = {
+        path: one for path, one in plan.state_updates.items() if path not in postponed
+    }
+    plan.conflict_updates = {
+        path: told for path, told in plan.conflict_updates.items() if path not in postponed
+    }
     return True
 
 

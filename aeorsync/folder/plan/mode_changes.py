@@ -9,13 +9,16 @@ from msgspec.structs import replace
 from aeorsync.core.modes import READ
 from aeorsync.core.reconcile import Base, Decision, Direction, Verb
 from aeorsync.core.versions import Kind
-from aeorsync.folder.model.local import SyncedState, LocalChange
+from aeorsync.folder.model.local import LocalChange, SyncedState
 from aeorsync.folder.model.permissions import Permissions
 from aeorsync.folder.model.remote import RemoteState
 
 
 def decide_mode(
-    agreed: SyncedState | None, found: LocalChange | None, reported: RemoteState | None, direction: Direction
+    agreed: SyncedState | None,
+    found: LocalChange | None,
+    reported: RemoteState | None,
+    direction: Direction,
 ) -> Decision | None:
     """Return how the permissions of an equal file are synced; None if there is nothing to do.
 
@@ -31,7 +34,9 @@ def decide_mode(
     return None
 
 
-def keep_mode(settled: SyncedState | None, was: SyncedState | None, found: LocalChange | None) -> SyncedState | None:
+def keep_mode(
+    settled: SyncedState | None, was: SyncedState | None, found: LocalChange | None
+) -> SyncedState | None:
     """Return the state to record for equal sides, with the permissions that were agreed before.
 
     A local change that may not be uploaded is accepted as the way this copy is.

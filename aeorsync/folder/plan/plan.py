@@ -26,10 +26,10 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.local import (
     UNKNOWN_FINGERPRINT,
-    SyncedState,
     ConflictCopy,
     Fingerprint,
     LocalChange,
+    SyncedState,
     folders_above,
     path_and_ancestors,
 )
@@ -145,7 +145,11 @@ class Planner:
         return (path, reported.version) in self._deleted
 
     def _without_deleted(
-        self, path: str, agreed: SyncedState | None, found: LocalChange | None, reported: RemoteState
+        self,
+        path: str,
+        agreed: SyncedState | None,
+        found: LocalChange | None,
+        reported: RemoteState,
     ) -> RemoteState:
         """Return the server's state without the version deleted here, and give that one up.
 
@@ -171,7 +175,9 @@ class Planner:
         return replace(reported, losers=())
 
     def _give_up(self, path: str, loser: LosingVersion, look: Fingerprint) -> None:
-        self._plan.copy_edits.append(EditCopy(path, LocalChange(path, None), loser.copy(path, look)))
+        self._plan.copy_edits.append(
+            EditCopy(path, LocalChange(path, None), loser.copy(path, look))
+        )
 
     def _choose_notes(self) -> None:
         """Choose one version of each git record: ours if HEAD moved here, else the server's."""
@@ -220,7 +226,9 @@ class Planner:
                 plan.problems.append(Problem(path, *_TEXTS[decision.reason]))
 
 
-def _was_deleted(agreed: SyncedState | None, found: LocalChange | None, reported: RemoteState | None) -> bool:
+def _was_deleted(
+    agreed: SyncedState | None, found: LocalChange | None, reported: RemoteState | None
+) -> bool:
     """Whether the user has deleted just what the server has."""
     versions = {one.version for one in (agreed, reported) if one and one.version}
     was_asked_for = found is not None and found.was_looked_up
@@ -261,12 +269,16 @@ class _Facts(NamedTuple):
             return agreed
         if self.found is None and agreed is not None:
             return replace(agreed, base=reported.base, version=reported.version)
-        return reported.to_synced_state(fingerprint, None if self.found is None else self.found.content)
+        return reported.to_synced_state(
+            fingerprint, None if self.found is None else self.found.content
+        )
 
     def take(self, path: str) -> Download:
         reported = self.reported
         assert reported is not None, "the plan wants to fetch what is not there"  # noqa: S101
-        held = self.found.content if self.found else self.agreed.file_content if self.agreed else None
+        held = (
+            self.found.content if self.found else self.agreed.file_content if self.agreed else None
+        )
         return Download(path, reported, self.fingerprint, self.agreed, held)
 
     def give(self, path: str, decision: Decision) -> Upload:
@@ -278,7 +290,9 @@ class _Facts(NamedTuple):
         # Where nothing was agreed, the newer one is in sight, not the one that came last.
         is_older = reported is not None and self.here.mtime_ns < reported.mtime_ns
         shown = reported if both and was is None and is_older else None
-        give = Upload(path, self.here, content, target, base, was, both, unread, visible_version=shown)
+        give = Upload(
+            path, self.here, content, target, base, was, both, unread, visible_version=shown
+        )
         return give._replace(has_new_mode=True) if found and found.has_new_mode else give
 
     def drop(self, path: str, decision: Decision) -> DeleteRemote:
@@ -322,7 +336,9 @@ def _report_replaced_folders(plan: Plan) -> None:
     clashes = replaced and replaced & folders_above(give.path for give in plan.give)
     if clashes:
         plan.take = [take for take in plan.take if take.path not in clashes]
-        plan.give = [give for give in plan.give if clashes.isdisjoint(path_and_ancestors(give.path))]
+        plan.give = [
+            give for give in plan.give if clashes.isdisjoint(path_and_ancestors(give.path))
+        ]
         plan.problems += [Problem(path, *_TEXTS[Reason.CLASH]) for path in sorted(clashes)]
 
 

@@ -74,7 +74,11 @@ async def meet(
         try:
             older = await _Meeting(work, head, founds, rows).decide(writes=writes)
         except (StaleError, DiskError, BadNameError, DamagedError) as error:
-            why = ProblemReason.MISSING_CONTENT if isinstance(error, DamagedError) else ProblemReason.DISK
+            why = (
+                ProblemReason.MISSING_CONTENT
+                if isinstance(error, DamagedError)
+                else ProblemReason.DISK
+            )
             text = f"its branches cannot be compared with the server's, so it waits: {error}"
             work.report_problem(head.rstrip("/"), why, text)
             for some in (founds, rows):
@@ -86,7 +90,11 @@ async def meet(
 
 
 def _find(
-    work: PassContext, founds: Mapping[str, LocalChange], rows: Mapping[str, bytes], *, is_behind: bool
+    work: PassContext,
+    founds: Mapping[str, LocalChange],
+    rows: Mapping[str, bytes],
+    *,
+    is_behind: bool,
 ) -> list[str]:
     """Return with what the paths in each such repository begin. Blocking."""
     if is_behind:
@@ -120,7 +128,11 @@ class _Meeting:
     """One repository on both sides. Names are paths inside of it, as ``refs/heads/main``."""
 
     def __init__(
-        self, work: PassContext, head: str, founds: dict[str, LocalChange], rows: Mapping[str, bytes]
+        self,
+        work: PassContext,
+        head: str,
+        founds: dict[str, LocalChange],
+        rows: Mapping[str, bytes],
     ) -> None:
         self._work = work
         self._head = head

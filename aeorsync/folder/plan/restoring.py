@@ -18,14 +18,16 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import PlannedAction, Planned, ProblemReason
+from aeorsync.folder.model.events import Planned, PlannedAction, ProblemReason
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.options import RestorePass, RestoreStep
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.scan.ignore import FILE_NAME
 
 
-def forget_missing(ledger: Ledger, restore: RestorePass | None, founds: Iterable[LocalChange]) -> bool:
+def forget_missing(
+    ledger: Ledger, restore: RestorePass | None, founds: Iterable[LocalChange]
+) -> bool:
     """Forget that missing paths were synced, so that the next pass downloads them. Blocking.
 
     Returns whether there were any; then the server has to list everything again.
@@ -49,7 +51,11 @@ def restrict(work: PassContext, restore: RestorePass, plan: Plan) -> None:
     """Remove the steps from a plan that a pass of a restore must not make."""
     if restore.step is RestoreStep.COMPARE:
         for edit in plan.copy_edits:  # an ordinary dry run does not list conflict copies
-            act = PlannedAction.DELETE_REMOTE if edit.change.fingerprint is None else PlannedAction.UPLOAD
+            act = (
+                PlannedAction.DELETE_REMOTE
+                if edit.change.fingerprint is None
+                else PlannedAction.UPLOAD
+            )
             work.report(Planned(edit.change.path, act))
         return
     if restore.step is RestoreStep.SAVE:
@@ -58,8 +64,12 @@ def restrict(work: PassContext, restore: RestorePass, plan: Plan) -> None:
         _keep_downloads(restore, plan)
     # Recording such a path as equal would drop the server's change before its copies are updated.
     postponed = {path for path in plan.conflict_updates if not _shows(restore, path)}
-    plan.state_updates = {path: one for path, one in plan.state_updates.items() if path not in postponed}
-    plan.conflict_updates = {path: state for path, state in plan.conflict_updates.items() if path not in postponed}
+    plan.state_updates = {
+        path: one for path, one in plan.state_updates.items() if path not in postponed
+    }
+    plan.conflict_updates = {
+        path: state for path, state in plan.conflict_updates.items() if path not in postponed
+    }
 
 
 def keep_unseen(work: PassContext, plan: Plan, unseen: Container[str]) -> None:
@@ -71,18 +81,26 @@ def keep_unseen(work: PassContext, plan: Plan, unseen: Container[str]) -> None:
     if not work.ledger.journal.doubt:
         return
     replaced = [take.path for take in plan.take if take.here and not take.has_same_content]
-    kept = {path for path in (*replaced, *(one.path for one in plan.local_deletes)) if path in unseen}
+    kept = {
+        path for path in (*replaced, *(one.path for one in plan.local_deletes)) if path in unseen
+    }
     for path in sorted(kept):
-        work.report_problem(path, ProblemReason.LOCAL_CHANGE, "the server has never seen the version that is here")
+        work.report_problem(
+            path, ProblemReason.LOCAL_CHANGE, "the server has never seen the version that is here"
+        )
     above = local.folders_above(kept)
-    plan.local_deletes = [step for step in plan.local_deletes if not (step.path in kept or step.path in above)]
+    plan.local_deletes = [
+        step for step in plan.local_deletes if not (step.path in kept or step.path in above)
+    ]
     plan.take = [step for step in plan.take if step.path not in kept]
 
 
 def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
     plan.give = [step for step in plan.give if _needs(restore, step.path)]
     files = {step.path for step in plan.give if step.here.kind is not Kind.DIRECTORY}
-    plan.drop = [step for step in plan.drop if not files.isdisjoint(local.path_and_ancestors(step.path))]
+    plan.drop = [
+        step for step in plan.drop if not files.isdisjoint(local.path_and_ancestors(step.path))
+    ]
     plan.copy_edits = [
         one for one in plan.copy_edits if one.change.fingerprint and _covers(restore, one.path)
     ]

@@ -36,8 +36,8 @@ from aeorsync.core.reconcile import Direction
 from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.events import PlannedAction, Noted, Planned, ProblemReason
-from aeorsync.folder.model.local import FOLDER, SyncedState, LocalChange
+from aeorsync.folder.model.events import Noted, Planned, PlannedAction, ProblemReason
+from aeorsync.folder.model.local import FOLDER, LocalChange, SyncedState
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.observe.renewal import as_agreed, read_contents

@@ -339,7 +339,9 @@ class Selection:
             self._known.move_to_end(folder)
             return self._known[folder]
         # A loop, for a path may have more components than calls can be nested.
-        unknown = [one for one in (*local.path_and_ancestors(folder), "") if one not in self._known]
+        unknown = [
+            one for one in (*local.path_and_ancestors(folder), "") if one not in self._known
+        ]
         for one in reversed(unknown):
             above = self._known[local.parent(one)] if one else None
             self._known[one] = self._enter(one, above)

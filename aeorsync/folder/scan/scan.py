@@ -46,7 +46,7 @@ from aeorsync.folder.disk.root import SafeRoot, disk_errors
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, ProblemReason
-from aeorsync.folder.model.local import FOLDER, SyncedState, ConflictCopy, Fingerprint, LocalChange
+from aeorsync.folder.model.local import FOLDER, ConflictCopy, Fingerprint, LocalChange, SyncedState
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME, Ignore
 from aeorsync.folder.scan.listing import GONE, Listing, Look
@@ -164,7 +164,9 @@ class Scan:
             self.leave(path, ProblemReason.CHANGING, "changed meanwhile; it is looked at again")
         else:
             reason = error.strerror or str(error)
-            self.leave(path, ProblemReason.DISK, f"cannot be read ({reason}); it was left as it is")
+            self.leave(
+                path, ProblemReason.DISK, f"cannot be read ({reason}); it was left as it is"
+            )
 
     def _folders_of(self, paths: Iterable[str]) -> dict[str, set[str]]:
         """Return the folders to compare, each with the names in it that are to be walked."""
@@ -377,7 +379,9 @@ class Comparison:
             yield from self._folders(found.folders[start:stop], known)
             yield from self._gone(known)
             # What changed so recently may change again, and look the same.
-            if self.is_settled and any(local.is_recent_timestamp(look[3], self._since) for look in looks):
+            if self.is_settled and any(
+                local.is_recent_timestamp(look[3], self._since) for look in looks
+            ):
                 self.is_settled = False
             start, first = stop, f"{last}\0"
         yield from self._copies_gone(found)
@@ -437,7 +441,12 @@ class Comparison:
                 self._leave(name, ProblemReason.CHANGING, "is changing; the next scan sees to it")
 
     def _read(
-        self, path: str, mode: int, fingerprint: Fingerprint, was: SyncedState | None, copy: ConflictCopy | None
+        self,
+        path: str,
+        mode: int,
+        fingerprint: Fingerprint,
+        was: SyncedState | None,
+        copy: ConflictCopy | None,
     ) -> LocalChange | None:
         """Read what may have changed, and return it if it did."""
         name, is_link = local.name(path), fingerprint.kind is Kind.SYMLINK
@@ -455,7 +464,9 @@ class Comparison:
             if (flaw := names.target_flaw(target)) is not None:
                 self._leave(name, ProblemReason.NAME, f"is left out: {flaw}")
                 return None
-            found = LocalChange(path, fingerprint, was, None, target, copy, fingerprint.is_racy(now))
+            found = LocalChange(
+                path, fingerprint, was, None, target, copy, fingerprint.is_racy(now)
+            )
             value = target.encode()
         else:
             fingerprint, data = file_content.read_file(self._folder, name)

@@ -46,7 +46,7 @@ from aeorsync.folder.disk.file_content import (
 )
 from aeorsync.folder.disk.root import DiskError, disk_errors
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import REFERENCE, SyncedState, ChunkRange, Content, chunk_ranges
+from aeorsync.folder.model.local import REFERENCE, ChunkRange, Content, SyncedState, chunk_ranges
 from aeorsync.folder.model.steps import Upload
 from aeorsync.folder.scan.scan import is_untouched
 from aeorsync.folder.transfers import IN_FLIGHT
@@ -327,7 +327,11 @@ def tell_refused(work: PassContext, path: str, error: AeorError) -> None:
     reason = "this key may not write there" if is_hidden else error.told or error.message
     reason = reason.removesuffix("; nothing was changed")
     text = f"the server refused it: {reason}; it is kept as it is here"
-    work.report_problem(path, ProblemReason.NAME if isinstance(error, TooDeepError) else ProblemReason.REFUSED, text)
+    work.report_problem(
+        path,
+        ProblemReason.NAME if isinstance(error, TooDeepError) else ProblemReason.REFUSED,
+        text,
+    )
 
 
 def _places(give: Upload) -> Iterator[ChunkRange]:

@@ -21,7 +21,7 @@ from aeorsync.folder.disk.directory_ids import UNKNOWN, id_of, is_comparable
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import SyncedState, Fingerprint
+from aeorsync.folder.model.local import Fingerprint, SyncedState
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.model.steps import DeleteRemote, Plan, Upload
 from aeorsync.runtime.disk.birth import birth_ns
@@ -89,7 +89,9 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
     for give in files:
         if give.was is None or give.was.kind is Kind.DIRECTORY:
             continue
-        is_new = give.path in renamed or not ids.keys().isdisjoint(local.path_and_ancestors(give.path))
+        is_new = give.path in renamed or not ids.keys().isdisjoint(
+            local.path_and_ancestors(give.path)
+        )
         if is_new or _was_renamed_earlier(ledger, give, give.was):
             source = moved.get(give.path)
             # The server would take a move from a temporary name for a save of the old file.

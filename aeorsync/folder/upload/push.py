@@ -59,12 +59,12 @@ from aeorsync.folder.model.events import (
     Noted,
     Phase,
     Problem,
+    ProblemReason,
     Side,
     Uploaded,
-    ProblemReason,
 )
-from aeorsync.folder.model.local import Content, folders_above, chunk_ids, path_and_ancestors
-from aeorsync.folder.model.remote import RemoteState, RemoteScope
+from aeorsync.folder.model.local import Content, chunk_ids, folders_above, path_and_ancestors
+from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.folder.model.steps import DeleteRemote, Plan, SentChange, Upload
 from aeorsync.folder.observe import interrupted, places
 from aeorsync.folder.upload.large_files import LargeUploads, tell_refused, whole_files
@@ -167,7 +167,9 @@ class _Push:
         self._paths = {give.path for give in plan.give} | {drop.path for drop in plan.drop}
         self._moves = plan.moves()
         self._sources = plan.move_sources(self._moves)
-        self._progress = ProgressCount(Phase.PUSH, work.report, total, plan.upload_bytes(self._moves))
+        self._progress = ProgressCount(
+            Phase.PUSH, work.report, total, plan.upload_bytes(self._moves)
+        )
         self._whole: set[str] = set()
         self._modes: dict[str, int] = {}  # of the files that were read, until they are committed
         self._reads = asyncio.Lock()
@@ -280,7 +282,9 @@ class _Push:
         if batch.size > UNASKED:
             wanted = await lacking(self._work, new)
         else:
-            wanted = {name for give in new if give.content for name in chunk_ids(give.content.chunks)}
+            wanted = {
+                name for give in new if give.content for name in chunk_ids(give.content.chunks)
+            }
         async with turn:
             chunks, spoiled = await bridge.run(read_wanted, self._work.root, files, wanted, fresh)
         if batch.size > UNASKED and any(give.was for give in files):
@@ -352,7 +356,10 @@ class _Push:
         if is_restated and isinstance(error, BadRequestError):
             # The node may lack the other version's content, which is placed on another node.
             # Both versions are kept without restating that one; only the winner differs.
-            gives = [one._replace(visible_version=None) if one.path == path else one for one in batch.gives]
+            gives = [
+                one._replace(visible_version=None) if one.path == path else one
+                for one in batch.gives
+            ]
             return msgspec.structs.replace(batch, gives=gives)
         self._refuse(batch, path, error)
         if batch.drop_at(path):
@@ -550,7 +557,9 @@ def _drops(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]]:
             drops.append(DeleteRemote(give.path, was, was.base))
             turned.add(give.path)
     drops.sort(key=lambda drop: drop.path.split("/"), reverse=True)
-    blocking = [drop for drop in drops if turned and not turned.isdisjoint(path_and_ancestors(drop.path))]
+    blocking = [
+        drop for drop in drops if turned and not turned.isdisjoint(path_and_ancestors(drop.path))
+    ]
     return blocking, drops
 
 
@@ -569,7 +578,9 @@ def _request(
         path, here, shown = absolute(give.path), give.here, give.visible_version
         match here.kind:
             case Kind.DIRECTORY:
-                mode = print_mode(is_executable=True, closed=give.restricted_bits(bits.get(give.path, RUN)))
+                mode = print_mode(
+                    is_executable=True, closed=give.restricted_bits(bits.get(give.path, RUN))
+                )
                 folders.append(CommitFolder(path=path, mode=mode))
             case Kind.SYMLINK:
                 links.append(_link(path, give.target, give.base, here.mtime_ns))

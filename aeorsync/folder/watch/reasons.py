@@ -29,7 +29,7 @@ from aeorsync.folder.context import RemainingWork, Urgency
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Problem, Report, ProblemReason
+from aeorsync.folder.model.events import Problem, ProblemReason, Report
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.folder.observe import places
@@ -55,7 +55,9 @@ _MAX_REFUSED_S: Final = 300.0
 """Seconds between two tries of what the disk refused, at first and at most."""
 _MAX_MISSING_S: Final = 10.0
 """The maximum while content is missing on the server: no event tells when it arrives."""
-_RETRIED: Final = frozenset((ProblemReason.DISK, ProblemReason.UNHEARD, ProblemReason.MISSING_CONTENT))
+_RETRIED: Final = frozenset(
+    (ProblemReason.DISK, ProblemReason.UNHEARD, ProblemReason.MISSING_CONTENT)
+)
 CONNECTED: Final = "connected"
 DISCONNECTED: Final = "disconnected"
 """Reported by the client when it loses the server; a pass that waits to try again waits on."""
@@ -141,7 +143,9 @@ class Reasons:
         else:
             self._add(look.paths)
 
-    def ended(self, rest: RemainingWork, tries: Mapping[str, int], now: float, *, is_much: bool) -> None:
+    def ended(
+        self, rest: RemainingWork, tries: Mapping[str, int], now: float, *, is_much: bool
+    ) -> None:
         """Take what a pass has left.
 
         ``tries`` says in how many passes in a row paths have changed. If the pass has changed
@@ -291,5 +295,8 @@ def _is_apart(path: str, apart: Mapping[str, str]) -> bool:
 
 def _as_named(paths: Collection[str] | None) -> Collection[str] | None:
     """Return the folders to list again where the kernel may report other names than were given."""
-    sure = {next((one for one in local.path_and_ancestors(path) if one.isascii()), "") for path in paths or ()}
+    sure = {
+        next((one for one in local.path_and_ancestors(path) if one.isascii()), "")
+        for path in paths or ()
+    }
     return None if "" in sure else sure or paths

@@ -36,7 +36,7 @@ from aeorsync.errors import (
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, State
 from aeorsync.folder.model import events
-from aeorsync.folder.model.events import PlannedAction, Outcome, Phase, Report, Side, ProblemReason
+from aeorsync.folder.model.events import Outcome, Phase, PlannedAction, ProblemReason, Report, Side
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.session import Status
@@ -44,7 +44,9 @@ from aeorsync.folder.watch import retry
 from tests.cli.conftest import Call
 
 URL = "http://files.example:6830/docs"
-TROUBLE = events.Problem("pipe", ProblemReason.SPECIAL, "is neither a file nor a link; it was left alone")
+TROUBLE = events.Problem(
+    "pipe", ProblemReason.SPECIAL, "is neither a file nor a link; it was left alone"
+)
 COPIES = events.Conflicted("a.txt", ("a (conflict ab12 2026-11-21 10-00-00).txt",))
 Play = Callable[["Session", Report], Awaitable[Outcome]]
 

@@ -34,7 +34,9 @@ def test_a_row_tells_files_bytes_rate_what_is_left_and_the_file_at_hand() -> Non
     assert "a\\x1b.txt" in text
     row.take(events.PassEnded(Outcome()), 3)
     assert "in sync, watching" in shown(row, 3)
-    row.take(events.PassEnded(Outcome(problems=(events.Problem("", events.ProblemReason.HELD, ""),))), 4)
+    row.take(
+        events.PassEnded(Outcome(problems=(events.Problem("", events.ProblemReason.HELD, ""),))), 4
+    )
     assert "not in sync yet" in shown(row, 4)
 
 
@@ -69,7 +71,9 @@ def test_of_thousands_of_problems_the_first_are_told_and_how_many_more(
     screen = LineScreen(is_named=False)
     screen.event("x", events.Problem("sub/a", events.ProblemReason.NAME, "sub/a is left out: why"))
     for number in range(MAX_PROBLEMS + 1233):
-        screen.event("x", events.Problem(f"{number}", events.ProblemReason.REFUSED, "the server said no"))
+        screen.event(
+            "x", events.Problem(f"{number}", events.ProblemReason.REFUSED, "the server said no")
+        )
     screen.event("x", events.PassEnded(Outcome()))
     lines = capsys.readouterr().out.splitlines()
     assert lines[0] == "problem sub/a is left out: why"
@@ -94,7 +98,9 @@ def test_no_line_is_lost_while_a_problem_of_another_thread_waits_for_the_reader(
     output = Slow()
     monkeypatch.setattr(sys, "stdout", io.TextIOWrapper(output))
     screen.event("x", events.Uploaded("a", 1, is_new=True))
-    screen.event("x", events.Problem("b", events.ProblemReason.DISK, "more than the buffer holds" * 400))
+    screen.event(
+        "x", events.Problem("b", events.ProblemReason.DISK, "more than the buffer holds" * 400)
+    )
     other.join()
     sys.stdout.flush()
     assert [json.loads(line)["path"] for line in output.getvalue().splitlines()] == ["a", "b", "c"]
@@ -108,5 +114,7 @@ def test_no_line_is_lost_while_a_problem_of_another_thread_waits_for_the_reader(
     ],
 )
 def test_a_left_alone_line_separates_the_label_from_the_sentence(message: str, line: str) -> None:
-    words = messages.line(events.Problem("diary", events.ProblemReason.LOCAL_CHANGE, message)) or []
+    words = (
+        messages.line(events.Problem("diary", events.ProblemReason.LOCAL_CHANGE, message)) or []
+    )
     assert "".join(text for text, _ in words) == line

@@ -13,7 +13,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.ledger.database import RecordsError
 from aeorsync.folder.ledger.journal import ChangeKind, Notes
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.local import SyncedState, Fingerprint
+from aeorsync.folder.model.local import Fingerprint, SyncedState
 from aeorsync.folder.model.steps import SentChange
 
 DAY_NS = 86_400 * 1_000_000_000

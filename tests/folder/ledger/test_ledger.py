@@ -18,7 +18,7 @@ from aeorsync.errors import AeorError, BusyError, CorruptError, UnavailableError
 from aeorsync.folder.disk.file_content import of as small
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import PairLock
-from aeorsync.folder.model.local import FOLDER, SyncedState, ConflictCopy, Fingerprint
+from aeorsync.folder.model.local import FOLDER, ConflictCopy, Fingerprint, SyncedState
 from aeorsync.storage.store.lock import FolderLock
 
 FILE = Fingerprint(Kind.FILE, 5, 7, 9, (1 << 63) - 1, executable=True)

@@ -5,7 +5,7 @@ import pytest
 from aeorsync.core.reconcile import Policy
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import SyncedState, ConflictCopy, Fingerprint, LocalChange
+from aeorsync.folder.model.local import ConflictCopy, Fingerprint, LocalChange, SyncedState
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.plan.plan import UNTOLD, Planner
 

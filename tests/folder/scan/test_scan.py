@@ -58,7 +58,11 @@ def test_special_files_and_bad_names_are_left_out_and_the_rest_goes_on(world: Wo
     (world.path / "\udcff").touch()
     assert list(world.scan()) == ["good"]
     flaws = {one.path: one.why for one in world.troubles}
-    assert flaws == {"pipe": ProblemReason.SPECIAL, "bad\\nname": ProblemReason.NAME, "\\udcff": ProblemReason.NAME}
+    assert flaws == {
+        "pipe": ProblemReason.SPECIAL,
+        "bad\\nname": ProblemReason.NAME,
+        "\\udcff": ProblemReason.NAME,
+    }
 
 
 def test_what_is_too_young_to_be_sure_of_is_read_again(world: World) -> None:
