@@ -127,7 +127,7 @@ class Caller(Server):
 
     as_json: JsonOption = False
 
-    def ask(
+    def request(
         self, method: str, path: str, body: object = None, *, deadline_s: float = DEADLINE_S
     ) -> Reply:
         """Send one request to the server."""

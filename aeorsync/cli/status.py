@@ -22,8 +22,8 @@ _TROUBLES: Final = ("shut_out", "held_back", "lost_packs", "full_disk", "old_ver
 @commands.command("status")
 def status(*, caller: Caller) -> None:
     """Show the status of a running node: peers, sync problems and conflicts."""
-    reply = caller.ask("GET", "/sync/status")
-    conflicts = caller.ask("GET", "/sync/conflicts")
+    reply = caller.request("GET", "/sync/status")
+    conflicts = caller.request("GET", "/sync/conflicts")
     facts = {
         "url": caller.node.url,
         "conflict_count": len(conflicts["items"]),

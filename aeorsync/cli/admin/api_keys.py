@@ -115,7 +115,7 @@ def create(
         body["expires_in_days"] = days
     if user is not None:
         body["user_id"] = user_id(node, user)
-    made = caller.ask("POST", "/auth/keys", body)
+    made = caller.request("POST", "/auth/keys", body)
     caller.show(made, _draw_made)
     for text in made.get("warnings", ()):
         say(Text(printable(f"warning: {text}")), err=True)
@@ -147,7 +147,7 @@ def revoke(
     else:
         confirm_at_terminal(f"Revoke the key {printable(name)} permanently?", is_agreed=yes)
     query = urlencode({"with_made": str(with_made).lower()})
-    reply = caller.ask("DELETE", f"/auth/keys/{found['key_id']}?{query}")
+    reply = caller.request("DELETE", f"/auth/keys/{found['key_id']}?{query}")
     caller.show(reply, _draw_revoked)
     warn_of_disconnected_peers(caller.node)
 
@@ -161,7 +161,7 @@ def rename(
 ) -> None:
     """Change the label of a key."""
     found = _find(caller.node, name)
-    reply = caller.ask("PATCH", f"/auth/keys/{found['key_id']}", {"label": label})
+    reply = caller.request("PATCH", f"/auth/keys/{found['key_id']}", {"label": label})
     caller.show(reply, lambda it: [Text(f"key {it['key_id']} is now labeled {it['label']}")])
 
 

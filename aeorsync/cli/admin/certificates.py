@@ -39,7 +39,7 @@ def certificates() -> None:
 @certificates.command("list")
 def list_certificates(*, caller: Caller) -> None:
     """Show the certificate authority's fingerprint and the certificates it has signed."""
-    caller.show(caller.ask("GET", "/sync/certificates"), _drawn)
+    caller.show(caller.request("GET", "/sync/certificates"), _drawn)
 
 
 @certificates.command("authority")
@@ -69,7 +69,7 @@ def revoke(node: MemberArgument, *, yes: YesOption = False, caller: Caller) -> N
     """
     node_id = find(caller.node, node, MEMBERS)["node_id"]
     confirm_at_terminal(f"Exclude node {node_id} from the cluster?", is_agreed=yes)
-    reply = caller.ask("DELETE", f"/sync/certificates/{node_id}")
+    reply = caller.request("DELETE", f"/sync/certificates/{node_id}")
     caller.show(reply, lambda _: [Text(f"{node} is excluded from the cluster")])
     warn_of_disconnected_peers(caller.node, besides=node_id)
 

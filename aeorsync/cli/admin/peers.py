@@ -128,7 +128,7 @@ def list_peers(*, caller: Caller) -> None:
     """List the peers of a node, with their states."""
     none = Text(f"No peers. Link one: {_example_link(caller.node)}", "dim")
     caller.show(
-        caller.ask("GET", "/sync/peers"),
+        caller.request("GET", "/sync/peers"),
         lambda answer: [peers_table(answer["items"]) if answer["items"] else none],
     )
 
@@ -149,7 +149,7 @@ def link(caller: Caller, address: str, terms: LinkTerms) -> Reply:
     """Make a link; ``host:port`` means the scheme of the node that is asked."""
     if ":" in address:  # a mere word may be the name of a node
         address = complete(address, urlsplit(caller.node.url).scheme)
-    return caller.ask("POST", "/sync/peers", {"address": address, **terms.given()})
+    return caller.request("POST", "/sync/peers", {"address": address, **terms.given()})
 
 
 @peers.command("set", epilog=EPILOG)
@@ -165,7 +165,7 @@ def change(
     if not body:
         raise CommandError("nothing was given to change; see --help", Exit.USAGE)
     place = f"/sync/peers/{find(caller.node, peer)['node_id']}"
-    caller.show(caller.ask("PATCH", place, body), lambda peer: [peers_table([peer])])
+    caller.show(caller.request("PATCH", place, body), lambda peer: [peers_table([peer])])
     warn_of_unmatched(caller.node, "the exclusion", terms.exclude or ())
 
 
@@ -173,7 +173,7 @@ def change(
 def remove(peer: NodeArgument, *, caller: Caller) -> None:
     """Unlink a node from a peer; the files of both stay."""
     was = find(caller.node, peer)
-    reply = caller.ask("DELETE", f"/sync/peers/{was['node_id']}")
+    reply = caller.request("DELETE", f"/sync/peers/{was['node_id']}")
     caller.show(reply, lambda answer: _draw_removal(answer, _again(caller.node, was)))
 
 
@@ -190,7 +190,7 @@ def decide(
     """
     if choice not in {"delete", "keep"}:
         raise CommandError("say delete or keep; nothing was changed", Exit.USAGE)
-    reply = caller.ask("POST", "/sync/absence", {"files": choice}, deadline_s=_CYCLE_S)
+    reply = caller.request("POST", "/sync/absence", {"files": choice}, deadline_s=_CYCLE_S)
     text = "the files are kept; other nodes get them back when they sync"
     if choice == "delete":
         text = f"{count(reply['deleted'], 'file')} deleted; aeorsync restore brings one back"
@@ -213,7 +213,7 @@ def _cycle(caller: Caller, peer: str | None, direction: str) -> None:
     query = {"direction": direction}
     if peer is not None:
         query["peer"] = find(caller.node, peer)["node_id"]
-    reply = caller.ask("POST", f"/sync/trigger?{urlencode(query)}", deadline_s=_CYCLE_S)
+    reply = caller.request("POST", f"/sync/trigger?{urlencode(query)}", deadline_s=_CYCLE_S)
     caller.show(reply, lambda answer: [cycles_table(answer, direction)])
     if text := missed(reply, direction):
         raise CommandError(text, is_told=True)

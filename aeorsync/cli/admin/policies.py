@@ -56,7 +56,9 @@ def list_policies(*, caller: Caller) -> None:
     """List what is said of folders. Of each thing, the nearest folder that says any decides."""
     example = node_command(caller.node, "policies", "set", "FOLDER", "--conflicts", "newest")
     none = Text(f"No policies. Make one: {example}", "dim")
-    caller.show(caller.ask("GET", _URL), lambda it: [_table(it["items"]) if it["items"] else none])
+    caller.show(
+        caller.request("GET", _URL), lambda it: [_table(it["items"]) if it["items"] else none]
+    )
 
 
 @policies.command("set", epilog=EPILOG)
@@ -111,7 +113,7 @@ def change(
     if not body:
         text = "say --writers, --conflicts, --consistency, --copies, --zones or --keep-versions"
         raise CommandError(text, Exit.USAGE)
-    policy = caller.ask("PUT", _URL, {"path": require_path(folder), **body})
+    policy = caller.request("PUT", _URL, {"path": require_path(folder), **body})
     caller.show(policy, _drawn_change)
     warn_of_unmatched(caller.node, "the policy", [policy["path"]])
 
@@ -122,7 +124,7 @@ def diverged(*, caller: Caller) -> None:
     found: list[dict[str, Any]] = []
     after: str | None = ""
     while after is not None:
-        page = caller.ask("GET", f"/sync/diverged?after={quote(after)}")
+        page = caller.request("GET", f"/sync/diverged?after={quote(after)}")
         found += page["items"]
         after = page["next"]
     caller.show({"items": found, "count": len(found)}, _drawn_diverged)
@@ -131,7 +133,7 @@ def diverged(*, caller: Caller) -> None:
 @policies.command("remove")
 def remove(folder: FolderArgument, *, caller: Caller) -> None:
     """Say nothing of a folder any more; files stay, and folders above it decide."""
-    reply = caller.ask("DELETE", f"{_URL}?path={quote(require_path(folder))}")
+    reply = caller.request("DELETE", f"{_URL}?path={quote(require_path(folder))}")
     caller.show(reply, lambda it: [Text(f"{it['path']} has no policy any more")])
 
 

@@ -50,7 +50,7 @@ commands.add_typer(snapshots, name="snapshot", epilog=EPILOG)
 @snapshots.command("list")
 def list_snapshots(*, caller: Caller) -> None:
     """List the snapshots, oldest first."""
-    caller.show(caller.ask("GET", "/versions/snapshots"), _draw_list)
+    caller.show(caller.request("GET", "/versions/snapshots"), _draw_list)
 
 
 @snapshots.command("create", epilog=EPILOG)
@@ -60,7 +60,7 @@ def create(
     caller: Caller,
 ) -> None:
     """Keep all files as they are now; takes no time and hardly any space."""
-    caller.show(caller.ask("POST", "/versions/snapshots", {"name": name}), _draw_created)
+    caller.show(caller.request("POST", "/versions/snapshots", {"name": name}), _draw_created)
 
 
 @snapshots.command("delete")
@@ -71,7 +71,7 @@ def delete(snapshot: SnapshotArgument, *, yes: YesOption = False, caller: Caller
         " back.",
         is_agreed=yes,
     )
-    reply = caller.ask("DELETE", f"/versions/snapshots/{quote(snapshot, safe='')}")
+    reply = caller.request("DELETE", f"/versions/snapshots/{quote(snapshot, safe='')}")
     caller.show(reply, lambda it: [Text(f"snapshot {it['name']} is forgotten")])
 
 
@@ -82,14 +82,14 @@ def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: Call
         # For example from an unset variable of a script.
         raise CommandError("--path is empty; leave it out to restore everything", Exit.USAGE)
     if snapshot == PRE_RESTORE:
-        known = caller.ask("GET", "/versions/snapshots")["items"]
+        known = caller.request("GET", "/versions/snapshots")["items"]
         snapshot = latest_pre_restore([one["name"] for one in known])
     if path is None:
         # In this field the server looks for an id first, and then for a name.
-        reply = caller.ask("POST", "/versions/restore", {"name": snapshot}, deadline_s=_LONG_S)
+        reply = caller.request("POST", "/versions/restore", {"name": snapshot}, deadline_s=_LONG_S)
     else:
         place = f"/versions/restore/{quote(require_path(path, caller).strip('/'))}"
-        reply = caller.ask("POST", place, {"snapshot": snapshot}, deadline_s=_LONG_S)
+        reply = caller.request("POST", place, {"snapshot": snapshot}, deadline_s=_LONG_S)
     caller.show(reply, _draw_restored)
     if private := reply.get("private"):
         command = node_command(caller.node, "restore", "PATH", "--snapshot", snapshot)

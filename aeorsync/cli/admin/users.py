@@ -59,7 +59,7 @@ def list_users(*, caller: Caller) -> None:
     """List the users, oldest first."""
     none = Text("No users. Make one: aeorsync users add NAME --write PATH --with-key LABEL", "dim")
     caller.show(
-        caller.ask("GET", "/system/users"),
+        caller.request("GET", "/system/users"),
         lambda answer: [_table(answer["items"]) if answer["items"] else none],
     )
 
@@ -78,11 +78,11 @@ def add(
 ) -> None:
     """Make a user; what is given by rules is the most that all their keys may do."""
     body = {"username": name, **_terms(notes, rules.stated())}
-    reply = caller.ask("POST", "/system/users", body)
+    reply = caller.request("POST", "/system/users", body)
     if with_key is not None:
         asked = {"label": with_key, "user_id": reply["user_id"]}
         try:
-            reply["key"] = caller.ask("POST", "/auth/keys", asked)
+            reply["key"] = caller.request("POST", "/auth/keys", asked)
         except CommandError as error:
             text = f"user {name} was created, but without a key: {error.message}. To make one:"
             raise CommandError(
@@ -119,7 +119,7 @@ def change(
     body.update({} if enable is None else {"is_active": enable})
     if not body:
         raise CommandError("say what to change; see --help", Exit.USAGE)
-    reply = caller.ask("PATCH", f"/system/users/{user_id(node, user)}", body)
+    reply = caller.request("PATCH", f"/system/users/{user_id(node, user)}", body)
     caller.show(reply, lambda answer: [_table([answer])])
     warn_of_unmatched_denials(node, stated)
     if enable is False or stated:
@@ -131,7 +131,7 @@ def remove(user: UserArgument, *, yes: YesOption = False, caller: Caller) -> Non
     """Delete a user and revoke all their keys; files stay. --disable keeps both for later."""
     found = user_id(caller.node, user)
     confirm(f"Delete the user {user} and revoke all their keys for ever?", is_agreed=yes)
-    reply = caller.ask("DELETE", f"/system/users/{found}")
+    reply = caller.request("DELETE", f"/system/users/{found}")
     caller.show(reply, lambda _: [Text(f"user {user} is gone, with all keys")])
     warn_of_disconnected_peers(caller.node)
 

@@ -134,7 +134,7 @@ def join(
 @cluster.command("info")
 def info(*, caller: Caller) -> None:
     """Show who a node is, where it answers, and which cluster it belongs to."""
-    status = caller.ask("GET", "/sync/status")
+    status = caller.request("GET", "/sync/status")
     facts = {
         "node_id": status["node_id"],
         "name": status.get("name"),
@@ -161,7 +161,7 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: Caller) -> N
         " aeorsync cluster leave --url ITS_URL. It can come back as a new node only."
     )
     _confirm_orphans(orphans, text, is_agreed=yes)
-    reply = caller.ask("DELETE", f"{MEMBERS}/{member['node_id']}")
+    reply = caller.request("DELETE", f"{MEMBERS}/{member['node_id']}")
     caller.show(reply, lambda _: [Text(f"{called} is removed from the cluster")])
     warn_of_disconnected_peers(node, besides=member["node_id"])
 
@@ -187,9 +187,9 @@ def leave(
         if remove:
             raise CommandError("say --stay or --remove; nothing was changed", Exit.USAGE)
         text = "this node stays, and takes changes again"
-        caller.show(caller.ask("DELETE", LEAVING), lambda _: [Text(text)])
+        caller.show(caller.request("DELETE", LEAVING), lambda _: [Text(text)])
         return
-    orphans = _orphans_of(node, caller.ask("GET", "/sync/status")["node_id"])
+    orphans = _orphans_of(node, caller.request("GET", "/sync/status")["node_id"])
     if remove:
         text = "Remove this node for ever at the end? It can only come back as a new node."
         _confirm_orphans(orphans, text, is_agreed=yes)
@@ -221,7 +221,7 @@ def add(
         raise CommandError("say full or readonly; nothing was changed", Exit.USAGE)
     reply = peers.link(caller, address, terms)
     if role is not None:
-        caller.ask("PATCH", f"{MEMBERS}/{reply['node_id']}", {"replica_only": _ROLES[role]})
+        caller.request("PATCH", f"{MEMBERS}/{reply['node_id']}", {"replica_only": _ROLES[role]})
     caller.show(reply, lambda one: [peers_table([one])])
 
 
@@ -237,7 +237,7 @@ def set_role(
         raise CommandError("say full or readonly; nothing was changed", Exit.USAGE)
     member = find(caller.node, name, MEMBERS)
     terms = {"replica_only": _ROLES[role]}
-    reply = caller.ask("PATCH", f"{MEMBERS}/{member['node_id']}", terms)
+    reply = caller.request("PATCH", f"{MEMBERS}/{member['node_id']}", terms)
     effect = "only takes what others write" if _ROLES[role] else "gives and takes"
     lines = [Text(f"{printable(name)} {effect}")]
     if _ROLES[role]:
