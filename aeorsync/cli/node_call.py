@@ -1,7 +1,7 @@
 """Sends requests from commands to a running node. See `cli.commands.Caller`.
 
-`request` sends one request and converts errors to a message and an exit code. `show` prints the
-response, either as JSON or as rendered by ``draw``.
+`send_request` sends one request and converts errors to a message and an exit code. `show` prints
+the response, either as JSON or as rendered by ``draw``.
 """
 
 import json

@@ -1,8 +1,8 @@
-"""``aeorsync gc``, ``verify``, ``export``, ``import``: maintains a data folder that no node uses.
+"""``aeorsync gc``, ``verify``, ``export``, ``import``: maintain a stopped node's data.
 
-Each command takes the lock of the folder, so it cannot run beside a node. Progress is printed on
-standard error if that is a terminal. The result is printed on standard output, for people or, with
-``--json``, as one object.
+Each command locks the data folder, so it cannot run while a node does. Progress goes to standard
+error if that is a terminal. The result goes to standard output, as text or, with ``--json``, as
+one object.
 """
 
 from pathlib import Path
@@ -73,10 +73,10 @@ def gc(
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Collect garbage: forget chunks and tree nodes that nothing refers to, give space back.
+    """Collect garbage: remove unreferenced chunks and tree nodes to free disk space.
 
-    What was put during the last 36 hours is kept whatever refers to it, unless the disk is full.
-    With --deleted, only other nodes and snapshots still have deleted files and old versions.
+    Data written in the last 36 hours is kept even if unreferenced, unless the disk is full. After
+    --deleted, deleted files and old versions remain only on other nodes and in snapshots.
     """
     _work().gc(data, dry_run=dry_run, deleted=deleted, as_json=as_json)
 
@@ -90,9 +90,9 @@ def verify(
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Check every chunk, every tree node and every file; list damage path by path.
+    """Check every chunk, tree node and file, and list any damage by path.
 
-    Exit code 20 says that something is damaged.
+    Exit code 20 means that damage was found.
     """
     _work().verify(data, repair=repair, as_json=as_json)
 
@@ -112,9 +112,9 @@ def export(
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Write everything, or a snapshot, with the history of conflicts into one new file.
+    """Export all data or a snapshot, including conflict history, to a new file.
 
-    The file is as secret as the data folder: it holds all files, and hashes of API keys.
+    Protect the export like the data folder: it contains all files and the hashes of API keys.
     """
     _work().export(file, data, snapshot=snapshot, base=base, as_json=as_json)
 
@@ -130,10 +130,10 @@ def import_(
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Join what an export holds into a data folder, made if missing.
+    """Merge an export into a data folder, creating the folder if needed.
 
-    What was changed on both sides becomes a conflict; nothing is lost. Exit code 21 says that the
-    file is torn, altered or incomplete; then nothing was changed.
+    Files changed on both sides become conflicts, so nothing is lost. Exit code 21 means that the
+    export is truncated, altered or incomplete, and that nothing was changed.
     """
     _work().import_(file, data, system=system, as_json=as_json)
 

@@ -1,6 +1,6 @@
-"""Does the work of `cli.admin.maintenance`.
+"""Implements `cli.admin.maintenance`.
 
-It is a module of its own because it takes long to load, and help must not wait for it.
+This module loads slowly, so it is separate to keep ``--help`` fast.
 """
 
 import re
@@ -36,11 +36,11 @@ from aeorsync.storage.transfer.importing import import_archive
 
 _MAX_SHOWN: Final = 100
 _ID: Final = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{56}\b")
-"""A hash; only programs need all of it."""
+"""Matches a hash, which is abbreviated in text output."""
 
 
 def gc(data: str | None, *, dry_run: bool, deleted: bool, as_json: bool) -> None:
-    """Collect garbage: forget chunks and tree nodes that nothing refers to, give space back."""
+    """Remove unreferenced chunks and tree nodes to free disk space."""
     with _opened(data) as repository, shown_progress(as_json=as_json) as tell:
         collector = Collector(repository, SystemClock())
         found = collector.run(dry_run=dry_run, deleted=deleted, progress=tell)
@@ -87,7 +87,7 @@ def export(
 
 
 def import_(file: Path, data: str | None, *, system: bool, as_json: bool) -> None:
-    """Join what an export holds into a data folder, made if missing."""
+    """Merge an export into a data folder, creating the folder if needed."""
     try:
         file.open("rb").close()
     except OSError as error:
@@ -214,7 +214,7 @@ def _tell_verified(found: Verified, *, repair: bool) -> None:
 
 
 def _whose(finding: Finding) -> Text:
-    """Return in which tree a damaged path is, unless in the one that everybody sees."""
+    """Return a label for the tree that has the damaged path. Empty for the main tree."""
     return Text("" if finding.tree == CURRENT else f" ({redact(finding.tree)})", "dim")
 
 

@@ -1,4 +1,4 @@
-"""``aeorsync move``: takes a stopped node's data to PostgreSQL and S3, or back to a folder."""
+"""``aeorsync move``: moves a stopped node's data to PostgreSQL and S3, or back."""
 
 from typing import Annotated, Final
 
@@ -54,10 +54,10 @@ def move(  # one flag a setting
     config: Annotated[str | None, option("config")] = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Move the data of a stopped node to PostgreSQL and S3 (shared), or to a folder.
+    """Move a stopped node's data to PostgreSQL and S3 (shared), or to a folder.
 
-    It stays the same node for peers and clients, with its files, history, users and
-    keys. Where the data was, no node starts again.
+    The node keeps its identity, files, history, users and keys. The old location can no longer be
+    used to start a node.
     """
     if to not in {_SHARED, _FOLDER}:
         raise StartupError(f"--to {to} is no place: say shared or folder", Exit.USAGE)

@@ -1,4 +1,4 @@
-"""Does the work of `cli.admin.move`, which must not wait for the stores to load."""
+"""Implements `cli.admin.move`. A separate module, since the stores load slowly."""
 
 import shlex
 import socket
@@ -142,7 +142,7 @@ def _make_identity(file: Path, key: SigningKey) -> str | None:
 
 @contextmanager
 def _told_once(file: Path, root_key: str | None, *, as_json: bool) -> Iterator[None]:
-    """Show a new root key: to people at once, to programs if they get no result with it."""
+    """Show a new root key: immediately in text mode, and only on failure with JSON."""
 
     def tell() -> None:
         if root_key is not None:

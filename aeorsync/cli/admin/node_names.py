@@ -10,9 +10,9 @@ from aeorsync.config.settings import Exit, Target
 from aeorsync.errors import AeorError
 
 PEERS: Final = "/sync/peers"
-"""Where the links of a node are listed."""
+"""The route that lists a node's peer connections."""
 MEMBERS: Final = "/sync/members"
-"""Where all nodes of its cluster are listed, this one and those without a link included."""
+"""The route that lists all cluster members, including this node and unconnected ones."""
 _FIELDS: Final = ("node_id", "label", "name", "address")
 _LIST_OF: Final = {
     PEERS: ("peer", "aeorsync peers list"),

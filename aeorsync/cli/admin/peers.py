@@ -1,7 +1,7 @@
-"""``aeorsync peers``: shows and changes the links of a node to its peers.
+"""``aeorsync peers``: manages a node's peer connections.
 
-The user names a peer by its node id, its label, its name or its address. If this fits no peer or
-several, the command fails and changes nothing.
+A peer is specified by node id, label, name or address. If that matches no peer or several, the
+command fails and changes nothing.
 """
 
 from dataclasses import dataclass
@@ -66,7 +66,7 @@ AnyNodeArgument = Annotated[
 
 @dataclass(frozen=True)
 class LinkTerms:
-    """The options of a command that say how a link works."""
+    """The options that configure a peer connection."""
 
     label: Annotated[str | None, typer.Option(help="Its name, for people.")] = None
     path: Annotated[
@@ -101,7 +101,7 @@ class LinkTerms:
     ] = None
 
     def given(self) -> dict[str, Any]:
-        """Return what was given, by its names in the protocol."""
+        """Return the options that were given, keyed by their API field names."""
         terms = {
             "label": self.label,
             "sync_paths": _globs("--path", self.path),
@@ -120,7 +120,7 @@ commands = Commands()
 
 @commands.group("peers", EPILOG)
 def peers() -> None:
-    """Show and change the links of a running node."""
+    """Manage the peer connections of a running node."""
 
 
 @peers.command("list")
@@ -140,13 +140,13 @@ def add(
     terms: LinkTerms,
     caller: Caller,
 ) -> None:
-    """Link a node to another one of its cluster."""
+    """Connect a node to another node in its cluster."""
     caller.show(link(caller, address, terms), lambda peer: [peers_table([peer])])
     warn_of_unmatched(caller.node, "the exclusion", terms.exclude or ())
 
 
 def link(caller: Caller, address: str, terms: LinkTerms) -> Reply:
-    """Make a link; ``host:port`` means the scheme of the node that is asked."""
+    """Add a peer connection. A bare ``host:port`` gets the scheme of the calling node."""
     if ":" in address:  # a mere word may be the name of a node
         address = complete(address, urlsplit(caller.node.url).scheme)
     return caller.request("POST", "/sync/peers", {"address": address, **terms.given()})
@@ -160,7 +160,7 @@ def change(
     terms: LinkTerms,
     caller: Caller,
 ) -> None:
-    """Change a link; what is not given stays as it is."""
+    """Change a peer connection. Omitted options are unchanged."""
     body = terms.given() | ({} if address is None else {"address": address})
     if not body:
         raise CommandError("nothing was given to change; see --help", Exit.USAGE)
@@ -171,7 +171,7 @@ def change(
 
 @peers.command("remove")
 def remove(peer: NodeArgument, *, caller: Caller) -> None:
-    """Unlink a node from a peer; the files of both stay."""
+    """Remove a peer connection. Both nodes keep their files."""
     was = find(caller.node, peer)
     reply = caller.request("DELETE", f"/sync/peers/{was['node_id']}")
     caller.show(reply, lambda answer: _draw_removal(answer, _again(caller.node, was)))
@@ -183,10 +183,10 @@ def decide(
     *,
     caller: Caller,
 ) -> None:
-    """Decide about files that others deleted while a node was away for very long.
+    """Delete or keep files that were deleted elsewhere during a long outage.
 
-    Delete them there, too (they can be restored), or keep them, so that they come
-    back on all nodes. Until then that node exchanges nothing; aeorsync status shows them.
+    Use delete to also delete the files on this node (they can be restored), or keep to restore
+    them on all nodes. The node does not sync until you decide. aeorsync status lists the files.
     """
     if choice not in {"delete", "keep"}:
         raise CommandError("say delete or keep; nothing was changed", Exit.USAGE)
@@ -199,13 +199,13 @@ def decide(
 
 @peers.command("pull")
 def pull(peer: AnyNodeArgument = None, *, caller: Caller) -> None:
-    """Bring here what peers have, now, and wait for it."""
+    """Pull changes from peers now, and wait until done."""
     _cycle(caller, peer, "pull")
 
 
 @peers.command("push")
 def push(peer: AnyNodeArgument = None, *, caller: Caller) -> None:
-    """Bring to peers what they lack, now, and wait for it."""
+    """Push changes to peers now, and wait until done."""
     _cycle(caller, peer, "push")
 
 

@@ -1,4 +1,4 @@
-"""``aeorsync policies``: says what holds in a folder, on all nodes. Needs a root key."""
+"""``aeorsync policies``: manages cluster-wide folder policies. Requires a root key."""
 
 from collections.abc import Iterable
 from typing import Annotated, Any, Final
@@ -48,12 +48,12 @@ commands = Commands()
 
 @commands.group("policies", EPILOG)
 def policies() -> None:
-    """Say what holds in a folder, on all nodes: who writes, who decides, who keeps files."""
+    """Manage folder policies: writers, conflict handling, consistency and replication."""
 
 
 @policies.command("list")
 def list_policies(*, caller: Caller) -> None:
-    """List what is said of folders. Of each thing, the nearest folder that says any decides."""
+    """List folder policies. For each setting, the nearest folder that sets it applies."""
     example = node_command(caller.node, "policies", "set", "FOLDER", "--conflicts", "newest")
     none = Text(f"No policies. Make one: {example}", "dim")
     caller.show(
@@ -96,7 +96,7 @@ def change(
     ] = None,
     caller: Caller,
 ) -> None:
-    """Say what holds in a folder; what is not given stays, and none unsays it."""
+    """Set a folder's policy. Omitted options are unchanged; pass none to clear one."""
     said = {
         "conflicts": conflicts,
         "consistency": consistency,
@@ -120,7 +120,7 @@ def change(
 
 @policies.command("diverged")
 def diverged(*, caller: Caller) -> None:
-    """List what was changed on this node where it may not write, and stays on it."""
+    """List changes that are not replicated because this node is not an allowed writer."""
     found: list[dict[str, Any]] = []
     after: str | None = ""
     while after is not None:
@@ -132,13 +132,13 @@ def diverged(*, caller: Caller) -> None:
 
 @policies.command("remove")
 def remove(folder: FolderArgument, *, caller: Caller) -> None:
-    """Say nothing of a folder any more; files stay, and folders above it decide."""
+    """Remove a folder's policy. Its files are kept, and parent policies apply."""
     reply = caller.request("DELETE", f"{_URL}?path={quote(require_path(folder))}")
     caller.show(reply, lambda it: [Text(f"{it['path']} has no policy any more")])
 
 
 def _names(text: str, advice: str) -> list[str] | None:
-    """Return the names that a person gave: none for all, None if nothing is said any more."""
+    """Parse a list of names. Returns an empty list for "all" and None for "none"."""
     if text == _NOTHING:
         return None
     names = [one.strip() for one in text.split(",") if one.strip()]
@@ -176,7 +176,7 @@ def _table(items: list[dict[str, Any]]) -> Table:
 
 
 def _copies(policy: Reply) -> str:
-    """Return how many nodes keep files, and where; empty if the folder does not say."""
+    """Format a policy's number of copies and its zones. Empty if neither is set."""
     number, zones = policy.get("copies"), policy.get("zones")  # an older node has neither
     where = "" if zones is None else f"in {', '.join(zones) or 'all zones'}"
     return f"{number or ''} {where}".strip()

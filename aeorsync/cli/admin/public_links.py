@@ -1,8 +1,8 @@
-"""``aeorsync share``: makes public links, by which people without a key get files or hand them in.
+"""``aeorsync share``: creates public links for downloading or uploading without a key.
 
-    https://files.example/s/q7Rk2mVx9TzWc4HnYb8LpA    look and download, until 21 January
+    https://files.example/s/q7Rk2mVx9TzWc4HnYb8LpA    view and download, until 21 January
 
-A link is a key, so ``aeorsync keys`` lists it, and ``aeorsync keys revoke`` ends it.
+A link is an API key, so ``aeorsync keys`` lists it and ``aeorsync keys revoke`` revokes it.
 """
 
 import sys
@@ -44,7 +44,7 @@ aeorsync keys revoke 'Photos for the yearbook'
 """
 _HERE: Final = "on this machine"
 _MAX_PASSWORD: Final = 1024  # bytes that are read
-_NEAR_MS: Final = 86_400_000  # an end within so long is told with its hour
+_NEAR_MS: Final = 86_400_000  # an expiry this close is shown with its time
 _MADE: Final = ("url", "key_id", "path", "title", "hand_in", "expires_at")
 
 commands = Commands()
@@ -52,7 +52,7 @@ commands = Commands()
 
 @dataclass(frozen=True)
 class Wish:
-    """The options that say what a link does."""
+    """The options that configure a public link."""
 
     hand_in: Annotated[
         bool, typer.Option("--hand-in", help="People hand in files there, and see none.")
@@ -78,7 +78,7 @@ class Wish:
     ] = None
 
     def request(self, path: str) -> dict[str, Any]:
-        """Return the body that asks for a link to a path."""
+        """Return the request body that creates a link to a path."""
         link = {
             "path": path,
             "hand_in": self.hand_in,
@@ -109,7 +109,7 @@ def share(
     is_list: Annotated[bool, typer.Option("--list", help="List the links there are.")] = False,
     caller: Caller,
 ) -> None:
-    """Make a link for people without a key: look and download, or hand in files."""
+    """Create a public link for viewing, downloading or uploading files without a key."""
     if is_list == (path is not None) or (is_list and wish != Wish()):
         raise CommandError("say what to share, or --list alone", Exit.USAGE)
     if path is None:
@@ -165,7 +165,7 @@ def _draw_made(made: Reply) -> list[RenderableType]:
 
 
 def _reach(url: str) -> str:
-    """Return from where alone an address can be reached; empty for anywhere."""
+    """Describe where a local address is reachable from. Empty for a public address."""
     host = urlsplit(url).hostname or ""
     try:
         address = ip_address(host)

@@ -1,11 +1,11 @@
-"""Translates options for the access of a key or user to the rules of the protocol.
+"""Translates access options for a key or user into API rules.
 
     --read docs            read and list the folder or file, and everything in it
-    --write docs           create, change and delete there, too
+    --write docs           also create, change and delete
     --deny docs/private    no access
-    --rule '/a/*.txt=-r--l---'    a rule as in the protocol; such rules come first, in their order
+    --rule '/a/*.txt=-r--l---'    a raw API rule; these come first, in the given order
 
-*The longer path counts*, whatever the order of the options; for one path, the stricter option.
+*The longest path wins*, regardless of option order. For equal paths, the stricter option wins.
 """
 
 from collections.abc import Mapping, Sequence
@@ -29,7 +29,7 @@ _WRITE: Final = "crudl---"
 
 @dataclass(frozen=True)
 class Rules:
-    """The options of a command that say what a key or a user may do."""
+    """The options that set the permissions of a key or user."""
 
     rule: Annotated[
         list[str] | None,

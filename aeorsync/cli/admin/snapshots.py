@@ -1,4 +1,4 @@
-"""``aeorsync snapshots``: keeps, shows and restores states of all files."""
+"""``aeorsync snapshots``: creates, lists, restores and deletes snapshots."""
 
 from collections.abc import Iterable, Sequence
 from typing import Annotated, Final
@@ -25,9 +25,9 @@ aeorsync snapshots create before-the-move
 aeorsync snapshots restore before-the-move --path docs/plan.txt
 """
 _LONG_S: Final = 3600.0
-"""How long restoring a whole tree may take."""
+"""The timeout for restoring a whole tree."""
 PRE_RESTORE: Final = "auto-pre-restore"
-"""How the names of the snapshots begin that are made before restores; a time follows."""
+"""The name prefix of the snapshots taken before a restore. A timestamp follows it."""
 
 SnapshotArgument = Annotated[str, typer.Argument(metavar="SNAPSHOT", help="Name or id.")]
 PathOption = Annotated[
@@ -41,7 +41,7 @@ commands = Commands()
 
 @commands.group("snapshots", EPILOG)
 def snapshots() -> None:
-    """Keep, show and bring back states of a running node's files."""
+    """Create, list and restore snapshots of a running node's files."""
 
 
 commands.add_typer(snapshots, name="snapshot", epilog=EPILOG)
@@ -59,13 +59,13 @@ def create(
     *,
     caller: Caller,
 ) -> None:
-    """Keep all files as they are now; takes no time and hardly any space."""
+    """Take a snapshot of all files. This is instant and uses almost no space."""
     caller.show(caller.request("POST", "/versions/snapshots", {"name": name}), _draw_created)
 
 
 @snapshots.command("delete")
 def delete(snapshot: SnapshotArgument, *, yes: YesOption = False, caller: Caller) -> None:
-    """Forget a snapshot, on all nodes; files that only it has are gone for good."""
+    """Delete a snapshot on all nodes. Files that exist only in it are lost."""
     confirm_at_terminal(
         f"Forget the snapshot {printable(snapshot)}? Files that only it has cannot be brought"
         " back.",
@@ -77,7 +77,7 @@ def delete(snapshot: SnapshotArgument, *, yes: YesOption = False, caller: Caller
 
 @snapshots.command("restore", epilog=EPILOG)
 def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: Caller) -> None:
-    """Make all files, or one file or folder, what they were; what is there now is kept, too."""
+    """Restore all files, or one path, from a snapshot. The current state is saved first."""
     if path == "":
         # For example from an unset variable of a script.
         raise CommandError("--path is empty; leave it out to restore everything", Exit.USAGE)

@@ -1,8 +1,8 @@
-"""Finds out, once, whom this machine trusts at the address of a server.
+"""Establishes trust in a server on first contact.
 
-Either a person decides about the fingerprint of its cluster's authority, or a short code proves
-who it is. The code is traded for a login: by ``aeorsync accept``, and by ``login`` where it asks
-for a key.
+Either the user confirms the fingerprint of the cluster's certificate authority, or an invitation
+code authenticates the server. ``aeorsync accept`` and ``aeorsync login`` exchange the code for a
+login.
 """
 
 import asyncio
@@ -99,7 +99,7 @@ def _ask(address: str, found: str, before: str | None) -> None:
 
 
 class Arrival(msgspec.Struct, frozen=True):
-    """What a code was traded for."""
+    """The login received in exchange for an invitation code."""
 
     node: Target  # the node, with the new key, and whom to trust there
     # That of the trusted authority; None for the system's, and without HTTPS.

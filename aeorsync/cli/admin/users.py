@@ -37,7 +37,7 @@ UserArgument = Annotated[str, typer.Argument(metavar="USER", help="Name or id.")
 
 @dataclass(frozen=True)
 class Notes:
-    """The options of a command that say what people should know of a user."""
+    """The options that set a user's descriptive fields."""
 
     email: Annotated[str | None, typer.Option(help="For people; '' for none.")] = None
     tag: Annotated[
@@ -51,7 +51,7 @@ commands = Commands()
 
 @commands.group("users", EPILOG)
 def users() -> None:
-    """Make, change and remove users."""
+    """Create, change and remove users."""
 
 
 @users.command("list")
@@ -76,7 +76,7 @@ def add(
     ] = None,
     caller: Caller,
 ) -> None:
-    """Make a user; what is given by rules is the most that all their keys may do."""
+    """Create a user. The rules limit what all of the user's keys may do."""
     body = {"username": name, **_terms(notes, rules.stated())}
     reply = caller.request("POST", "/system/users", body)
     if with_key is not None:
@@ -107,7 +107,7 @@ def change(
     ] = False,
     caller: Caller,
 ) -> None:
-    """Change a user; rules that are given replace all that were there."""
+    """Change a user. Any rules given replace all existing rules."""
     node = caller.node
     stated = rules.stated()
     if no_rules:
@@ -128,7 +128,10 @@ def change(
 
 @users.command("remove", epilog=EPILOG)
 def remove(user: UserArgument, *, yes: YesOption = False, caller: Caller) -> None:
-    """Delete a user and revoke all their keys; files stay. --disable keeps both for later."""
+    """Delete a user and revoke all their keys. Their files are kept.
+
+    To suspend a user instead, use aeorsync users set --disable.
+    """
     found = user_id(caller.node, user)
     confirm(f"Delete the user {user} and revoke all their keys for ever?", is_agreed=yes)
     reply = caller.request("DELETE", f"/system/users/{found}")
@@ -150,7 +153,7 @@ def user_id(node: Target, name: str) -> str:
 
 
 def _terms(notes: Notes, rules: list[dict[str, str]] | None) -> dict[str, Any]:
-    """Return what was given, by its names in the protocol."""
+    """Return the options that were given, keyed by their API field names."""
     terms: dict[str, Any] = {}
     if notes.email is not None:
         terms["email"] = notes.email or None

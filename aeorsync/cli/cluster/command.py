@@ -1,6 +1,7 @@
-"""``aeorsync cluster``: one look at all nodes of a cluster, and what is done about them.
+"""``aeorsync cluster``: shows and manages the nodes of a cluster.
 
-Links belong to ``aeorsync peers``; the commands of the same names here are those of `admin.peers`.
+Peer connections belong to ``aeorsync peers``. The commands of the same names here are aliases of
+those in `admin.peers`.
 """
 
 import asyncio
@@ -67,24 +68,24 @@ _LONG_S: Final = 120.0
 
 @commands.group("cluster", EPILOG)
 def cluster() -> None:
-    """Show all nodes of a cluster, and let a running node join another one."""
+    """Show and manage the nodes of a cluster."""
 
 
 @cluster.group("peer")
 def peer() -> None:
-    """Link nodes, and say what one is for."""
+    """Connect nodes and set their roles."""
 
 
 @cluster.group("push")
 def push() -> None:
-    """Bring to another node what it lacks."""
+    """Push changes or configuration to other nodes."""
 
 
 @cluster.command("status")
 def status(*, caller: Caller) -> None:
-    """Show all nodes of the cluster, and what somebody has to do, if anything.
+    """Show all nodes of the cluster and anything that needs attention.
 
-    aeorsync status tells more of the links of one node.
+    For details on one node's peer connections, use aeorsync status.
     """
     caller.show(overview.collected(caller.node), lambda it: overview.drawn(it, caller.node))
 
@@ -109,9 +110,9 @@ def join(
     ] = False,
     caller: Caller,
 ) -> None:
-    """Let a running node join the cluster of another one; its files stay.
+    """Join a running node to another node's cluster, keeping its files.
 
-    Without an address, it tells what others need to join this node, as info does.
+    Without an address, show how other nodes can join this one, like aeorsync cluster info.
     """
     node = caller.node
     if address is None:
@@ -133,7 +134,7 @@ def join(
 
 @cluster.command("info")
 def info(*, caller: Caller) -> None:
-    """Show who a node is, where it answers, and which cluster it belongs to."""
+    """Show a node's name, id, address and cluster."""
     status = caller.request("GET", "/sync/status")
     facts = {
         "node_id": status["node_id"],
@@ -147,9 +148,9 @@ def info(*, caller: Caller) -> None:
 
 @cluster.command("remove")
 def remove(name: MemberArgument, *, yes: YesOption = False, caller: Caller) -> None:
-    """Remove a lost node for ever, so that nobody waits for it; all nodes refuse it then.
+    """Permanently remove a lost node. Other nodes stop waiting for it and reject it.
 
-    To stop the exchange between two nodes only: aeorsync peers remove.
+    To only stop syncing between two nodes, use aeorsync peers remove.
     """
     node = caller.node
     member = find(node, name, MEMBERS)
@@ -176,11 +177,11 @@ def leave(
     yes: YesOption = False,
     caller: Caller,
 ) -> None:
-    """Bring to others what only this running node has, and say when it may be switched off.
+    """Hand over a running node's data to the others, so it can be shut down.
 
-    That includes history; the exit code is 1 if no other node takes it. Meanwhile the
-    node refuses changes by clients; nothing is deleted on it. To separate a stopped
-    node that goes on alone with its files: aeorsync leave.
+    The handover includes version history. The exit code is 1 if no other node accepts the history.
+    While leaving, the node rejects changes from clients, and nothing on it is deleted. To detach a
+    stopped node and run it standalone, use aeorsync leave.
     """
     node = caller.node
     if stay:
@@ -194,13 +195,13 @@ def leave(
         text = "Remove this node for ever at the end? It can only come back as a new node."
         _confirm_orphans(orphans, text, is_agreed=yes)
     elif orphans:
-        # Scripts that say nothing go on: leaving can be taken back.
+        # Scripts continue without confirmation, because leaving can be canceled.
         _confirm_orphans(orphans, "Leave?", is_agreed=yes or not sys.stdin.isatty())
     _leave(node, removes=remove, as_json=caller.as_json)
 
 
 def _confirm_orphans(orphans: str, question: str, *, is_agreed: bool) -> None:
-    """Say what a node leaves behind, and ask; who has agreed before is told all the same."""
+    """List what a node leaves behind and ask to confirm. Also listed with ``--yes``."""
     if orphans and is_agreed:
         typer.echo(orphans, err=True)
     confirm("\n".join(filter(None, (orphans, question))), is_agreed=is_agreed)
@@ -216,7 +217,7 @@ def add(
     terms: peers.LinkTerms,
     caller: Caller,
 ) -> None:
-    """As aeorsync peers add: link a node to another one."""
+    """Connect a node to another node, like aeorsync peers add."""
     if role is not None and role not in _ROLES:
         raise CommandError("say full or readonly; nothing was changed", Exit.USAGE)
     reply = peers.link(caller, address, terms)
@@ -232,7 +233,7 @@ def set_role(
     *,
     caller: Caller,
 ) -> None:
-    """Say whether others take what is written on a node, or it only keeps a copy."""
+    """Set whether a node's changes are replicated, or it is a read-only replica."""
     if role not in _ROLES:
         raise CommandError("say full or readonly; nothing was changed", Exit.USAGE)
     member = find(caller.node, name, MEMBERS)
@@ -253,9 +254,9 @@ def push_config(
     join_token: JoinTokenOption = None,
     caller: Caller,
 ) -> None:
-    """Bring a running node into this cluster, with its keys, users, policies and members.
+    """Add a running node to this cluster, sending it keys, users, policies and members.
 
-    Within a cluster all of that travels by itself, so a member needs it only once.
+    These sync automatically within a cluster, so each node needs this only once.
     """
     node = caller.node
     url = _url(address, node)
@@ -349,7 +350,7 @@ def _joined(
 
 
 def _await_ready(node: Target) -> None:
-    """Wait until a node that begins anew serves again, so that the next command finds it."""
+    """Wait until a restarting node is ready, so that the next command can reach it."""
 
     async def wait(client: "AsyncClient") -> None:
         for _ in range(_TRIES):

@@ -1,4 +1,4 @@
-"""Shows all nodes of a cluster at once: who is there, who lags, who has which role."""
+"""Renders the overview of a cluster: each node's presence, lag and role."""
 
 import shlex
 from collections.abc import Iterator
@@ -16,7 +16,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable
 
 Placed: TypeAlias = dict[int, Reply]
-"""For each node what ``keeps``, ``moves`` and ``leaving`` of its row say."""
+"""Maps each node id to the ``keeps``, ``moves`` and ``leaving`` fields of its row."""
 THIS: Final = "this node"
 COLOURS: Final = {
     "active": "green",
@@ -36,15 +36,15 @@ _STATES: Final = {"honeymoon": "connecting", "disconnected": "away"}
 _THERE: Final = {THIS, "active", "connecting"}
 _MOST_SHARES: Final = 3
 _MANY: Final = 3
-"""From so many nodes on, one expects that a quorum can be had."""
+"""The cluster size from which users expect a quorum to be available."""
 _WIDEST: Final = 32
 _BRIEF_MS: Final = 2_000
-"""Nodes that lack something for less are in step for a person."""
+"""A lag below this is shown as in sync."""
 _LONG_MS: Final = 86_400_000
 
 
 def collected(node: Target) -> Reply:
-    """Return what a node knows of its cluster; the list has only nodes that were not removed."""
+    """Fetch a node's view of its cluster. Removed nodes are omitted."""
     status = ask(node, "GET", "/sync/status")
     members = ask(node, "GET", "/sync/members")["items"]
     conflicts = ask(node, "GET", "/sync/conflicts")
@@ -79,7 +79,7 @@ def _levels(status: Reply, policies: list[Reply]) -> list[str]:
 
 
 def unwritten(members: list[Reply], policies: list[Reply]) -> list[Reply]:
-    """Return the folders whose writers were all removed: nodes take their files from nobody."""
+    """Return the folders whose writers were all removed, so no node replicates them."""
     there = {one["node_id"] for one in members if not one["removed_at"]}
     return [
         {"path": one["path"], "writers": one["writer_names"]}
@@ -148,7 +148,7 @@ def _presence(facts: Reply, link: Reply | None) -> str:
 
 
 def drawn(reply: Reply, target: Target | None = None) -> list[RenderableType]:
-    """Render it for 80 columns; the commands that it recommends go to ``target``."""
+    """Render the overview for 80 columns. Recommended commands address ``target``."""
     found = reply["nodes"]
     columns: dict[str, list[str | Text]] = {
         "NODE": [name_cell(called(node)) for node in found],
@@ -185,13 +185,13 @@ def name_cell(name: str) -> Text:
 
 
 def lag(node: Reply) -> str:
-    """Return for how long a node and the asked one have not been in step; empty while they are."""
+    """Format a node's lag behind the queried node. Empty if they are in sync."""
     late_ms = max(node["behind_ms"], node["lag_ms"])
     return "" if late_ms < _BRIEF_MS else lasting(late_ms // 1000)
 
 
 def role(node: Reply) -> str:
-    """Return what a node does not do; empty for one that does everything."""
+    """Format a node's role restrictions. Empty if it has none."""
     return ", ".join(text for word, text in _ROLES.items() if node[word])
 
 
@@ -210,7 +210,7 @@ def _work(node: Reply) -> Iterator[str]:
 
 
 def words(state: Reply) -> str:
-    """Return in a few words how far a node is that is leaving."""
+    """Summarize the progress of a node that is leaving."""
     if state["done"] and state.get("deleted"):
         reason = f" ({state['problem']})" if state["problem"] else ""
         versions = count(state["deleted"], "old or deleted version")
@@ -248,7 +248,7 @@ def _command(target: Target | None, *arguments: str) -> str:
 
 
 def _advice(reply: Reply, target: Target | None) -> Iterator[str]:
-    """Yield what somebody has to do; nothing where all is well."""
+    """Yield a message for each problem that needs attention."""
     if reply.get("shut_out"):
         yield reply["shut_out"]
     for trouble in ("lost_packs", "held_back"):

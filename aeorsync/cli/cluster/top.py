@@ -1,4 +1,4 @@
-"""``aeorsync top``: shows the nodes of a cluster live, with keys for what one does there."""
+"""``aeorsync top``: a live, interactive view of a cluster."""
 
 import sys
 from typing import Final
@@ -20,9 +20,10 @@ commands = Commands()
 
 @commands.command("top", epilog=EPILOG)
 def top(*, server: Server) -> None:
-    """Watch all nodes live at a terminal: who is there, what moves, what has to be decided.
+    """Monitor all nodes live: presence, transfers and conflicts.
 
-    Keys pause links, pull, push, settle conflicts and open the console; the last line lists them.
+    The last line lists the keys for pausing connections, pulling, pushing, resolving conflicts and
+    opening the console.
     """
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
         text = (
@@ -31,7 +32,7 @@ def top(*, server: Server) -> None:
         )
         raise CommandError(text, Exit.USAGE)
     node = server.node
-    overview.collected(node)  # what is wrong with the address or the key is told as everywhere
+    overview.collected(node)  # reports a bad address or key the same way as other commands
     # Imported here: loading it takes longer than most commands run.
     from aeorsync.cli.cluster.top_view import ClusterView  # noqa: PLC0415
 

@@ -1,7 +1,7 @@
-"""The live view of ``aeorsync top``: nodes, what happens, a line of keys, and the conflicts.
+"""The live view of ``aeorsync top``: nodes, events, key bindings and conflicts.
 
-The view asks the node again when an event says that something changed, every few seconds for what
-no event tells, and every second while files move.
+The view refreshes on relevant events, every few seconds otherwise, and every second during
+transfers.
 """
 
 import asyncio
@@ -37,13 +37,13 @@ from aeorsync.runtime.redact import printable
 _COLUMNS: Final = ("NODE", "PRESENCE", "LAG", "MOVES", "EXCHANGES")
 _SIGNS: Final = {"pull": "from it", "push": "to it"}
 _FIRST_GUESS_MS: Final = 1_000
-"""Sooner nobody can say how fast it is."""
+"""The minimum duration of a transfer before its speed is estimated."""
 _TOLD: Final = ("entries_created", "entries_deleted", "conflicts_created", "syncs_failed")
 _MOVING: Final = ("syncs_completed", "syncs_failed", "peers_changed", "conflicts_created", "reset")
 _LOOK_EVERY_S: Final = 3.0
 _WHILE_MOVING_S: Final = 1.0
 _GATHERED_S: Final = 0.25
-"""Events that come together cause one look."""
+"""Events within this interval cause a single refresh."""
 _ON_NODES: Final = {"pause", "exchange", "conflicts", "console", "remove"}
 _ORPHANS_S: Final = 120.0
 _PAST: Final = 20
@@ -53,7 +53,7 @@ _MAX_PATHS: Final = 20
 
 
 class Row:
-    """A node, as it is shown; ``note`` says what is wrong with it, or what moves."""
+    """A node's table row. ``note`` describes its problem or its current transfer."""
 
     def __init__(self, node: Reply, link: dict[str, Any] | None) -> None:
         self.node_id: int = node["node_id"]
@@ -128,7 +128,7 @@ class Box(ModalScreen[bool]):
 
 
 class Question(Box):
-    """Asks for a yes; anything else is a no."""
+    """A confirmation dialog. Only ``y`` confirms."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("y", "answer(True)", "Yes, do it"),
@@ -176,7 +176,7 @@ class ClusterView(App[None]):
         super().__init__(ansi_color=True)
         self.theme = "ansi-dark"
         self._node = node
-        # Somebody looks on, so a node that does not answer is told at once.
+        # The user is watching, so report an unresponsive node without retrying.
         self._client = AsyncClient(node.url, node.key, authorities=node.cluster_ca, patience_s=0)
         self._rows: list[Row] = []
         self._trouble = ""
@@ -194,7 +194,7 @@ class ClusterView(App[None]):
         yield from (self._head, self._table, self._note, self._happened, Footer())
 
     def on_mount(self) -> None:
-        """Begin to look and to listen."""
+        """Start polling and listening for events."""
         self._table.add_columns(*_COLUMNS)
         self.run_worker(self._listen())
         self.run_worker(self._keep_looking())
@@ -268,7 +268,7 @@ class ClusterView(App[None]):
         self._note.update(Text(text, "dim"))
 
     def on_data_table_row_highlighted(self) -> None:
-        """Tell of the node at the cursor."""
+        """Show the note for the node under the cursor."""
         self._draw_note()
 
     def _chosen(self) -> Row | None:
@@ -301,7 +301,7 @@ class ClusterView(App[None]):
     # -- what one does there -----------------------------------------------------------------
 
     def _start(self, work: Callable[[], Awaitable[str]]) -> None:
-        """Do something on the node, and say what came of it."""
+        """Run an action in the background and show its outcome."""
 
         async def careful() -> None:
             try:
@@ -343,7 +343,7 @@ class ClusterView(App[None]):
         self._start(exchange)
 
     def action_conflicts(self) -> None:
-        """Show the conflicts, to settle them."""
+        """Show the conflict list."""
         self.push_screen(ConflictList(self._client))
 
     def action_console(self) -> None:
@@ -362,7 +362,7 @@ class ClusterView(App[None]):
         self._start(open_it)
 
     def action_remove(self) -> None:
-        """Remove the chosen node from the cluster for ever, after a question."""
+        """Permanently remove the selected node from the cluster, after confirmation."""
         row = self._chosen()
         if row is None or str(row.cells[1]) == THIS:
             self.notify("Choose another node: this one is asked.", markup=False)
@@ -460,7 +460,7 @@ class ConflictList(Screen[None]):
         self._table.focus()
 
     def on_data_table_row_selected(self, event: DataTable.RowSelected) -> None:
-        """Show the versions of a conflict, or settle it by one of them."""
+        """Show the versions of a conflict, or resolve it with the selected version."""
         conflict = self._open
         if conflict is None:
             self._open = self._all[event.cursor_row]
@@ -480,7 +480,7 @@ class ConflictList(Screen[None]):
         self._start(resolve)
 
     def action_undo(self) -> None:
-        """Bring back the conflict that was settled last."""
+        """Reopen the most recently resolved conflict."""
         if self._last is None:
             self.notify("Nothing was settled here yet.", markup=False)
             return

@@ -47,7 +47,7 @@ commands = Commands()
 
 @commands.group("conflicts", EPILOG)
 def conflicts() -> None:
-    """See which versions are in conflict, compare them, choose."""
+    """List, compare and resolve conflicts."""
 
 
 @conflicts.command("list")
@@ -60,7 +60,7 @@ def list_conflicts(path: FolderArgument = "/", *, caller: Caller) -> None:
 
 @conflicts.command("show", epilog=EPILOG)
 def show(path: PathArgument, *, caller: Caller) -> None:
-    """Show the versions of a path in conflict: whose, when, how large."""
+    """Show the conflicting versions of a path, with author, time and size."""
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
 
     work.tell(_place(path, caller), as_json=caller.as_json)
@@ -79,7 +79,7 @@ def diff(
     ] = None,
     server: Server,
 ) -> None:
-    """Show what differs between two versions, or a version and what both were made from."""
+    """Compare two conflicting versions, or a version and their common base."""
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
 
     where = _place(path, server)
@@ -105,7 +105,7 @@ def resolve(
     ] = False,
     caller: Caller,
 ) -> None:
-    """Settle conflicts, for everybody. What is given up can be brought back: aeorsync restore."""
+    """Resolve conflicts for everyone. aeorsync restore recovers discarded versions."""
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
 
     picked = pick or work.THIS
@@ -137,7 +137,7 @@ def keep_both(
     all_: AllOption = False,
     caller: Caller,
 ) -> None:
-    """Settle conflicts, and save each version that does not stay as a file beside the path."""
+    """Resolve conflicts, saving the other versions as copies in the same folder."""
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
 
     if name is not None and (all_ or len(paths) > 1):
@@ -162,7 +162,7 @@ def undo(
     ] = None,
     caller: Caller,
 ) -> None:
-    """Bring settled conflicts back as they were, if nobody wrote there since."""
+    """Reopen resolved conflicts, unless the files have changed since."""
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
 
     if version is not None and len(paths) > 1:
