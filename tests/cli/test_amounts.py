@@ -113,7 +113,7 @@ def test_a_day_a_minute_and_a_second_have_a_beginning_and_an_end(
 @pytest.mark.usefixtures("noon")
 @pytest.mark.parametrize("text", ["2026-12-23", "today 12:01", "2027-01-01 00:00Z"])
 def test_what_is_still_to_come_has_no_past(text: str) -> None:
-    with pytest.raises(CommandError, match="still to come"):
+    with pytest.raises(CommandError, match="in the future"):
         parse_moment(text, "--at", is_last=True)
 
 

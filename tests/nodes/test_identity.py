@@ -55,7 +55,7 @@ def test_a_service_starts_once_its_volumes_are_there(tmp_path: Path, late: str) 
     (tmp_path / late).rename(tmp_path / "elsewhere")
     log = tmp_path / "log"
     with service(data, *auth, log=log) as url:
-        wait_until(lambda: "goes on trying" in log.read_text())
+        wait_until(lambda: "retrying" in log.read_text())
         (tmp_path / "elsewhere").rename(tmp_path / late)
         wait_until(lambda: _is_ready(url))
 
@@ -186,7 +186,7 @@ def test_the_key_of_the_cluster_is_told_from_each_start_on_until_it_is_gone(
     assert health(node) == "degraded"
     assert "a key of this cluster lies among its files" in node.log
     status = run("status").stdout.decode()
-    assert "Who may read it can read and change everything:" in status
+    assert "Anyone who can read it can read and change everything:" in status
     assert "aeorsync purge /notes/data" in status
 
     # Deleted, it can still be restored.
@@ -211,7 +211,7 @@ def test_once_the_key_was_replaced_it_is_only_a_file_to_remove(
     [key] = exposed(node)
     assert not key["is_valid"]
     assert health(node) == "healthy"
-    assert "Keys that open nothing here" in run("status").stdout.decode()
+    assert "keys that are not valid for this cluster" in run("status").stdout.decode()
     assert json.loads(run("status", "--json").stdout)["exposed_keys"] == [key]
 
 
@@ -236,6 +236,6 @@ def test_a_data_folder_in_a_folder_that_is_kept_is_warned_of(tmp_path: Path) -> 
     record.make()
     record.write(Note(local=str(notes), url="http://a", path="/notes"))
     with NodeProcess(notes / "data.aeorsync", **state) as node:
-        assert f"lies in {notes}, which aeorsync sync keeps" in node.log
+        assert f"is inside the synced folder {notes}." in node.log
     with NodeProcess(tmp_path / "data.aeorsync", **state) as node:
-        assert "which aeorsync sync keeps" not in node.log
+        assert "is inside the synced folder" not in node.log

@@ -177,7 +177,7 @@ def test_keys_are_made_listed_renamed_and_revoked_by_commands(run: Run, node: No
 def test_a_root_key_is_made_by_who_means_it(run: Run, environment: dict[str, str]) -> None:
     for word, code, keys in ((b"n\n", Exit.FAILED, 1), (b"y\n", Exit.OK, 2)):
         asked = aeorsync("keys", "create", "guest", typed=word, code=code, **environment)
-        assert "Make a root key? [y/N]" in asked.stderr
+        assert "Create a root key? [y/N]" in asked.stderr
         assert len(listed(run)) == keys
     assert "warning" not in aeorsync("keys", "create", "--root", typed=b"\n", **environment).stderr
 

@@ -159,7 +159,7 @@ def test_the_second_machine_needs_the_identity_file_and_a_new_key_a_node_that_re
 
     (tmp_path / "new.key").write_text("A" * 42 + "8=\n")
     words = ("key", "import", tmp_path / "new.key", "-D", first.data, "--yes", *site.flags())
-    assert "the node still runs" in aeorsync(*words, code=Exit.DATA_LOCKED, **KEYS).stderr
+    assert "the node is still running" in aeorsync(*words, code=Exit.DATA_LOCKED, **KEYS).stderr
     first.stop()
     aeorsync(*words, **KEYS)
     assert "cuts off logins and peers" in refused()

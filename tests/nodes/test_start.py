@@ -126,7 +126,7 @@ def test_a_service_goes_on_trying_to_join_until_the_cluster_is_there(tmp_path: P
         token = {"AEORSYNC_JOIN_TOKEN": a.key or ""}
         log = tmp_path / "log"
         with service(tmp_path / "b", "--join", a.url, log=log, **token):
-            wait_until(lambda: "goes on trying" in log.read_text())
+            wait_until(lambda: "retrying" in log.read_text())
             a.start()
             await_links(a)
 

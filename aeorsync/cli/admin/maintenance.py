@@ -22,7 +22,7 @@ aeorsync gc -D nodeA.aeorsync --dry-run
 
 aeorsync gc -D nodeA.aeorsync --deleted
 
-A node that runs collects by itself, and when it is asked to by POST /system/gc.
+A running node collects garbage automatically, and on POST /system/gc.
 """
 VERIFY_EPILOG: Final = """\
 Examples:
@@ -56,7 +56,7 @@ DataOption = Annotated[
         show_default=False,
     ),
 ]
-FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="The file of the export.")]
+FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="The export file.")]
 
 commands = Commands()
 
@@ -66,10 +66,11 @@ def gc(
     *,
     data: DataOption = None,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Only tell what would be collected.")
+        bool, typer.Option("--dry-run", help="Only report what would be collected.")
     ] = False,
     deleted: Annotated[
-        bool, typer.Option("--deleted", help="Also the bytes of what was deleted: to make room.")
+        bool,
+        typer.Option("--deleted", help="Also remove the content of deleted files, to free space."),
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
@@ -86,7 +87,7 @@ def verify(
     *,
     data: DataOption = None,
     repair: Annotated[
-        bool, typer.Option("--repair", help="Mend what can be mended; remove no version.")
+        bool, typer.Option("--repair", help="Repair what can be repaired. No version is removed.")
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
@@ -104,11 +105,15 @@ def export(
     data: DataOption = None,
     snapshot: Annotated[
         str | None,
-        typer.Option("--snapshot", metavar="NAME", help="Export this snapshot, not what is now."),
+        typer.Option(
+            "--snapshot", metavar="NAME", help="Export this snapshot instead of the current state."
+        ),
     ] = None,
     base: Annotated[
         str | None,
-        typer.Option("--from", metavar="SNAPSHOT", help="Only what differs from this snapshot."),
+        typer.Option(
+            "--from", metavar="SNAPSHOT", help="Export only the changes since this snapshot."
+        ),
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
@@ -126,7 +131,10 @@ def import_(
     data: DataOption = None,
     system: Annotated[
         bool,
-        typer.Option("--system", help="API keys, users and snapshot records too: to restore all."),
+        typer.Option(
+            "--system",
+            help="Also import API keys, users and snapshot records, for a full restore.",
+        ),
     ] = False,
     as_json: JsonOption = False,
 ) -> None:

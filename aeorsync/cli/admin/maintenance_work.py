@@ -81,8 +81,9 @@ def export(
     _print(f"{file}: {done.entries} entries, {done.chunks} chunks, {decimal(done.size)}")
     if done.forgotten:
         _print(
-            f"It lacks {count(done.forgotten, 'deletion')} that this node has forgotten; what was"
-            " deleted stays where you import it. Import a whole export into a new folder instead."
+            f"The export omits {count(done.forgotten, 'deletion')} that this node no longer "
+            "records, so importing it will not delete those files. Import a full export into "
+            "a new folder instead."
         )
 
 
@@ -98,12 +99,12 @@ def import_(file: Path, data: str | None, *, system: bool, as_json: bool) -> Non
         facts = {"entries": done.entries, "skipped": done.skipped, "changed": done.changed}
         say_json({**facts, "conflicts": done.conflicts, "file": str(file)})
         return
-    _print(f"{done.entries} entries in the file, {done.changed} of them news here")
+    _print(f"{done.entries} entries in the file, {done.changed} of them new to this node")
     if done.conflicts:
         _print(f"{done.conflicts} are in conflict; once the node runs: aeorsync conflicts list")
     if done.skipped:
         _print(
-            f"{done.skipped} system entries (API keys, snapshots) left out; --system takes them"
+            f"{done.skipped} system entries (API keys, snapshots) skipped; --system imports them"
         )
 
 
@@ -142,8 +143,8 @@ def _open(folder: DataFolder) -> Repository:
         if error.exit_code != Exit.DATA_LOCKED:
             raise
         text = (
-            f"a node or another command uses {folder.path}; stop it first"
-            " (garbage of a running node: POST /system/gc)"
+            f"a node or another command is using {folder.path}; stop it first (to collect "
+            "garbage on a running node: POST /system/gc)"
         )
         raise StartupError(text, Exit.DATA_LOCKED) from error
 
@@ -172,14 +173,14 @@ def shown_progress(*, as_json: bool) -> Iterator[Tell]:
 def _tell_collected(found: Collected, *, dry_run: bool) -> None:
     size, freed = decimal(found.chunk_bytes), decimal(found.freed_bytes)
     would = "would be " if dry_run else ""
-    _print(f"{found.live_entries} entries, {found.versions} versions looked at")
+    _print(f"{found.live_entries} entries, {found.versions} versions examined")
     _print(f"{found.chunks} chunks ({size}) and {found.nodes} tree nodes {would}collected")
     if dry_run:
-        _print(f"{freed} in {found.packs} packs could be given back without that")
+        _print(f"{freed} in {found.packs} packs could be freed without collecting them")
     else:
-        _print(f"{freed} given back to the disk, {found.packs} packs rewritten or removed")
+        _print(f"{freed} freed on disk, {found.packs} packs rewritten or removed")
     if found.held_back:
-        _print(f"some was left: {found.held_back}", "yellow")
+        _print(f"some data was not collected: {found.held_back}", "yellow")
 
 
 def _tell_verified(found: Verified, *, repair: bool) -> None:
@@ -188,9 +189,11 @@ def _tell_verified(found: Verified, *, repair: bool) -> None:
     if repair:
         _print(f"{found.recovered} chunks recovered, {found.quarantined} quarantined")
     for name in found.awaited:
-        _print(f"{redact(name)} is still on its way here; a running node fetches it", "yellow")
+        _print(
+            f"{redact(name)} is not fully downloaded yet; a running node will fetch it", "yellow"
+        )
     if found.elsewhere:
-        _print(f"not checked, since other nodes keep them: {found.elsewhere} files")
+        _print(f"not checked, because they are stored on other nodes: {found.elsewhere} files")
     if not found.count:
         _print("no damage", "green")
         return
@@ -202,15 +205,19 @@ def _tell_verified(found: Verified, *, repair: bool) -> None:
         )
         for one in found.findings[:_MAX_SHOWN]
     ]
-    say(*listed(("KIND", "WHAT IS WRONG", "PATH"), rows))
+    say(*listed(("KIND", "PROBLEM", "PATH"), rows))
     rest = found.count - min(len(found.findings), _MAX_SHOWN)
     if rest:
         _print(f"... and {rest} more; --json lists up to {len(found.findings)}")
     _print(f"{found.count} damaged", "bold red")
     if repair:
-        _print("Start the node: what a peer still has is fetched again. Or put the files again.")
+        _print(
+            "Start the node to fetch the damaged data from its peers, or upload the files again."
+        )
     else:
-        _print("--repair mends what can be mended here and makes room for what peers have.")
+        _print(
+            "--repair fixes what it can locally and lets the node fetch the rest from its peers."
+        )
 
 
 def _whose(finding: Finding) -> Text:

@@ -17,8 +17,8 @@ aeorsync move -D node.aeorsync --to shared --config shared.toml
 
 aeorsync move -D new.aeorsync --to folder --config shared.toml
 
-The file, the environment or flags say where database, bucket and identity file are, as for
-aeorsync start --store shared. To finish an interrupted move, run the same command again.
+Specify the database, bucket and identity file as for aeorsync start --store shared: with flags,
+environment variables or a config file. To finish an interrupted move, run the same command again.
 """
 _SHARED: Final = "shared"
 _FOLDER: Final = "folder"
@@ -30,7 +30,7 @@ commands = Commands()
 def move(  # one flag a setting
     *,
     to: Annotated[
-        str, typer.Option("--to", metavar="shared|folder", help="Where the data shall be.")
+        str, typer.Option("--to", metavar="shared|folder", help="Destination of the data.")
     ],
     data: Annotated[
         str,
@@ -38,7 +38,7 @@ def move(  # one flag a setting
             "-D",
             "--database",
             metavar="FOLDER",
-            help="The folder with the data; with --to folder a new one.",
+            help="The data folder. With --to folder, a new folder.",
         ),
     ],
     postgres: Annotated[str | None, option("postgres")] = None,
@@ -48,7 +48,7 @@ def move(  # one flag a setting
         typer.Option(
             "--auth",
             metavar="file://PATH",
-            help="The identity file of the node, made if missing. (AEORSYNC_AUTH)",
+            help="The node's identity file, created if missing. (AEORSYNC_AUTH)",
         ),
     ] = None,
     config: Annotated[str | None, option("config")] = None,
@@ -60,7 +60,7 @@ def move(  # one flag a setting
     used to start a node.
     """
     if to not in {_SHARED, _FOLDER}:
-        raise StartupError(f"--to {to} is no place: say shared or folder", Exit.USAGE)
+        raise StartupError(f"--to {to} is not valid: use shared or folder", Exit.USAGE)
     given = {"data": data, "postgres": postgres, "s3": s3, "auth": auth, "config": config}
     settings = load({**given, "store": "shared"})
     # Imported here: help and refusals need not wait for the stores.

@@ -34,7 +34,7 @@ def to_shared(settings: Settings, *, as_json: bool) -> None:
     folder = DataFolder(settings.data)
     folder.check_lived_in()
     if folder.granted() is not None:
-        text = f"{folder.path} has begun to join a cluster; start the node once, and stop it"
+        text = f"{folder.path} has an unfinished cluster join; start the node once, then stop it"
         raise StartupError(text, Exit.DATA_UNUSABLE)
     with _told():
         with closing(_open(folder)) as source:
@@ -59,7 +59,7 @@ def to_shared(settings: Settings, *, as_json: bool) -> None:
     say(Text(f"Copy {file} to each machine, and start there, with a new folder:"))
     words = ("--postgres", place.postgres, "--s3", _url(place), "--auth", f"file://{file}")
     say(Text(f"  aeorsync start --store shared {shlex.join(words)} -D FOLDER"))
-    say(Text(f"No node starts with {folder.path} again; remove it when you like."))
+    say(Text(f"{folder.path} can no longer be used to start a node. You can remove it."))
 
 
 def to_folder(settings: Settings, *, as_json: bool) -> None:
@@ -70,7 +70,7 @@ def to_folder(settings: Settings, *, as_json: bool) -> None:
     folder.check()
     identity = read_identity(file)
     if identity is None:
-        raise StartupError(f"there is no {file}, which has the keys of the node", Exit.CONFIG)
+        raise StartupError(f"the node's identity file {file} does not exist", Exit.CONFIG)
     key = SigningKey.from_text(identity.signing_key)
     with _told(), closing(open_place(place)) as source:
         require_source(source)
@@ -87,8 +87,13 @@ def to_folder(settings: Settings, *, as_json: bool) -> None:
         return
     say(Text(f"The data is in {folder.path} now. Start the node:"))
     say(Text(f"  aeorsync start -D {shlex.quote(str(folder.path))}"))
-    say(Text(f"The root key in {file} is valid only with --auth file://{file}; others stay."))
-    say(Text("Tables and bucket are not used any more; remove them when you like."))
+    say(
+        Text(
+            f"The root key in {file} is valid only with --auth file://{file}. Other keys remain "
+            "valid."
+        )
+    )
+    say(Text("The tables and the bucket are no longer used. You can remove them."))
 
 
 def _shared(settings: Settings) -> tuple[SharedPlace, Path]:
@@ -125,8 +130,9 @@ def _signing_key(folder: DataFolder, file: Path, source: Movable) -> SigningKey:
 def _check_key(source: Movable, key: SigningKey, file: Path) -> None:
     if not is_expected(source, key):
         text = (
-            f"{file} has another signing key than this node ran with, so peers would refuse it;"
-            " nothing was changed. Name the node's own identity file by --auth, or a new one"
+            f"{file} has a different signing key than this node last used, so peers would "
+            "reject it; nothing was changed. Pass the node's own identity file, or a new "
+            "one, with --auth"
         )
         raise StartupError(text, Exit.CONFIG)
 

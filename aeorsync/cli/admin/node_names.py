@@ -32,7 +32,7 @@ def find(node: Target, name: str, among: str = PEERS) -> Reply:
             peer: Reply = found[0]
             return peer
         if found:
-            raise CommandError(f"{name} names {len(found)} {kind}s; give a node id instead")
+            raise CommandError(f"{name} matches {len(found)} {kind}s; give a node id instead")
     raise CommandError(f"there is no {kind} {name}; see {command}", Exit.NOT_FOUND)
 
 

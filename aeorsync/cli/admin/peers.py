@@ -58,7 +58,7 @@ AnyNodeArgument = Annotated[
     str | None,
     typer.Argument(
         metavar="[PEER]",
-        help="Node id, label, name or address; all peers if not given.",
+        help="Node id, label, name or address. (default: all peers)",
         autocompletion=complete_peer,
     ),
 ]
@@ -68,35 +68,37 @@ AnyNodeArgument = Annotated[
 class LinkTerms:
     """The options that configure a peer connection."""
 
-    label: Annotated[str | None, typer.Option(help="Its name, for people.")] = None
+    label: Annotated[str | None, typer.Option(help="Display name for the peer.")] = None
     path: Annotated[
         list[str] | None,
-        typer.Option("--path", metavar="GLOB", help="What to take or give; '' for everything."),
+        typer.Option(
+            "--path", metavar="GLOB", help="Sync only matching paths; '' for everything."
+        ),
     ] = None
     exclude: Annotated[
         list[str] | None,
         typer.Option(
-            "--exclude", metavar="GLOB", help="What to leave out after all; '' for no exception."
+            "--exclude", metavar="GLOB", help="Exclude matching paths; '' for no exclusions."
         ),
     ] = None
     direction: Annotated[
-        str | None, typer.Option(metavar="both|pull|push", help="Which way data moves.")
+        str | None, typer.Option(metavar="both|pull|push", help="Direction of the sync.")
     ] = None
     enable: Annotated[
-        bool | None, typer.Option("--enable/--disable", help="Let the link run, or pause it.")
+        bool | None, typer.Option("--enable/--disable", help="Resume or pause the connection.")
     ] = None
     compression: Annotated[
         str | None,
         typer.Option(
             metavar="zstd|gzip|none",
-            help="How the peer packs its answers; default: as the node says.",
+            help="Compression of the peer's responses; 'default' uses the node's setting.",
         ),
     ] = None
     bandwidth_limit: Annotated[
         str | None,
         typer.Option(
             metavar="KB/S",
-            help="Thousands of bytes a second at most; 0: no limit; default: as the node says.",
+            help="Maximum rate in kB/s; 0 for no limit; 'default' uses the node's setting.",
         ),
     ] = None
 
@@ -126,7 +128,7 @@ def peers() -> None:
 @peers.command("list")
 def list_peers(*, caller: Caller) -> None:
     """List the peers of a node, with their states."""
-    none = Text(f"No peers. Link one: {_example_link(caller.node)}", "dim")
+    none = Text(f"No peers. To add one: {_example_link(caller.node)}", "dim")
     caller.show(
         caller.request("GET", "/sync/peers"),
         lambda answer: [peers_table(answer["items"]) if answer["items"] else none],
@@ -135,7 +137,9 @@ def list_peers(*, caller: Caller) -> None:
 
 @peers.command("add", epilog=EPILOG)
 def add(
-    address: Annotated[str, typer.Argument(metavar="ADDRESS", help="http://host:port of it.")],
+    address: Annotated[
+        str, typer.Argument(metavar="ADDRESS", help="The peer's URL, as http://host:port.")
+    ],
     *,
     terms: LinkTerms,
     caller: Caller,
@@ -156,14 +160,14 @@ def link(caller: Caller, address: str, terms: LinkTerms) -> Reply:
 def change(
     peer: NodeArgument,
     *,
-    address: Annotated[str | None, typer.Option(help="Where it answers from now on.")] = None,
+    address: Annotated[str | None, typer.Option(help="The peer's new address.")] = None,
     terms: LinkTerms,
     caller: Caller,
 ) -> None:
     """Change a peer connection. Omitted options are unchanged."""
     body = terms.given() | ({} if address is None else {"address": address})
     if not body:
-        raise CommandError("nothing was given to change; see --help", Exit.USAGE)
+        raise CommandError("no changes were specified; see --help", Exit.USAGE)
     place = f"/sync/peers/{find(caller.node, peer)['node_id']}"
     caller.show(caller.request("PATCH", place, body), lambda peer: [peers_table([peer])])
     warn_of_unmatched(caller.node, "the exclusion", terms.exclude or ())
@@ -179,7 +183,9 @@ def remove(peer: NodeArgument, *, caller: Caller) -> None:
 
 @peers.command("decide")
 def decide(
-    choice: Annotated[str, typer.Argument(metavar="delete|keep", help="What becomes of them.")],
+    choice: Annotated[
+        str, typer.Argument(metavar="delete|keep", help="What to do with the files.")
+    ],
     *,
     caller: Caller,
 ) -> None:
@@ -189,11 +195,11 @@ def decide(
     them on all nodes. The node does not sync until you decide. aeorsync status lists the files.
     """
     if choice not in {"delete", "keep"}:
-        raise CommandError("say delete or keep; nothing was changed", Exit.USAGE)
+        raise CommandError("specify delete or keep; nothing was changed", Exit.USAGE)
     reply = caller.request("POST", "/sync/absence", {"files": choice}, deadline_s=_CYCLE_S)
     text = "the files are kept; other nodes get them back when they sync"
     if choice == "delete":
-        text = f"{count(reply['deleted'], 'file')} deleted; aeorsync restore brings one back"
+        text = f"{count(reply['deleted'], 'file')} deleted; aeorsync restore can recover them"
     caller.show(reply, lambda _: [Text(text)])
 
 
@@ -218,7 +224,7 @@ def _cycle(caller: Caller, peer: str | None, direction: str) -> None:
     if text := missed(reply, direction):
         raise CommandError(text, is_told=True)
     if not reply["peers_synced"]:
-        text = f"there are no peers to {direction} with; link one: {_example_link(caller.node)}"
+        text = f"there are no peers to {direction} with; add one: {_example_link(caller.node)}"
         raise CommandError(text, is_told=True)
 
 
@@ -232,7 +238,7 @@ def _limit(text: str | None) -> int | str | None:
     try:
         return int(text or "")
     except ValueError as error:
-        raise CommandError("--bandwidth-limit is a number, or default", Exit.USAGE) from error
+        raise CommandError("--bandwidth-limit must be a number, or default", Exit.USAGE) from error
 
 
 def _globs(flag: str, given: list[str] | None) -> list[str] | None:
@@ -246,9 +252,11 @@ def _globs(flag: str, given: list[str] | None) -> list[str] | None:
 def _draw_removal(reply: Reply, again: str) -> list[RenderableType]:
     lines: list[RenderableType] = [Text(f"peer {reply['node_id']} is removed; its files stay")]
     if not reply.get("peer_told", True):
-        reason = reply.get("reason") or "it does not answer"
-        lines.append(Text(f"it was not told ({reason}); remove this node there, too", "yellow"))
-    return [*lines, Text("to link it again as it was:"), Text(f"    {again}", "cyan")]
+        reason = reply.get("reason") or "it does not respond"
+        lines.append(
+            Text(f"the peer was not notified ({reason}); remove this node there, too", "yellow")
+        )
+    return [*lines, Text("to restore the connection:"), Text(f"    {again}", "cyan")]
 
 
 def _again(node: Target, peer: Reply) -> str:

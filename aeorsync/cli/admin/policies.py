@@ -39,7 +39,7 @@ _ALL: Final = "all"
 _NOTHING: Final = "none"
 
 FolderArgument = Annotated[
-    str, typer.Argument(metavar="FOLDER", help="On the server; / for everything.")
+    str, typer.Argument(metavar="FOLDER", help="Folder on the server; / for everything.")
 ]
 
 
@@ -55,7 +55,7 @@ def policies() -> None:
 def list_policies(*, caller: Caller) -> None:
     """List folder policies. For each setting, the nearest folder that sets it applies."""
     example = node_command(caller.node, "policies", "set", "FOLDER", "--conflicts", "newest")
-    none = Text(f"No policies. Make one: {example}", "dim")
+    none = Text(f"No policies. To create one: {example}", "dim")
     caller.show(
         caller.request("GET", _URL), lambda it: [_table(it["items"]) if it["items"] else none]
     )
@@ -68,31 +68,39 @@ def change(
     writers: Annotated[
         str | None,
         typer.Option(
-            metavar="NODE,...", help="Only these nodes change files there; all for every node."
+            metavar="NODE,...",
+            help="Nodes that may change files in the folder; 'all' for every node.",
         ),
     ] = None,
     conflicts: Annotated[
         str | None,
-        typer.Option(metavar="keep|newest", help="Whether somebody settles conflicts there."),
+        typer.Option(
+            metavar="keep|newest",
+            help="Keep conflicts for someone to resolve, or let the newest version win.",
+        ),
     ] = None,
     consistency: Annotated[
         str | None,
         typer.Option(
             metavar="LEVEL",
-            help="Who has a write before it is answered: eventual, quorum, strong or a number.",
+            help="Nodes that must store a write before it succeeds: eventual, quorum, strong "
+            "or a number.",
         ),
     ] = None,
     copies: Annotated[
         str | None,
-        typer.Option(metavar="N|all", help="How many nodes keep the content of files there."),
+        typer.Option(metavar="N|all", help="Number of nodes that store the files' content."),
     ] = None,
     zones: Annotated[
         str | None,
-        typer.Option(metavar="ZONE,...", help="Only nodes in these zones keep it; all for any."),
+        typer.Option(
+            metavar="ZONE,...",
+            help="Store content only on nodes in these zones; 'all' for any zone.",
+        ),
     ] = None,
     keep_versions: Annotated[
         str | None,
-        typer.Option(metavar="TIME", help="How long replaced versions can be had again: 90d."),
+        typer.Option(metavar="TIME", help="How long to keep replaced versions, such as 90d."),
     ] = None,
     caller: Caller,
 ) -> None:
@@ -107,11 +115,13 @@ def change(
         name: None if text == _NOTHING else text for name, text in said.items() if text is not None
     }
     if writers is not None:
-        body["writers"] = _names(writers, "name the nodes that may write, or say all")
+        body["writers"] = _names(writers, "list the nodes that may write, or specify all")
     if zones is not None:
-        body["zones"] = _names(zones, "name the zones, or say all")
+        body["zones"] = _names(zones, "list the zones, or specify all")
     if not body:
-        text = "say --writers, --conflicts, --consistency, --copies, --zones or --keep-versions"
+        text = (
+            "specify --writers, --conflicts, --consistency, --copies, --zones or --keep-versions"
+        )
         raise CommandError(text, Exit.USAGE)
     policy = caller.request("PUT", _URL, {"path": require_path(folder), **body})
     caller.show(policy, _drawn_change)
@@ -134,7 +144,7 @@ def diverged(*, caller: Caller) -> None:
 def remove(folder: FolderArgument, *, caller: Caller) -> None:
     """Remove a folder's policy. Its files are kept, and parent policies apply."""
     reply = caller.request("DELETE", f"{_URL}?path={quote(require_path(folder))}")
-    caller.show(reply, lambda it: [Text(f"{it['path']} has no policy any more")])
+    caller.show(reply, lambda it: [Text(f"{it['path']} no longer has a policy")])
 
 
 def _names(text: str, advice: str) -> list[str] | None:
@@ -149,7 +159,7 @@ def _names(text: str, advice: str) -> list[str] | None:
 
 def _drawn_diverged(reply: Reply) -> Iterable[RenderableType]:
     if not reply["items"]:
-        return [Text("No policy keeps any change on this node.")]
+        return [Text("No changes on this node are held back by a policy.")]
     rows = [(when(one["updated_at"]), one["deleted"], one["path"]) for one in reply["items"]]
     lines = [Text(f"{at}  {path}{' (deleted here)' * gone}") for at, gone, path in rows]
     return [*lines, Text(f"{count(reply['count'], 'path')} only on this node", "dim")]
@@ -158,7 +168,9 @@ def _drawn_diverged(reply: Reply) -> Iterable[RenderableType]:
 def _drawn_change(policy: Reply) -> Iterable[RenderableType]:
     yield _table([policy])
     if policy["writers"]:
-        text = "What is written there on other nodes stays on them, and is listed there by"
+        text = (
+            "Changes made to this folder on other nodes are not replicated. List them there with"
+        )
         yield Text(f"{text} aeorsync policies diverged", "dim")
     for warning in policy.get("warnings", ()):
         yield Text(warning, "yellow")

@@ -36,7 +36,7 @@ aeorsync share /photos
 
 aeorsync share /plan.pdf --days 7 --password
 
-aeorsync share /inbox --hand-in --title 'Photos for the yearbook'
+aeorsync share /inbox --upload --title 'Photos for the yearbook'
 
 aeorsync share --list
 
@@ -55,26 +55,34 @@ class Wish:
     """The options that configure a public link."""
 
     hand_in: Annotated[
-        bool, typer.Option("--hand-in", help="People hand in files there, and see none.")
+        bool,
+        typer.Option("--hand-in", help="Create an upload link. Visitors cannot see any files."),
     ] = False
     title: Annotated[
-        str | None, typer.Option(metavar="TEXT", help="What its page is called; else its name.")
+        str | None,
+        typer.Option(
+            metavar="TEXT", help="Title of the link's page. (default: the file or folder name)"
+        ),
     ] = None
     days: Annotated[
-        int | None, typer.Option(min=1, max=3650, help="How long it works; 30 if not given.")
+        int | None,
+        typer.Option(min=1, max=3650, help="Days until the link expires. (default: 30)"),
     ] = None
     minutes: Annotated[
-        int | None, typer.Option(min=1, help="How long it works, instead of --days.")
+        int | None, typer.Option(min=1, help="Minutes until the link expires, instead of --days.")
     ] = None
     password: Annotated[
-        bool, typer.Option("--password", help="Ask for one, or read a line of standard input.")
+        bool,
+        typer.Option(
+            "--password", help="Require a password, read from a prompt or standard input."
+        ),
     ] = False
-    downloads: Annotated[
-        int | None, typer.Option(min=1, help="After how many downloads it ends.")
-    ] = None
+    downloads: Annotated[int | None, typer.Option(min=1, help="Maximum number of downloads.")] = (
+        None
+    )
     space: Annotated[
         str | None,
-        typer.Option(metavar="SIZE", help="With --hand-in: how much at most; 10GB if not given."),
+        typer.Option(metavar="SIZE", help="With --upload: maximum total size. (default: 10GB)"),
     ] = None
 
     def request(self, path: str) -> dict[str, Any]:
@@ -106,12 +114,12 @@ def share(
     ] = None,
     *,
     wish: Wish,
-    is_list: Annotated[bool, typer.Option("--list", help="List the links there are.")] = False,
+    is_list: Annotated[bool, typer.Option("--list", help="List existing links.")] = False,
     caller: Caller,
 ) -> None:
     """Create a public link for viewing, downloading or uploading files without a key."""
     if is_list == (path is not None) or (is_list and wish != Wish()):
-        raise CommandError("say what to share, or --list alone", Exit.USAGE)
+        raise CommandError("specify a path to share, or --list on its own", Exit.USAGE)
     if path is None:
         items = [
             _item(one) for one in list_visible_keys(caller.node)["items"] if "public_link" in one
@@ -119,7 +127,7 @@ def share(
         caller.show({"items": items}, _draw_list)
         return
     what = resolve_path(path, caller)
-    require_plain(what, "nodes cannot show it to anybody; see aeorsync private invite")
+    require_plain(what, "nodes cannot decrypt it for a public link; see aeorsync private invite")
     with explaining_unsynced(what):
         made = ask(what.node, "POST", "/auth/keys", wish.request(what.path))
     caller.show({name: made[name] for name in _MADE}, _draw_made)
@@ -132,7 +140,7 @@ def _ask_password() -> str:
         return str(typer.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
     line = decode_text(sys.stdin.buffer.readline(_MAX_PASSWORD)).rstrip("\r\n")
     if not line:
-        raise CommandError("--password reads a line of standard input, and there is none")
+        raise CommandError("--password reads a line from standard input, but the input is empty")
     return line
 
 
@@ -153,14 +161,17 @@ def _item(key: dict[str, Any]) -> dict[str, Any]:
 
 
 def _draw_made(made: Reply) -> list[RenderableType]:
-    does = "hand in files" if made["hand_in"] else "look and download"
+    does = "upload files" if made["hand_in"] else "view and download"
     line = Text(str(made["url"]), "bold").append(
         f"     {does}, until {_day(made['expires_at'])}", "not bold"
     )
     where = _reach(str(made["url"]))
     text = f"It works only {where}."
     if where == _HERE:
-        text += " For others, put its name or address in, or start the node with --share-url."
+        text += (
+            " To share it, replace the host with this machine's name or address, or start "
+            "the node with --share-url."
+        )
     return [line, Text(text, "yellow")] if where else [line]
 
 

@@ -33,23 +33,27 @@ class Rules:
 
     rule: Annotated[
         list[str] | None,
-        typer.Option(
-            "--rule", metavar="GLOB=FLAGS", help="A rule in full, like '/a/**=-r--l---'."
-        ),
+        typer.Option("--rule", metavar="GLOB=FLAGS", help="A raw rule, such as '/a/**=-r--l---'."),
     ] = None
     read: Annotated[
         list[str] | None,
-        typer.Option("--read", metavar="PATH", help="Read and list what is there."),
+        typer.Option("--read", metavar="PATH", help="Allow reading and listing this path."),
     ] = None
     write: Annotated[
         list[str] | None,
         typer.Option(
-            "--write", metavar="PATH", help="Read, list, create, change and delete there."
+            "--write",
+            metavar="PATH",
+            help="Allow reading, listing, creating, changing and deleting in this path.",
         ),
     ] = None
     deny: Annotated[
         list[str] | None,
-        typer.Option("--deny", metavar="PATH", help="No access there, though above it there is."),
+        typer.Option(
+            "--deny",
+            metavar="PATH",
+            help="Deny access to this path, overriding its parent folders.",
+        ),
     ] = None
 
     def stated(self) -> list[dict[str, str]] | None:
@@ -88,7 +92,9 @@ def shown(rules: Sequence[Mapping[str, str]]) -> str:
 def _as_it_is(text: str) -> dict[str, str]:
     glob, equals, flags = text.rpartition("=")
     if not equals:
-        raise CommandError(f"--rule {text}: say GLOB=FLAGS, as '/a/**=-r--l---'", Exit.USAGE)
+        raise CommandError(
+            f"--rule {text}: expected GLOB=FLAGS, such as '/a/**=-r--l---'", Exit.USAGE
+        )
     return {glob: flags}
 
 

@@ -32,7 +32,7 @@ PRE_RESTORE: Final = "auto-pre-restore"
 SnapshotArgument = Annotated[str, typer.Argument(metavar="SNAPSHOT", help="Name or id.")]
 PathOption = Annotated[
     str | None,
-    typer.Option("--path", metavar="PATH", help="Only this file or folder, not everything."),
+    typer.Option("--path", metavar="PATH", help="Restore only this file or folder."),
 ]
 
 
@@ -55,7 +55,7 @@ def list_snapshots(*, caller: Caller) -> None:
 
 @snapshots.command("create", epilog=EPILOG)
 def create(
-    name: Annotated[str, typer.Argument(metavar="NAME", help="What to call it.")],
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the new snapshot.")],
     *,
     caller: Caller,
 ) -> None:
@@ -67,12 +67,12 @@ def create(
 def delete(snapshot: SnapshotArgument, *, yes: YesOption = False, caller: Caller) -> None:
     """Delete a snapshot on all nodes. Files that exist only in it are lost."""
     confirm_at_terminal(
-        f"Forget the snapshot {printable(snapshot)}? Files that only it has cannot be brought"
-        " back.",
+        f"Delete the snapshot {printable(snapshot)}? Files that exist only in it cannot be "
+        "restored.",
         is_agreed=yes,
     )
     reply = caller.request("DELETE", f"/versions/snapshots/{quote(snapshot, safe='')}")
-    caller.show(reply, lambda it: [Text(f"snapshot {it['name']} is forgotten")])
+    caller.show(reply, lambda it: [Text(f"deleted snapshot {it['name']}")])
 
 
 @snapshots.command("restore", epilog=EPILOG)
@@ -80,7 +80,7 @@ def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: Call
     """Restore all files, or one path, from a snapshot. The current state is saved first."""
     if path == "":
         # For example from an unset variable of a script.
-        raise CommandError("--path is empty; leave it out to restore everything", Exit.USAGE)
+        raise CommandError("--path is empty; omit it to restore everything", Exit.USAGE)
     if snapshot == PRE_RESTORE:
         known = caller.request("GET", "/versions/snapshots")["items"]
         snapshot = latest_pre_restore([one["name"] for one in known])
@@ -93,7 +93,7 @@ def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: Call
     caller.show(reply, _draw_restored)
     if private := reply.get("private"):
         command = node_command(caller.node, "restore", "PATH", "--snapshot", snapshot)
-        text = f"not restored: {joined(private)}. Restore each by {command}"
+        text = f"not restored: {joined(private)}. Restore each with {command}"
         raise CommandError(text, is_told=True)
 
 
@@ -104,8 +104,9 @@ def latest_pre_restore(names: Sequence[str]) -> str:
     if made := [name for name in names if name.startswith(f"{PRE_RESTORE} ")]:
         return made[-1]
     raise CommandError(
-        f"there is no snapshot {PRE_RESTORE}: only a restore from a snapshot makes one. To undo"
-        " another restore, run the command that it printed, or find the time by aeorsync history",
+        f"there is no snapshot {PRE_RESTORE}: only a restore from a snapshot creates one. To "
+        "undo another restore, run the command that it printed, or find the time with "
+        "aeorsync history",
         Exit.NOT_FOUND,
     )
 
@@ -126,18 +127,17 @@ def _draw_list(reply: Reply) -> Iterable[RenderableType]:
 
 
 def _draw_created(reply: Reply) -> Iterable[RenderableType]:
-    word = "is there already, and nothing has changed since" if reply.get("duplicate") else "made"
+    word = "already exists, and nothing has changed since" if reply.get("duplicate") else "made"
     return [Text(f"snapshot {reply['name']} {word} (id {reply['id']})")]
 
 
 def _draw_restored(reply: Reply) -> Iterable[RenderableType]:
     private = left_private(reply.get("private", ()))
     if not reply["changed"]:
-        return [Text(f"nothing to do: everything {'else ' * bool(private)}is as it was"), *private]
-    kept = f"what was there is kept as snapshot {reply['auto_snapshot']}"
-    paths = (
-        "1 path is as it was"
-        if reply["changed"] == 1
-        else f"{reply['changed']} paths are as they were"
-    )
+        return [
+            Text(f"nothing to do: everything {'else ' * bool(private)}matches the snapshot"),
+            *private,
+        ]
+    kept = f"the previous state is saved as snapshot {reply['auto_snapshot']}"
+    paths = "1 path restored" if reply["changed"] == 1 else f"{reply['changed']} paths restored"
     return [Text(f"{paths}; {kept}"), *private]

@@ -41,8 +41,8 @@ from aeorsync.remote.invitations import take
 from aeorsync.wire.invitations import Guest, Welcome
 
 UNENCRYPTED: Final = (
-    "Nothing is encrypted on the way to {}: whoever can listen in the network can read the key and"
-    " the files."
+    "The connection to {} is not encrypted: anyone who can monitor the network can read the "
+    "key and the files."
 )
 
 
@@ -51,7 +51,7 @@ def trusted_authority(address: str, flag: str | None) -> Path | None:
     given = fingerprint_given(flag)
     if not address.startswith("https:"):
         if flag is not None:
-            text = f"--fingerprint: {address} is not encrypted, and shows no certificate"
+            text = f"--fingerprint: {address} is not encrypted, so it has no certificate"
             raise CommandError(f"{text}; nothing was stored", Exit.CONFIG)
         return None
     authority = asyncio.run(_asked(address, is_needed=given is not None))
@@ -63,8 +63,9 @@ def trusted_authority(address: str, flag: str | None) -> Path | None:
     found = fingerprint(authority)
     if given is not None and found != given:
         raise CommandError(
-            f"the authority of {address} has the fingerprint {found}, not {given}; nothing was"
-            " sent or stored. It is another cluster, or somebody poses as it",
+            f"the certificate authority of {address} has the fingerprint {found}, not "
+            f"{given}; nothing was sent or stored. It is another cluster, or someone is "
+            "impersonating it",
             Exit.NODE_UNREACHABLE,
         )
     profiles = Profiles.find()
@@ -83,17 +84,18 @@ async def _asked(address: str, *, is_needed: bool) -> str | None:
 def _ask(address: str, found: str, before: str | None) -> None:
     if not sys.stdin.isatty():
         raise CommandError(
-            f"{address} belongs to a cluster that is not known here, and there is no terminal to"
-            " ask at; nothing was sent or stored. If this is the fingerprint that the cluster"
-            f" shows (aeorsync certificates list), give it: --fingerprint {found}",
+            f"{address} belongs to an unknown cluster, and there is no terminal for "
+            "confirmation; nothing was sent or stored. If this fingerprint matches the "
+            f"cluster's (aeorsync certificates list), pass it: --fingerprint {found}",
             Exit.NODE_UNREACHABLE,
         )
     question = ask_to_trust(address, found)
     if before is not None:
         question = (
-            f"The authority of {address} has changed! When you logged in, it was\n  {before}\n"
-            "It changes when the node joins another cluster, or its signing key is replaced. If"
-            f" nobody did that, somebody may pose as the node.\n{question}"
+            f"The certificate authority of {address} has changed! When you logged in, it "
+            f"was\n  {before}\nIt changes when the node joins another cluster or its signing "
+            "key is replaced. If neither happened, someone may be impersonating the "
+            f"node.\n{question}"
         )
     confirm(question, is_agreed=False)
 
@@ -150,7 +152,7 @@ def _nobody(url: str, error: UnavailableError) -> CommandError:
         return CommandError(error.message, Exit.NODE_UNREACHABLE)
     parts = urlsplit(url)
     place = f"{parts.hostname}:{parts.port or PORT}"
-    text = f"Nothing answers at {place}. Is that machine on, and in this network?"
+    text = f"No response from {place}. Is that machine on, and in this network?"
     return CommandError(text, Exit.NODE_UNREACHABLE)
 
 
@@ -162,7 +164,7 @@ async def _settled(url: str, welcome: Welcome) -> Arrival:
     try:
         is_own = await shows(best, welcome.authority)
     except AeorError as error:
-        text = f"the node says that it answers by {best}, and that does not work: {error.message}"
+        text = f"the node advertises the address {best}, which does not work: {error.message}"
         raise CommandError(f"{text}. Nothing was stored", Exit.NODE_UNREACHABLE) from error
     if not is_own:
         return Arrival(Target(best, welcome.key), None, welcome)

@@ -39,10 +39,12 @@ UserArgument = Annotated[str, typer.Argument(metavar="USER", help="Name or id.")
 class Notes:
     """The options that set a user's descriptive fields."""
 
-    email: Annotated[str | None, typer.Option(help="For people; '' for none.")] = None
+    email: Annotated[
+        str | None, typer.Option(help="Email address, for reference; '' to clear.")
+    ] = None
     tag: Annotated[
         list[str] | None,
-        typer.Option("--tag", help="A note; may be repeated; '' for none at all."),
+        typer.Option("--tag", help="A tag (repeatable); '' to clear all tags."),
     ] = None
 
 
@@ -57,7 +59,9 @@ def users() -> None:
 @users.command("list")
 def list_users(*, caller: Caller) -> None:
     """List the users, oldest first."""
-    none = Text("No users. Make one: aeorsync users add NAME --write PATH --with-key LABEL", "dim")
+    none = Text(
+        "No users. To add one: aeorsync users add NAME --write PATH --with-key LABEL", "dim"
+    )
     caller.show(
         caller.request("GET", "/system/users"),
         lambda answer: [_table(answer["items"]) if answer["items"] else none],
@@ -72,7 +76,9 @@ def add(
     rules: Rules,
     with_key: Annotated[
         str | None,
-        typer.Option("--with-key", metavar="LABEL", help="Also make a key for them, and show it."),
+        typer.Option(
+            "--with-key", metavar="LABEL", help="Also create a key for the user and show it."
+        ),
     ] = None,
     caller: Caller,
 ) -> None:
@@ -84,7 +90,7 @@ def add(
         try:
             reply["key"] = caller.request("POST", "/auth/keys", asked)
         except CommandError as error:
-            text = f"user {name} was created, but without a key: {error.message}. To make one:"
+            text = f"user {name} was created, but without a key: {error.message}. To create one:"
             raise CommandError(
                 f"{text} {_key_command(caller.node, name)}", error.exit_code
             ) from error
@@ -96,14 +102,17 @@ def add(
 def change(
     user: UserArgument,
     *,
-    name: Annotated[str | None, typer.Option(help="What to call them from now on.")] = None,
+    name: Annotated[str | None, typer.Option(help="The new user name.")] = None,
     notes: Notes,
     enable: Annotated[
-        bool | None, typer.Option("--enable/--disable", help="Whether their keys work.")
+        bool | None, typer.Option("--enable/--disable", help="Enable or disable the user's keys.")
     ] = None,
     rules: Rules,
     no_rules: Annotated[
-        bool, typer.Option("--no-rules", help="Leave what keys may do to the rules of each key.")
+        bool,
+        typer.Option(
+            "--no-rules", help="Remove the user's rules, so only each key's own rules apply."
+        ),
     ] = False,
     caller: Caller,
 ) -> None:
@@ -118,7 +127,7 @@ def change(
     body.update({} if name is None else {"username": name})
     body.update({} if enable is None else {"is_active": enable})
     if not body:
-        raise CommandError("say what to change; see --help", Exit.USAGE)
+        raise CommandError("no changes were specified; see --help", Exit.USAGE)
     reply = caller.request("PATCH", f"/system/users/{user_id(node, user)}", body)
     caller.show(reply, lambda answer: [_table([answer])])
     warn_of_unmatched_denials(node, stated)
@@ -133,9 +142,9 @@ def remove(user: UserArgument, *, yes: YesOption = False, caller: Caller) -> Non
     To suspend a user instead, use aeorsync users set --disable.
     """
     found = user_id(caller.node, user)
-    confirm(f"Delete the user {user} and revoke all their keys for ever?", is_agreed=yes)
+    confirm(f"Delete the user {user} and permanently revoke all their keys?", is_agreed=yes)
     reply = caller.request("DELETE", f"/system/users/{found}")
-    caller.show(reply, lambda _: [Text(f"user {user} is gone, with all keys")])
+    caller.show(reply, lambda _: [Text(f"deleted user {user} and revoked all their keys")])
     warn_of_disconnected_peers(caller.node)
 
 
@@ -175,12 +184,12 @@ def _draw_added(reply: Reply, node: Target) -> list[RenderableType]:
         if not reply["rules"]:
             text = "nothing is granted yet: keys without rules of their own can do nothing"
             parts.append(Text(text, "yellow"))
-        text = f"make a key: {_key_command(node, reply['username'])}"
+        text = f"create a key: {_key_command(node, reply['username'])}"
         return [*parts, Text(text, "dim")]
     if not reply["rules"]:
         grant = node_command(node, "users", "set", reply["username"], "--write", "PATH")
         parts.append(Text(f"but nothing is granted yet: {grant}", "yellow"))
-    return [*parts, Text(str(made["key"]), "bold"), Text("shown only now: keep it safe")]
+    return [*parts, Text(str(made["key"]), "bold"), Text("shown only once: keep it safe")]
 
 
 def _table(users: list[dict[str, Any]]) -> Table:
@@ -188,12 +197,12 @@ def _table(users: list[dict[str, Any]]) -> Table:
     for one in users:
         name = Text(str(one["username"]), "bold")
         if one["is_duplicate"]:
-            name.append(" (an older one has this name, too)", "yellow")
+            name.append(" (an older user has the same name)", "yellow")
         notes = [one["user_id"], one["email"], ", ".join(one["tags"])]
         for note in filter(None, notes):
             name.append(f"\n{note}", "not bold")
         lists = [one["rules"], *one["bounds"]]
         may = "\nand within\n".join(map(shown, filter(None, lists)))
         state = Text("active", "green") if one["is_active"] else Text("disabled", "red")
-        made.add_row(name, state, Text(may or "what the rules of each key allow"))
+        made.add_row(name, state, Text(may or "set by each key's rules"))
     return made

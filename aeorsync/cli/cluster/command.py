@@ -43,7 +43,7 @@ aeorsync cluster join https://files.example:6830
 
 aeorsync cluster peer set-role nas readonly
 
-Filters, directions and speeds of links: aeorsync peers.
+For filters, directions and bandwidth limits, see aeorsync peers.
 """
 _ROLES: Final = {"full": False, "readonly": True}
 commands = Commands()
@@ -52,8 +52,8 @@ JoinTokenOption = Annotated[
     typer.Option(
         "--join-token",
         metavar="KEY",
-        help="Root key there; better stored by aeorsync login, as flags show in ps."
-        " (AEORSYNC_JOIN_TOKEN)",
+        help="Root key of the other node. Prefer aeorsync login, because flags are visible in "
+        "ps. (AEORSYNC_JOIN_TOKEN)",
     ),
 ]
 
@@ -93,7 +93,10 @@ def status(*, caller: Caller) -> None:
 @cluster.command("join")
 def join(
     address: Annotated[
-        str | None, typer.Argument(metavar="[ADDRESS]", help="http://host:port of any node there.")
+        str | None,
+        typer.Argument(
+            metavar="[ADDRESS]", help="URL of any node in the other cluster, as http://host:port."
+        ),
     ] = None,
     *,
     join_token: JoinTokenOption = None,
@@ -101,12 +104,13 @@ def join(
         str | None,
         typer.Option(
             metavar="SHA256",
-            help="Of the authority of that cluster; else that of the login there, or you are"
-            f" asked. ({FINGERPRINT_VARIABLE})",
+            help="Fingerprint of that cluster's certificate authority. If omitted, it is "
+            "taken from your login there, or you are asked to confirm it. "
+            f"({FINGERPRINT_VARIABLE})",
         ),
     ] = None,
     merge: Annotated[
-        bool, typer.Option("--merge", help="Make one cluster of that and of this node's own.")
+        bool, typer.Option("--merge", help="Merge this node's cluster with the other one.")
     ] = False,
     caller: Caller,
 ) -> None:
@@ -117,14 +121,16 @@ def join(
     node = caller.node
     if address is None:
         if merge or join_token is not None or fingerprint is not None:
-            raise CommandError("name a node whose cluster to join; nothing was done", Exit.USAGE)
+            raise CommandError(
+                "specify a node in the cluster to join; nothing was done", Exit.USAGE
+            )
         info(caller=caller)
         return
     url = _url(address, node)
     if url == node.url:
         raise CommandError(
-            f"{url} is the node that was asked to join; say which one should join {url}:"
-            " --url or --profile",
+            f"{url} cannot join itself; select the node that should join {url} with --url or "
+            "--profile",
             Exit.USAGE,
         )
     known = fingerprint_given(fingerprint) or Profiles.find().authority_of(url)
@@ -157,9 +163,9 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: Caller) -> N
     called = printable(name)
     orphans = _orphans_of(node, member["node_id"])
     text = (
-        f"Remove {called} for ever? What only it has stays there, including deleted files and old"
-        " versions; if it runs, let it leave first:"
-        " aeorsync cluster leave --url ITS_URL. It can come back as a new node only."
+        f"Remove {called} permanently? Data that exists only on that node stays there, "
+        "including deleted files and old versions. If it is running, let it leave first: "
+        "aeorsync cluster leave --url ITS_URL. It can only rejoin as a new node."
     )
     _confirm_orphans(orphans, text, is_agreed=yes)
     reply = caller.request("DELETE", f"{MEMBERS}/{member['node_id']}")
@@ -170,9 +176,11 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: Caller) -> N
 @cluster.command("leave")
 def leave(
     *,
-    stay: Annotated[bool, typer.Option("--stay", help="Take it back: the node stays.")] = False,
+    stay: Annotated[
+        bool, typer.Option("--stay", help="Cancel leaving and stay in the cluster.")
+    ] = False,
     remove: Annotated[
-        bool, typer.Option("--remove", help="At the end, remove the node for ever.")
+        bool, typer.Option("--remove", help="Remove the node permanently when done.")
     ] = False,
     yes: YesOption = False,
     caller: Caller,
@@ -186,13 +194,15 @@ def leave(
     node = caller.node
     if stay:
         if remove:
-            raise CommandError("say --stay or --remove; nothing was changed", Exit.USAGE)
-        text = "this node stays, and takes changes again"
+            raise CommandError(
+                "--stay and --remove cannot be combined; nothing was changed", Exit.USAGE
+            )
+        text = "this node stays in the cluster and accepts changes again"
         caller.show(caller.request("DELETE", LEAVING), lambda _: [Text(text)])
         return
     orphans = _orphans_of(node, caller.request("GET", "/sync/status")["node_id"])
     if remove:
-        text = "Remove this node for ever at the end? It can only come back as a new node."
+        text = "Remove this node permanently when done? It can only rejoin as a new node."
         _confirm_orphans(orphans, text, is_agreed=yes)
     elif orphans:
         # Scripts continue without confirmation, because leaving can be canceled.
@@ -209,9 +219,11 @@ def _confirm_orphans(orphans: str, question: str, *, is_agreed: bool) -> None:
 
 @peer.command("add")
 def add(
-    address: Annotated[str, typer.Argument(metavar="ADDRESS", help="http://host:port of it.")],
+    address: Annotated[
+        str, typer.Argument(metavar="ADDRESS", help="The peer's URL, as http://host:port.")
+    ],
     role: Annotated[
-        str | None, typer.Argument(metavar="[full|readonly]", help="What it is for.")
+        str | None, typer.Argument(metavar="[full|readonly]", help="The peer's role.")
     ] = None,
     *,
     terms: peers.LinkTerms,
@@ -219,7 +231,7 @@ def add(
 ) -> None:
     """Connect a node to another node, like aeorsync peers add."""
     if role is not None and role not in _ROLES:
-        raise CommandError("say full or readonly; nothing was changed", Exit.USAGE)
+        raise CommandError("specify full or readonly; nothing was changed", Exit.USAGE)
     reply = peers.link(caller, address, terms)
     if role is not None:
         caller.request("PATCH", f"{MEMBERS}/{reply['node_id']}", {"replica_only": _ROLES[role]})
@@ -229,27 +241,29 @@ def add(
 @peer.command("set-role")
 def set_role(
     name: MemberArgument,
-    role: Annotated[str, typer.Argument(metavar="full|readonly", help="What it is for.")],
+    role: Annotated[str, typer.Argument(metavar="full|readonly", help="The node's role.")],
     *,
     caller: Caller,
 ) -> None:
     """Set whether a node's changes are replicated, or it is a read-only replica."""
     if role not in _ROLES:
-        raise CommandError("say full or readonly; nothing was changed", Exit.USAGE)
+        raise CommandError("specify full or readonly; nothing was changed", Exit.USAGE)
     member = find(caller.node, name, MEMBERS)
     terms = {"replica_only": _ROLES[role]}
     reply = caller.request("PATCH", f"{MEMBERS}/{member['node_id']}", terms)
-    effect = "only takes what others write" if _ROLES[role] else "gives and takes"
+    effect = "only receives changes" if _ROLES[role] else "sends and receives changes"
     lines = [Text(f"{printable(name)} {effect}")]
     if _ROLES[role]:
-        text = "What clients write there stays there. To have it refused, start it with"
+        text = "Client writes to that node are not replicated. To reject them, start it with"
         lines.append(Text(f"{text} --reject-local-writes on", "dim"))
     caller.show(reply, lambda _: lines)
 
 
 @push.command("config")
 def push_config(
-    address: Annotated[str, typer.Argument(metavar="ADDRESS", help="http://host:port of it.")],
+    address: Annotated[
+        str, typer.Argument(metavar="ADDRESS", help="The node's URL, as http://host:port.")
+    ],
     *,
     join_token: JoinTokenOption = None,
     caller: Caller,
@@ -264,7 +278,7 @@ def push_config(
     ours, theirs = ask(node, "GET", "/sync/status"), ask(other, "GET", "/sync/status")
     if ours.get("cluster") and ours.get("cluster") == theirs.get("cluster"):
         reply: Reply = {"address": url, "node_id": theirs["node_id"], "cluster": ours["cluster"]}
-        text = f"{printable(url)} is in this cluster; its settings follow by themselves"
+        text = f"{printable(url)} is in this cluster; its settings sync automatically"
         caller.show(reply, lambda _: [Text(text)])
         return
     known = Profiles.find().authority_of(node.url)
@@ -276,7 +290,7 @@ def _draw_identity(facts: Reply) -> list[RenderableType]:
     rows = [
         ("node", f"{facts['name'] or ''} {facts['node_id']}".strip()),
         ("address", facts["address"]),
-        ("cluster", facts["cluster"] or "unknown: the node is older"),
+        ("cluster", facts["cluster"] or "unknown: the node is too old"),
     ]
     lines: list[RenderableType] = [
         Text.assemble((f"{word:<9}", "dim"), text) for word, text in rows
@@ -284,26 +298,25 @@ def _draw_identity(facts: Reply) -> list[RenderableType]:
     return [
         *lines,
         Text(
-            "All nodes of a cluster show the same one. To join it, ask a node that should:", "dim"
+            "All nodes of a cluster show the same cluster id. To join it, run on the new node:",
+            "dim",
         ),
         Text(f"  aeorsync cluster join {facts['address']}", "cyan"),
     ]
 
 
-cluster.command("pull", help="As aeorsync peers pull: bring here what peers have, now.")(
-    peers.pull
-)
+cluster.command("pull", help="Pull changes from peers now, like aeorsync peers pull.")(peers.pull)
 
 
 cluster.command("sync", hidden=True)(peers.pull)
 
 
-peer.command("remove", help="As aeorsync peers remove: unlink; files stay.")(peers.remove)
+peer.command(
+    "remove", help="Remove a peer connection, like aeorsync peers remove. Files are kept."
+)(peers.remove)
 
 
-push.command("records", help="As aeorsync peers push: bring to peers what they lack, now.")(
-    peers.push
-)
+push.command("records", help="Push changes to peers now, like aeorsync peers push.")(peers.push)
 
 
 def _url(address: str, node: Target) -> str:
@@ -340,9 +353,9 @@ def _joined(
             return _joined(node, address, key, found, is_merging=is_merging)
         if not isinstance(lines, tuple) or is_merging:
             raise
-        question = "\n".join((*lines, "Make one cluster of the two?"))
+        question = "\n".join((*lines, "Merge the two clusters?"))
         if not sys.stdin.isatty():
-            raise CommandError(f"{question} Say --merge to do it", error.exit_code) from error
+            raise CommandError(f"{question} Pass --merge to confirm", error.exit_code) from error
         confirm(question, is_agreed=False)
         return _joined(node, address, key, fingerprint, is_merging=True)
     _await_ready(node)
@@ -370,7 +383,9 @@ def _key_for(url: str, secret: str | None) -> str | None:
     if key is None and sys.stdin.isatty():
         key = typer.prompt(f"Root key of {url} (not shown)", hide_input=True, err=True)
     if key is None:
-        raise CommandError(f"{url} wants a root key; store it: aeorsync login {url}", Exit.CONFIG)
+        raise CommandError(
+            f"{url} requires a root key; store one: aeorsync login {url}", Exit.CONFIG
+        )
     return key.strip()
 
 
@@ -394,12 +409,12 @@ def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
                 asyncio.run(asyncio.sleep(_LOOK_S))
                 state = ask(node, "GET", LEAVING)
                 if not state["leaving"]:
-                    raise CommandError("somebody has decided that this node stays")
+                    raise CommandError("leaving was canceled by someone else; this node stays")
                 shown.update(words(state))
     except KeyboardInterrupt:
         status = node_command(node, "cluster", "status")
         stay = node_command(node, "cluster", "leave", "--stay")
-        text = f"the node goes on leaving. To see how far it is: {status}. To keep it: {stay}"
+        text = f"the node is still leaving. To see its progress: {status}. To keep it: {stay}"
         raise CommandError(text, Exit.INTERRUPTED) from None
     node_id = ask(node, "GET", "/sync/status")["node_id"]
     if removes and not state["removed"] and not state["deleted"]:
@@ -408,10 +423,10 @@ def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
     show({"node_id": node_id, **state}, lambda it: _draw_left(node, it), as_json=as_json)
     if state["deleted"] and not state["removed"]:
         raise CommandError(
-            "the history is not handed over, so this node was not removed. The other nodes need"
-            " free space, a current release, and a --keep-versions as long as this node's. Then"
-            " run this command again. To give those versions up, run on another node:"
-            f" aeorsync cluster remove {node_id}"
+            "the history is not handed over, so this node was not removed. The other nodes "
+            "need free space, a current release, and a --keep-versions as long as this "
+            "node's. Then run this command again. To discard those versions, run on another "
+            f"node: aeorsync cluster remove {node_id}"
         )
 
 
@@ -420,7 +435,7 @@ def _draw_left(node: Target, state: Reply) -> list[Text]:
         return [Text(printable(words(state)), "yellow")]
     lines = [Text("other nodes have everything: this one may be switched off")]
     if state["removed"]:
-        lines.append(Text("it is removed from the cluster, and can come back as a new node only"))
+        lines.append(Text("it is removed from the cluster and can only rejoin as a new node"))
     else:
         for text, option in (
             ("To come back later, start it and run:", "--stay"),

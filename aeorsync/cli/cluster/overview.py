@@ -30,7 +30,7 @@ COLOURS: Final = {
 _ROLES: Final = {
     "is_leaving": "leaving",
     "replica_only": "read-only copy",
-    "reject_local_writes": "takes no writes",
+    "reject_local_writes": "rejects writes",
 }
 _STATES: Final = {"honeymoon": "connecting", "disconnected": "away"}
 _THERE: Final = {THIS, "active", "connecting"}
@@ -204,7 +204,7 @@ def _work(node: Reply) -> Iterator[str]:
         rate, left = moves["bytes_per_s"], moves["lacking_bytes"]
         time = f", about {lasting(left // rate)} left" if rate and left > rate else ""
         some = f", first {moves['paths'][0]}" if moves.get("paths") else ""
-        yield f"fetches {count(moves['lacking'], 'file')} ({size(left)}{some}){time}"
+        yield f"fetching {count(moves['lacking'], 'file')} ({size(left)}{some}){time}"
     if moves and moves["problem"]:
         yield moves["problem"]
 
@@ -239,7 +239,7 @@ def _title(reply: Reply) -> str:
     is_in_step = all(node["presence"] in {THIS, "active"} for node in reply["nodes"])
     is_in_step &= not any(lag(node) or any(_work(node)) for node in reply["nodes"])
     is_in_step &= not (reply.get("unwritten") or reply.get("lost_packs"))
-    state = ", all in step" if is_in_step and len(reply["nodes"]) > 1 else ""
+    state = ", all in sync" if is_in_step and len(reply["nodes"]) > 1 else ""
     return f"{count(len(reply['nodes']), 'node')}{state}"
 
 
@@ -260,30 +260,30 @@ def _advice(reply: Reply, target: Target | None) -> Iterator[str]:
         names = ", ".join(map(printable, folder["writers"]))
         command = _command(target, "policies", "set", _name(folder["path"]), "--writers", "NODE")
         yield (
-            f"{folder['path']}: nodes that came later lack files, which were last on {names}."
-            f" Nobody else may write there. Name a node that has them: {command}"
+            f"{folder['path']}: nodes that joined later lack files that were last on {names}. "
+            f"No other node may write there. Choose a node that has the files: {command}"
         )
     if found := reply["conflict_count"]:
         shown = f"{found}+ conflicts" if reply["more_conflicts"] else count(found, "conflict")
-        yield f"{shown} to decide: {_command(target, 'conflicts', 'list')}"
+        yield f"{shown} to resolve: {_command(target, 'conflicts', 'list')}"
     for node in reply["nodes"]:
         if node["presence"] == "failed" and SystemClock().now_ms() - node["since"] > _LONG_MS:
             command = _command(target, "cluster", "remove", str(node["node_id"]))
-            yield f"{called(node)} is away for long; if it is lost: {command}"
+            yield f"{called(node)} has been offline for a long time; if it is lost: {command}"
     voting = (node for node in reply["nodes"] if node["is_member"] and not node["replica_only"])
     states = [node["presence"] for node in voting]
     voters, there = len(states), sum(state in _THERE for state in states)
     needed, is_used = voters // 2 + 1, "quorum" in reply.get("consistency", ())
     if there < needed and (is_used or voters >= _MANY):
         yield (
-            f"only {there} of {voters} nodes can be reached: who asks for a quorum ({needed}) is"
-            " refused"
+            f"only {there} of {voters} nodes can be reached: requests that need a quorum "
+            f"({needed}) are rejected"
         )
     elif is_used and voters % 2 == 0:
         most = f"{voters - needed or 'none'} may fail; with one node more, {needed - 1} may"
         yield f"a quorum of {voters} nodes is {needed}, so {most}"
     if len(reply["nodes"]) == 1:
         yield (
-            "a second node would keep everything when this one fails. On another machine:"
-            " aeorsync login URL, then aeorsync start --join URL"
+            "add a second node to keep your files safe if this one fails. On another "
+            "machine: aeorsync login URL, then aeorsync start --join URL"
         )

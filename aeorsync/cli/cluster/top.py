@@ -27,8 +27,8 @@ def top(*, server: Server) -> None:
     """
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
         text = (
-            "there is no terminal here; aeorsync cluster status tells the same once, and"
-            " aeorsync events what happens"
+            "this command needs a terminal; use aeorsync cluster status for the current "
+            "state, or aeorsync events to follow changes"
         )
         raise CommandError(text, Exit.USAGE)
     node = server.node

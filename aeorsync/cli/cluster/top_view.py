@@ -254,12 +254,12 @@ class ClusterView(App[None]):
 
     def _draw_title(self) -> None:
         well = all(str(row.cells[1]) in {THIS, "active"} for row in self._rows)
-        state = ", all there" if well and len(self._rows) > 1 else ""
+        state = ", all online" if well and len(self._rows) > 1 else ""
         parts = [f"{count(len(self._rows), 'node')}{state}"]
         if self._conflicts:
-            parts.append(f"{self._conflicts} to decide: press c")
+            parts.append(f"{self._conflicts} to resolve: press c")
         if self._trouble:
-            parts = ["does not answer; it is asked again and again"]
+            parts = ["not responding; retrying"]
         self._head.update(Text("  ".join([self._node.url, *parts])))
 
     def _draw_note(self) -> None:
@@ -317,7 +317,7 @@ class ClusterView(App[None]):
         """Pause the link to the chosen node, or resume it."""
         row = self._chosen()
         if row is None or row.link is None:
-            self.notify("There is no link to pause: choose another node.", markup=False)
+            self.notify("There is no connection to pause. Select another node.", markup=False)
             return
         is_paused = row.is_paused
 
@@ -356,8 +356,8 @@ class ClusterView(App[None]):
                 typer.launch(link)
                 return "The console is in your browser."
             self.copy_to_clipboard(link)
-            self.push_screen(Shown("Open this in a browser. It signs in once:", link))
-            return "Copied, if your terminal lets programs do that."
+            self.push_screen(Shown("Open this single-use sign-in link in a browser:", link))
+            return "Copied to the clipboard, if your terminal allows it."
 
         self._start(open_it)
 
@@ -365,7 +365,7 @@ class ClusterView(App[None]):
         """Permanently remove the selected node from the cluster, after confirmation."""
         row = self._chosen()
         if row is None or str(row.cells[1]) == THIS:
-            self.notify("Choose another node: this one is asked.", markup=False)
+            self.notify("Select another node: this is the one you are connected to.", markup=False)
             return
         member = f"/sync/members/{row.node_id}"
 
@@ -383,11 +383,11 @@ class ClusterView(App[None]):
                 reply = await self._client.call("GET", f"{member}/orphans", deadline_s=_ORPHANS_S)
                 orphans = [*map(printable, reply["lines"])]
             text = (
-                "For a machine that is lost, sold or broken; what only it has stays there. All"
-                " nodes refuse it from then on; it can only come back as a new node. This cannot"
-                " be undone."
+                "Use this for a machine that is lost, sold or broken. Data that exists only "
+                "on that node stays there. All nodes will reject it, and it can only rejoin "
+                "as a new node. This cannot be undone."
             )
-            question = Question(f"Remove {row.name} for ever?", "\n".join([*orphans, text]))
+            question = Question(f"Remove {row.name} permanently?", "\n".join([*orphans, text]))
             self.push_screen(question, decided)
             return ""
 
@@ -400,7 +400,7 @@ def _outcome(report: Reply, direction: str, who: str) -> str:
     if problems:
         return f"{direction} failed: {printable(str(problems[0].get('error')))}"
     if report["skipped"]:
-        return f"{who} was not asked: {printable(report['skipped'][0]['reason'])}"
+        return f"{who} was skipped: {printable(report['skipped'][0]['reason'])}"
     changed = sum(one.get("operations_applied") or 0 for one in report["results"])
     return f"{direction}: {count(changed, 'change')}, {who}"
 
@@ -413,7 +413,7 @@ class ConflictList(Screen[None]):
     DataTable { height: 1fr; scrollbar-size: 0 0; }
     """
     BINDINGS: ClassVar[list[BindingType]] = [
-        Binding("u", "undo", "Undo the last"),
+        Binding("u", "undo", "Undo"),
         Binding("escape,q", "back", "Back"),
     ]
 
@@ -464,7 +464,7 @@ class ConflictList(Screen[None]):
         conflict = self._open
         if conflict is None:
             self._open = self._all[event.cursor_row]
-            head = f"{printable(self._open.path)}: which version stays? Enter chooses"
+            head = f"{printable(self._open.path)}: select the version to keep and press Enter"
             self._show(head, [version_line(one) for one in self._open.versions])
             return
         version = conflict.versions[event.cursor_row]
@@ -474,7 +474,7 @@ class ConflictList(Screen[None]):
         async def resolve() -> None:
             done = await self._client.resolve(conflict.path, version.id, if_match=conflict.etag)
             self._last = conflict.path, done.version
-            self.notify(f"{printable(conflict.path)} is settled; u undoes it", markup=False)
+            self.notify(f"{printable(conflict.path)} is resolved; press u to undo", markup=False)
             await self._load()
 
         self._start(resolve)
@@ -482,7 +482,7 @@ class ConflictList(Screen[None]):
     def action_undo(self) -> None:
         """Reopen the most recently resolved conflict."""
         if self._last is None:
-            self.notify("Nothing was settled here yet.", markup=False)
+            self.notify("There is nothing to undo.", markup=False)
             return
         path, version = self._last
 

@@ -25,7 +25,7 @@ aeorsync conflicts diff /docs/plan.txt
 
 aeorsync conflicts resolve /docs/plan.txt --pick 2
 
-aeorsync conflicts resolve ~/docs/plan.txt  (what this file shows stays)
+aeorsync conflicts resolve ~/docs/plan.txt  (keeps this file's version)
 
 aeorsync conflicts resolve --all '/docs/**' --pick newest
 
@@ -37,10 +37,12 @@ aeorsync conflicts undo /docs/plan.txt
 PathsArgument = Annotated[
     list[str],
     typer.Argument(
-        metavar="PATH...", help="Paths; with --all globs.", autocompletion=complete_path
+        metavar="PATH...", help="Paths, or globs with --all.", autocompletion=complete_path
     ),
 ]
-AllOption = Annotated[bool, typer.Option("--all", help="All conflicts that match a path or glob.")]
+AllOption = Annotated[
+    bool, typer.Option("--all", help="Apply to all conflicts that match a path or glob.")
+]
 
 commands = Commands()
 
@@ -95,13 +97,13 @@ def resolve(
         typer.Option(
             "--pick",
             metavar="VERSION",
-            help="What stays: newest, winner, loser, a number or id of conflicts show; or this,"
-            " what the named file of this machine shows. (default this)",
+            help="Version to keep: newest, winner, loser, a number or id from conflicts show, "
+            "or this (the version in the named local file). (default: this)",
         ),
     ] = None,
     all_: AllOption = False,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Only show what would be settled.")
+        bool, typer.Option("--dry-run", help="Only show what would be resolved.")
     ] = False,
     caller: Caller,
 ) -> None:
@@ -131,7 +133,7 @@ def keep_both(
         typer.Option(
             "--pick",
             metavar="VERSION",
-            help="What stays, as for resolve. (default what readers see)",
+            help="Version to keep at the path, as for resolve. (default: the winner)",
         ),
     ] = None,
     all_: AllOption = False,
@@ -141,7 +143,7 @@ def keep_both(
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
 
     if name is not None and (all_ or len(paths) > 1):
-        raise CommandError("a name is for one conflict; leave it out for several", Exit.USAGE)
+        raise CommandError("--name applies to a single conflict; omit it for several", Exit.USAGE)
     if pick is not None:
         _check_pick(pick, paths, are_globs=all_)
     wanted = _places(paths, caller)
@@ -157,7 +159,7 @@ def undo(
         typer.Option(
             "--version",
             metavar="ID",
-            help="The version that settled the conflict. (default what readers see now)",
+            help="The version that resolved the conflict. (default: the current version)",
         ),
     ] = None,
     caller: Caller,
@@ -166,7 +168,7 @@ def undo(
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
 
     if version is not None and len(paths) > 1:
-        raise CommandError("a version is of one path; leave it out for several", Exit.USAGE)
+        raise CommandError("--version applies to a single path; omit it for several", Exit.USAGE)
     work.undo(_places(paths, caller), version, as_json=caller.as_json)
 
 
@@ -180,7 +182,9 @@ def _check_pick(pick: str, paths: list[str], *, are_globs: bool) -> None:
 def _places(paths: list[str], server: Server) -> list[ServerPath]:
     wanted = [_place(path, server) for path in paths]
     if len({one.node for one in wanted}) > 1:
-        raise CommandError("these paths are on several servers; one at a time", Exit.USAGE)
+        raise CommandError(
+            "these paths are on several servers; run one command per server", Exit.USAGE
+        )
     return wanted
 
 

@@ -116,7 +116,7 @@ def test_what_is_no_key_is_refused_and_not_repeated(
 ) -> None:
     file.write_text(text)
     said = key("import", file, "-D", folder.path, "-y", code=Exit.USAGE).err
-    assert "no signing key" in said
+    assert "does not contain a signing key" in said
     assert "secret" not in said
     assert folder.kept_key() == OLD
 
@@ -130,7 +130,7 @@ def test_who_has_files_is_told_what_the_key_of_another_cluster_means(
     repository.close()
     said = key("import", file, "-D", folder.path, code=Exit.USAGE).err
     assert "1 file" in said
-    assert "come to all nodes of both" in said
+    assert "of both clusters are merged" in said
     assert folder.kept_key() == OLD
 
 

@@ -63,7 +63,10 @@ def test_a_login_believes_the_authorities_that_other_commands_believe(
     monkeypatch.delenv("AEORSYNC_CLUSTER_CA")
     assert target(None, None).cluster_ca == file
     both = ("--cluster-ca", file, "--fingerprint", "f" * 64)
-    assert "not compared" in aeorsync("login", "https://b.example:1", *both, give=b"second").err
+    assert (
+        "--fingerprint is ignored"
+        in aeorsync("login", "https://b.example:1", *both, give=b"second").err
+    )
 
 
 def test_folders_keep_their_login_when_the_same_key_is_stored_for_another_node(
