@@ -213,14 +213,14 @@ class ClusterView(App[None]):
     async def _keep_looking(self) -> None:
         while True:
             self._news.clear()
-            await self._look()
+            await self._refresh_status()
             is_moving = any(row.link and row.link.get("progress") for row in self._rows)
             with suppress(TimeoutError):
                 pause = _WHILE_MOVING_S if is_moving else _LOOK_EVERY_S
                 await asyncio.wait_for(self._news.wait(), pause)
             await asyncio.sleep(_GATHERED_S)
 
-    async def _look(self) -> None:
+    async def _refresh_status(self) -> None:
         try:
             status = await self._client.status()
             members = await self._client.call("GET", "/sync/members")
