@@ -197,7 +197,7 @@ class ClusterView(App[None]):
         """Start polling and listening for events."""
         self._table.add_columns(*_COLUMNS)
         self.run_worker(self._listen())
-        self.run_worker(self._keep_looking())
+        self.run_worker(self._poll_forever())
 
     async def on_unmount(self) -> None:
         """Let go of the connections."""
@@ -210,7 +210,7 @@ class ClusterView(App[None]):
 
     # -- what is shown -----------------------------------------------------------------------
 
-    async def _keep_looking(self) -> None:
+    async def _poll_forever(self) -> None:
         while True:
             self._news.clear()
             await self._refresh_status()
