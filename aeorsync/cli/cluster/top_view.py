@@ -285,10 +285,10 @@ class ClusterView(App[None]):
             with suppress(AeorError):
                 async with aclosing(self._client.events(kinds, last=_PAST)) as events:
                     async for event in events:
-                        self._hear(event)
+                        self._handle_event(event)
             await self._client.rest(pauses)
 
-    def _hear(self, event: Event) -> None:
+    def _handle_event(self, event: Event) -> None:
         if event.kind in _TOLD:
             lines = event_lines(event)
             if (more := len(lines) - _MAX_PATHS) > 0:
