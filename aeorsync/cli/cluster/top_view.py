@@ -242,7 +242,7 @@ class ClusterView(App[None]):
         if [(row.node_id, row.cells) for row in found] != [
             (row.node_id, row.cells) for row in self._rows
         ]:
-            chosen = self._chosen()
+            chosen = self._selected_row()
             table.clear()
             for row in found:
                 table.add_row(*row.cells, key=str(row.node_id))
@@ -263,7 +263,7 @@ class ClusterView(App[None]):
         self._head.update(Text("  ".join([self._node.url, *parts])))
 
     def _draw_note(self) -> None:
-        row = self._chosen()
+        row = self._selected_row()
         text = self._trouble or (row.note if row else "")
         self._note.update(Text(text, "dim"))
 
@@ -271,7 +271,7 @@ class ClusterView(App[None]):
         """Show the note for the node under the cursor."""
         self._draw_note()
 
-    def _chosen(self) -> Row | None:
+    def _selected_row(self) -> Row | None:
         """Return the node at the cursor."""
         at = self._table.cursor_row
         return self._rows[at] if 0 <= at < len(self._rows) else None
@@ -315,7 +315,7 @@ class ClusterView(App[None]):
 
     def action_pause(self) -> None:
         """Pause the link to the chosen node, or resume it."""
-        row = self._chosen()
+        row = self._selected_row()
         if row is None or row.link is None:
             self.notify("There is no connection to pause. Select another node.", markup=False)
             return
@@ -329,7 +329,7 @@ class ClusterView(App[None]):
 
     def action_exchange(self, direction: str) -> None:
         """Pull from the chosen node or push to it; with all of them for the node itself."""
-        row = self._chosen()
+        row = self._selected_row()
         peer = row.node_id if row is not None and row.link is not None else None
         who = row.name if row is not None and peer is not None else "all nodes"
 
@@ -363,7 +363,7 @@ class ClusterView(App[None]):
 
     def action_remove(self) -> None:
         """Permanently remove the selected node from the cluster, after confirmation."""
-        row = self._chosen()
+        row = self._selected_row()
         if row is None or str(row.cells[1]) == THIS:
             self.notify("Select another node: this is the one you are connected to.", markup=False)
             return

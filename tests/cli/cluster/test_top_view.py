@@ -23,7 +23,7 @@ async def test_what_only_a_node_holds_is_told_before_it_is_removed(
     row = SimpleNamespace(node_id=7, name="attic", cells=("attic", "away"), note="")
     for name in ("_look", "_listen"):
         monkeypatch.setattr(view, name, AsyncMock())
-    monkeypatch.setattr(view, "_chosen", lambda: row)
+    monkeypatch.setattr(view, "_selected_row", lambda: row)
     async with view.run_test() as pilot:
         monkeypatch.setattr(view._client, "call", AsyncMock(side_effect=[told]))
         await pilot.press("x")
