@@ -31,7 +31,7 @@ from aeorsync.cli.node_call import (
     ProfileOption,
     Reply,
     UrlOption,
-    ask,
+    send_request,
     show,
 )
 from aeorsync.cli.output.help_text import Command, Group
@@ -131,7 +131,7 @@ class Caller(Server):
         self, method: str, path: str, body: object = None, *, deadline_s: float = DEADLINE_S
     ) -> Reply:
         """Send one request to the server."""
-        return ask(self.node, method, path, body, deadline_s=deadline_s)
+        return send_request(self.node, method, path, body, deadline_s=deadline_s)
 
     def show(self, reply: Reply, draw: "Callable[[Reply], Iterable[RenderableType]]") -> None:
         """Print a response as text or as JSON."""

@@ -127,7 +127,7 @@ def error_text(error: AeorError | OSError) -> str:
     return error.told or error.message
 
 
-def ask(
+def send_request(
     node: Target, method: str, path: str, body: object = None, *, deadline_s: float = DEADLINE_S
 ) -> Reply:
     """Send one request to a node.

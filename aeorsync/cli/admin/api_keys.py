@@ -20,7 +20,7 @@ from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.rules import Rules, shown, warn_of_unmatched_denials
 from aeorsync.cli.admin.users import user_id
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.node_call import CommandError, Reply, ask
+from aeorsync.cli.node_call import CommandError, Reply, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm, confirm_at_terminal
 from aeorsync.cli.output.text import say, table
 from aeorsync.cli.undo_commands import node_command
@@ -191,7 +191,7 @@ def _is_root_key(made: Reply) -> bool:
 def _list_all_users_keys(node: Target) -> Reply | None:
     """Return the keys of all users; None unless the caller is root without rules."""
     try:
-        return ask(node, "GET", "/auth/keys/admin")
+        return send_request(node, "GET", "/auth/keys/admin")
     except CommandError as error:
         if error.exit_code != Exit.NODE_REFUSED:
             raise
@@ -200,7 +200,7 @@ def _list_all_users_keys(node: Target) -> Reply | None:
 
 def list_visible_keys(node: Target) -> Reply:
     """Return the keys that the caller may see: those of all users, or only its own."""
-    return _list_all_users_keys(node) or ask(node, "GET", "/auth/keys")
+    return _list_all_users_keys(node) or send_request(node, "GET", "/auth/keys")
 
 
 def _find(node: Target, name: str) -> dict[str, Any]:

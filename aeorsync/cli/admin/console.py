@@ -6,7 +6,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands, Server
-from aeorsync.cli.node_call import CommandError, JsonOption, KeyOption, ProfileOption, ask
+from aeorsync.cli.node_call import CommandError, JsonOption, KeyOption, ProfileOption, send_request
 from aeorsync.cli.output.text import say, say_json, when
 from aeorsync.config.settings import DEFAULT_URL, Exit, has_screen
 from aeorsync.runtime.redact import printable
@@ -45,7 +45,7 @@ def console(
     """
     node = Server(url, key, profile).node
     try:
-        made = ask(node, "POST", "/console/links")
+        made = send_request(node, "POST", "/console/links")
     except CommandError as error:
         if error.exit_code != Exit.NOT_FOUND:
             raise

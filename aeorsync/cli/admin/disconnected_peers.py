@@ -4,7 +4,7 @@ from contextlib import suppress
 
 from rich.text import Text
 
-from aeorsync.cli.node_call import CommandError, ask
+from aeorsync.cli.node_call import CommandError, send_request
 from aeorsync.cli.output.tables import peer_name
 from aeorsync.cli.output.text import joined, say
 from aeorsync.config.settings import Target
@@ -17,7 +17,7 @@ def warn_of_disconnected_peers(node: Target, *, besides: int | None = None) -> N
     """
     # The change itself has succeeded, so a failed check must not fail the command.
     with suppress(CommandError):
-        links = ask(node, "GET", "/sync/peers")["items"]
+        links = send_request(node, "GET", "/sync/peers")["items"]
         peers = (one for one in links if one["node_id"] != besides)
         away = [one for one in peers if one["state"] != "active" or not one.get("enabled", True)]
         if away:

@@ -5,7 +5,7 @@ from typing import Annotated, Final
 import typer
 
 from aeorsync.cli.files.completing import is_plain, server_of
-from aeorsync.cli.node_call import CommandError, Reply, ask
+from aeorsync.cli.node_call import CommandError, Reply, send_request
 from aeorsync.config.settings import Exit, Target
 from aeorsync.errors import AeorError
 
@@ -23,7 +23,7 @@ _DEADLINE_S: Final = 3.0
 
 def find(node: Target, name: str, among: str = PEERS) -> Reply:
     """Return the peer or member that the user named."""
-    nodes = [one for one in ask(node, "GET", among)["items"] if not one.get("removed_at")]
+    nodes = [one for one in send_request(node, "GET", among)["items"] if not one.get("removed_at")]
     wanted = name.rstrip("/")
     kind, command = _LIST_OF[among]
     for field in _FIELDS:
@@ -54,7 +54,7 @@ def complete_member(context: typer.Context, incomplete: str) -> list[str]:
 
 def _names(context: typer.Context, incomplete: str, among: str) -> list[str]:
     try:
-        nodes = ask(server_of(context), "GET", among, deadline_s=_DEADLINE_S)["items"]
+        nodes = send_request(server_of(context), "GET", among, deadline_s=_DEADLINE_S)["items"]
     except (AeorError, OSError):
         return []
     names = (one.get("label") or one.get("name") or one.get("address") for one in nodes)

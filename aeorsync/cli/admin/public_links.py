@@ -21,7 +21,7 @@ from aeorsync.cli.amounts import parse_size
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import explaining_unsynced, resolve_path
 from aeorsync.cli.files.completing import complete_path
-from aeorsync.cli.node_call import CommandError, Reply, ask
+from aeorsync.cli.node_call import CommandError, Reply, send_request
 from aeorsync.cli.output.text import count, listed, say
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit
@@ -129,7 +129,7 @@ def share(
     what = resolve_path(path, caller)
     require_plain(what, "nodes cannot decrypt it for a public link; see aeorsync private invite")
     with explaining_unsynced(what):
-        made = ask(what.node, "POST", "/auth/keys", wish.request(what.path))
+        made = send_request(what.node, "POST", "/auth/keys", wish.request(what.path))
     caller.show({name: made[name] for name in _MADE}, _draw_made)
     for text in made.get("warnings", ()):
         say(Text(printable(text), "yellow"), err=True)

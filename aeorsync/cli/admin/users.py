@@ -14,7 +14,7 @@ from rich.text import Text
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.rules import Rules, shown, warn_of_unmatched_denials
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.node_call import CommandError, Reply, ask
+from aeorsync.cli.node_call import CommandError, Reply, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import table
 from aeorsync.cli.undo_commands import node_command
@@ -150,7 +150,7 @@ def remove(user: UserArgument, *, yes: YesOption = False, caller: Caller) -> Non
 
 def user_id(node: Target, name: str) -> str:
     """Return the id of the user with this name or id."""
-    users = ask(node, "GET", "/auth/keys/users")["items"]
+    users = send_request(node, "GET", "/auth/keys/users")["items"]
     for field in ("user_id", "username"):
         found = [one for one in users if str(one[field]).casefold() == name.casefold()]
         if len(found) == 1:

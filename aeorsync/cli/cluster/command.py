@@ -19,7 +19,7 @@ from aeorsync.cli.cluster import overview
 from aeorsync.cli.cluster.overview import words
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.node_call import CommandError, Reply, ask, show
+from aeorsync.cli.node_call import CommandError, Reply, send_request, show
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import console
@@ -275,7 +275,7 @@ def push_config(
     node = caller.node
     url = _url(address, node)
     other = Target(url, _key_for(url, join_token), target(url, None).cluster_ca)
-    ours, theirs = ask(node, "GET", "/sync/status"), ask(other, "GET", "/sync/status")
+    ours, theirs = send_request(node, "GET", "/sync/status"), send_request(other, "GET", "/sync/status")
     if ours.get("cluster") and ours.get("cluster") == theirs.get("cluster"):
         reply: Reply = {"address": url, "node_id": theirs["node_id"], "cluster": ours["cluster"]}
         text = f"{printable(url)} is in this cluster; its settings sync automatically"
@@ -340,7 +340,7 @@ def _joined(
     """Let a node join; at a terminal, ask first whom to trust, and whether to merge clusters."""
     body = {"address": address, "key": key or "", "merge": is_merging, "fingerprint": fingerprint}
     try:
-        reply = ask(node, "POST", "/sync/joining", body, deadline_s=_DEADLINE_S)
+        reply = send_request(node, "POST", "/sync/joining", body, deadline_s=_DEADLINE_S)
     except CommandError as error:
         cause = error.__cause__
         details = cause.details if isinstance(cause, AeorError) else {}
@@ -392,7 +392,7 @@ def _key_for(url: str, secret: str | None) -> str | None:
 def _orphans_of(node: Target, node_id: int) -> str:
     """Return what a node would leave behind, a sentence a line; empty for nothing."""
     try:
-        reply = ask(node, "GET", f"{MEMBERS}/{node_id}/orphans", deadline_s=_LONG_S)
+        reply = send_request(node, "GET", f"{MEMBERS}/{node_id}/orphans", deadline_s=_LONG_S)
     except CommandError as error:
         if isinstance(error.__cause__, NotFoundError):  # nodes of an older version do not tell
             return ""
@@ -402,12 +402,12 @@ def _orphans_of(node: Target, node_id: int) -> str:
 
 def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
     """Have a node leave, and wait until others have everything that only it had."""
-    state = ask(node, "PUT", LEAVING)
+    state = send_request(node, "PUT", LEAVING)
     try:
         with console(err=True).status(words(state)) as shown:
             while not state["done"]:
                 asyncio.run(asyncio.sleep(_LOOK_S))
-                state = ask(node, "GET", LEAVING)
+                state = send_request(node, "GET", LEAVING)
                 if not state["leaving"]:
                     raise CommandError("leaving was canceled by someone else; this node stays")
                 shown.update(words(state))
@@ -416,10 +416,10 @@ def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
         stay = node_command(node, "cluster", "leave", "--stay")
         text = f"the node is still leaving. To see its progress: {status}. To keep it: {stay}"
         raise CommandError(text, Exit.INTERRUPTED) from None
-    node_id = ask(node, "GET", "/sync/status")["node_id"]
+    node_id = send_request(node, "GET", "/sync/status")["node_id"]
     if removes and not state["removed"] and not state["deleted"]:
-        ask(node, "DELETE", f"{MEMBERS}/{node_id}")
-        state = ask(node, "GET", LEAVING)
+        send_request(node, "DELETE", f"{MEMBERS}/{node_id}")
+        state = send_request(node, "GET", LEAVING)
     show({"node_id": node_id, **state}, lambda it: _draw_left(node, it), as_json=as_json)
     if state["deleted"] and not state["removed"]:
         raise CommandError(

@@ -7,7 +7,7 @@ from typing import Final, TypeAlias
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from aeorsync.cli.node_call import Reply, ask
+from aeorsync.cli.node_call import Reply, send_request
 from aeorsync.cli.output.tables import lasting, peer_name
 from aeorsync.cli.output.text import count, size, table
 from aeorsync.cli.undo_commands import node_command
@@ -45,14 +45,14 @@ _LONG_MS: Final = 86_400_000
 
 def collected(node: Target) -> Reply:
     """Fetch a node's view of its cluster. Removed nodes are omitted."""
-    status = ask(node, "GET", "/sync/status")
-    members = ask(node, "GET", "/sync/members")["items"]
-    conflicts = ask(node, "GET", "/sync/conflicts")
+    status = send_request(node, "GET", "/sync/status")
+    members = send_request(node, "GET", "/sync/members")["items"]
+    conflicts = send_request(node, "GET", "/sync/conflicts")
     # An older node has none of the fields that tell what policies say.
-    policies = ask(node, "GET", "/sync/policies")["items"] if "consistency" in status else []
+    policies = send_request(node, "GET", "/sync/policies")["items"] if "consistency" in status else []
     has_placement = any(one.get("copies") or one.get("zones") for one in policies)
     has_placement |= any(one.get("leaving") for one in members)
-    placement = ask(node, "GET", "/sync/placement") if has_placement else None
+    placement = send_request(node, "GET", "/sync/placement") if has_placement else None
     return {
         "url": node.url,
         "node_id": status["node_id"],
@@ -98,7 +98,7 @@ def _placed(node: Target, placement: Reply) -> Placed:
             percent = round(100 * one["copies"] / len(rule["partitions"]))
             keeps = found.setdefault(one["node_id"], {"keeps": {}})["keeps"]
             keeps.update(dict.fromkeys(rule["folders"], percent))
-    for work in ask(node, "GET", "/sync/placement/nodes")["items"]:
+    for work in send_request(node, "GET", "/sync/placement/nodes")["items"]:
         found.setdefault(work["node_id"], {}).update(moves=work["moves"], leaving=work["leaving"])
     return found
 

@@ -120,11 +120,11 @@ def invite(
 
 
 def _made(target: Target, body: dict[str, Any]) -> Reply:
-    from aeorsync.cli.node_call import ask  # noqa: PLC0415
+    from aeorsync.cli.node_call import send_request  # noqa: PLC0415
     from aeorsync.remote.invitations import is_too_old  # noqa: PLC0415
 
     try:
-        return ask(target, "POST", "/invitations", body)
+        return send_request(target, "POST", "/invitations", body)
     except CommandError as error:
         if not (isinstance(error.__cause__, AeorError) and is_too_old(error.__cause__)):
             raise

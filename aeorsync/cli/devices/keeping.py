@@ -25,7 +25,7 @@ from rich.text import Text
 from aeorsync.cli.devices.reinstalled import forget_old_cluster, is_reinstalled, require_consent
 from aeorsync.cli.devices.service import KEEPER, Stays, install, restart_command
 from aeorsync.cli.devices.service_check import ServiceCheck, record_of
-from aeorsync.cli.node_call import CommandError, ask
+from aeorsync.cli.node_call import CommandError, send_request
 from aeorsync.cli.output.text import say
 from aeorsync.cli.private.local import require_not_private
 from aeorsync.cli.sync import keeper
@@ -266,7 +266,7 @@ def _has_ended(login: Profile, node: Target) -> bool:
     A login whose server cannot be asked may still be good.
     """
     try:
-        ask(Target(login.url, login.key, login.cluster_ca), "GET", "/auth/keys")
+        send_request(Target(login.url, login.key, login.cluster_ca), "GET", "/auth/keys")
     except CommandError as error:
         is_replaced = login.url == node.url and isinstance(error.__cause__, UntrustedError)
         return is_replaced or error.exit_code == Exit.NODE_REFUSED

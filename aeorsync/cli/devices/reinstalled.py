@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from aeorsync.cli.node_call import CommandError, ask
+from aeorsync.cli.node_call import CommandError, send_request
 from aeorsync.cli.output.confirm import agrees
 from aeorsync.cli.sync.overlaps import remove_sign
 from aeorsync.config.folders import SyncFolder
@@ -31,7 +31,7 @@ def is_reinstalled(folder: SyncFolder, node: Target, cluster: str | None) -> boo
     if not (cluster and known) or cluster in known:
         return False
     # A cluster that has merged with another one has a new name.
-    return known.isdisjoint(ask(node, "GET", "/blobs/config").get("formerly", ()))
+    return known.isdisjoint(send_request(node, "GET", "/blobs/config").get("formerly", ()))
 
 
 def require_consent(local: Path, node: Target) -> None:

@@ -12,7 +12,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import ServerPath, resolve_path, run_with_client
 from aeorsync.cli.files.completing import complete_path
-from aeorsync.cli.node_call import CommandError, Reply, ask, show
+from aeorsync.cli.node_call import CommandError, Reply, send_request, show
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import console, count, joined, listed, say, when
 from aeorsync.cli.private.opening import Look, as_private, on_paths
@@ -137,7 +137,7 @@ def purge(
 def _show_status(path: str | None, caller: Caller) -> None:
     """Show all purges, or those that concern a path; fail while a node has not done one."""
     where = None if path is None else resolve_path(path, caller)
-    reply = ask(caller.node if where is None else where.node, "GET", PURGES)
+    reply = send_request(caller.node if where is None else where.node, "GET", PURGES)
     if where is not None:
         there, is_root = _located(where)
         own = {there, there + SUFFIX} if is_root else {there}
@@ -195,7 +195,7 @@ def preview(where: ServerPath, there: str, *, old_versions: bool = False) -> Rep
     """Return what a purge would concern."""
     request = {"path": there, "dry_run": True, **_scope(old_versions=old_versions)}
     try:
-        found = ask(where.node, "POST", PURGES, request, deadline_s=_LONG_S)
+        found = send_request(where.node, "POST", PURGES, request, deadline_s=_LONG_S)
     except CommandError as error:
         if isinstance(error.__cause__, BadRequestError) and "old_versions" in error.message:
             raise CommandError(_TOO_OLD.format(where.node.url)) from error
@@ -206,7 +206,7 @@ def preview(where: ServerPath, there: str, *, old_versions: bool = False) -> Rep
 def start(node: Target, path: str, seen: str | None, *, old_versions: bool = False) -> Reply:
     """Purge a path; with ``seen`` of a preview, only if nothing was written there since."""
     request = {"path": path, "seen": seen, **_scope(old_versions=old_versions)}
-    return ask(node, "POST", PURGES, request, deadline_s=_LONG_S)
+    return send_request(node, "POST", PURGES, request, deadline_s=_LONG_S)
 
 
 def _scope(*, old_versions: bool) -> dict[str, bool]:
@@ -277,7 +277,7 @@ def await_nodes(node: Target, name: str) -> Reply:
 
 
 def _state(node: Target, name: str) -> Reply:
-    return next(one for one in ask(node, "GET", PURGES)["items"] if one["id"] == name)
+    return next(one for one in send_request(node, "GET", PURGES)["items"] if one["id"] == name)
 
 
 def _unfinished(purge: Reply) -> list[Reply]:

@@ -16,7 +16,7 @@ from aeorsync.cli.commands import Caller
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files import purge
 from aeorsync.cli.files.transfer_report import bar
-from aeorsync.cli.node_call import CommandError, Reply, ask
+from aeorsync.cli.node_call import CommandError, Reply, send_request
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import count, say, say_json
 from aeorsync.cli.passphrases import ask_passphrase
@@ -131,7 +131,7 @@ def _preview(where: ServerPath, path: str) -> Reply | None:
     except CommandError as error:
         if not isinstance(error.__cause__ and error.__cause__.__cause__, NotFoundError):
             raise
-    ask(where.node, "GET", purge.PURGES)  # a node that is too old for purges also says 404
+    send_request(where.node, "GET", purge.PURGES)  # a node that is too old for purges also says 404
     return None
 
 
@@ -195,7 +195,7 @@ def _remaining_plaintext(where: ServerPath, purges: list[Reply]) -> Iterator[str
     """Wait for the nodes, then yield a line for everything that still holds plaintext."""
     if purges:
         purge.await_nodes(where.node, str(purges[-1]["id"]))
-    states = ask(where.node, "GET", purge.PURGES)["items"]
+    states = send_request(where.node, "GET", purge.PURGES)["items"]
     nodes = (node for one in states if one["path"] == where.path for node in one["nodes"])
     if pending := dict.fromkeys(purge.why_pending(node) for node in nodes if not node["done"]):
         yield from pending

@@ -177,6 +177,6 @@ def test_addresses_that_never_answered_do_not_count_for_a_quorum() -> None:
 def test_a_nearly_full_disk_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     status = {"node_id": 1, "peers": [], "full_disk": "the data folder's disk is 95 % full"}
     empty = {"items": [], "more": False}
-    monkeypatch.setattr(overview, "ask", lambda *call: status if "/sync/status" in call else empty)
+    monkeypatch.setattr(overview, "send_request", lambda *call: status if "/sync/status" in call else empty)
     reply = overview.collected(Mock())
     assert "95 % full" in seen([], [], full_disk=reply["full_disk"])

@@ -26,7 +26,7 @@ def test_a_new_key_for_a_listed_folder_replaces_only_a_login_that_has_ended(
         return []
 
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    monkeypatch.setattr(keeping, "ask", ask)
+    monkeypatch.setattr(keeping, "send_request", ask)
     monkeypatch.setattr(keeping.keeper, "run", lambda *_: Exit.OK)
     notes, path = tmp_path / "notes", parse("/notes")
     Profiles.find().save(Profile(DEFAULT_PROFILE, URL, "old"))
@@ -57,7 +57,7 @@ def test_a_listed_folder_that_goes_on_only_receiving_says_so(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    monkeypatch.setattr(keeping, "ask", lambda *_: [])
+    monkeypatch.setattr(keeping, "send_request", lambda *_: [])
     monkeypatch.setattr(keeping.keeper, "run", lambda *_: Exit.OK)
     notes, path = tmp_path / "notes", parse("/notes")
     for key, may_write in (("reads", False), ("writes", True)):
