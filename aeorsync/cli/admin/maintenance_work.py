@@ -47,7 +47,7 @@ def gc(data: str | None, *, dry_run: bool, deleted: bool, as_json: bool) -> None
     if as_json:
         say_json({**asdict(found), "dry_run": dry_run})
     else:
-        _tell_collected(found, dry_run=dry_run)
+        _print_gc_result(found, dry_run=dry_run)
 
 
 def verify(data: str | None, *, repair: bool, as_json: bool) -> None:
@@ -170,7 +170,7 @@ def shown_progress(*, as_json: bool) -> Iterator[Tell]:
         yield tell
 
 
-def _tell_collected(found: Collected, *, dry_run: bool) -> None:
+def _print_gc_result(found: Collected, *, dry_run: bool) -> None:
     size, freed = decimal(found.chunk_bytes), decimal(found.freed_bytes)
     would = "would be " if dry_run else ""
     _print(f"{found.live_entries} entries, {found.versions} versions examined")
