@@ -57,7 +57,7 @@ def verify(data: str | None, *, repair: bool, as_json: bool) -> None:
     if as_json:
         say_json(asdict(found) | {"findings": msgspec.to_builtins(found.findings)})
     else:
-        _tell_verified(found, repair=repair)
+        _print_verify_result(found, repair=repair)
     if found.count:
         raise typer.Exit(Exit.DAMAGED)
 
@@ -183,7 +183,7 @@ def _print_gc_result(found: Collected, *, dry_run: bool) -> None:
         _print(f"some data was not collected: {found.held_back}", "yellow")
 
 
-def _tell_verified(found: Verified, *, repair: bool) -> None:
+def _print_verify_result(found: Verified, *, repair: bool) -> None:
     size = decimal(found.chunk_bytes)
     _print(f"{found.chunks} chunks ({size}), {found.nodes} tree nodes, {found.files} files read")
     if repair:
