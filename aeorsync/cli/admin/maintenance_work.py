@@ -201,7 +201,7 @@ def _print_verify_result(found: Verified, *, repair: bool) -> None:
         (
             one.kind,
             _ID.sub(r"\1…", redact(one.text)),
-            Text(printable(one.path or "-")) + _whose(one),
+            Text(printable(one.path or "-")) + _tree_label(one),
         )
         for one in found.findings[:_MAX_SHOWN]
     ]
@@ -220,7 +220,7 @@ def _print_verify_result(found: Verified, *, repair: bool) -> None:
         )
 
 
-def _whose(finding: Finding) -> Text:
+def _tree_label(finding: Finding) -> Text:
     """Return a label for the tree that has the damaged path. Empty for the main tree."""
     return Text("" if finding.tree == CURRENT else f" ({redact(finding.tree)})", "dim")
 
