@@ -36,7 +36,7 @@ def to_shared(settings: Settings, *, as_json: bool) -> None:
     if folder.granted() is not None:
         text = f"{folder.path} has an unfinished cluster join; start the node once, then stop it"
         raise StartupError(text, Exit.DATA_UNUSABLE)
-    with _told():
+    with _map_exit_codes():
         with closing(_open(folder)) as source:
             require_source(source)
             key = _signing_key(folder, file, source)
@@ -72,7 +72,7 @@ def to_folder(settings: Settings, *, as_json: bool) -> None:
     if identity is None:
         raise StartupError(f"the node's identity file {file} does not exist", Exit.CONFIG)
     key = SigningKey.from_text(identity.signing_key)
-    with _told(), closing(open_place(place)) as source:
+    with _map_exit_codes(), closing(open_place(place)) as source:
         require_source(source)
         _check_key(source, key, file)
         folder.make()
@@ -103,7 +103,7 @@ def _shared(settings: Settings) -> tuple[SharedPlace, Path]:
 
 
 @contextmanager
-def _told() -> Iterator[None]:
+def _map_exit_codes() -> Iterator[None]:
     """Give each error its exit code."""
     try:
         yield
