@@ -43,7 +43,7 @@ def to_shared(settings: Settings, *, as_json: bool) -> None:
             with closing(open_place(place)) as target:
                 work = Move(source, target)
                 root_key = _make_identity(file, key)
-                with _told_once(file, root_key, as_json=as_json):
+                with _show_root_key_once(file, root_key, as_json=as_json):
                     with shown_progress(as_json=as_json) as tell:
                         work.copy(_here(folder), tell)
                     work.finish()
@@ -147,7 +147,7 @@ def _make_identity(file: Path, key: SigningKey) -> str | None:
 
 
 @contextmanager
-def _told_once(file: Path, root_key: str | None, *, as_json: bool) -> Iterator[None]:
+def _show_root_key_once(file: Path, root_key: str | None, *, as_json: bool) -> Iterator[None]:
     """Show a new root key: immediately in text mode, and only on failure with JSON."""
 
     def tell() -> None:
