@@ -45,7 +45,7 @@ def to_shared(settings: Settings, *, as_json: bool) -> None:
                 root_key = _make_identity(file, key)
                 with _show_root_key_once(file, root_key, as_json=as_json):
                     with shown_progress(as_json=as_json) as tell:
-                        work.copy(_here(folder), tell)
+                        work.copy(_describe_folder(folder), tell)
                     work.finish()
         lock = FolderLock(folder.path)
         try:
@@ -53,7 +53,7 @@ def to_shared(settings: Settings, *, as_json: bool) -> None:
         finally:
             lock.release()
     if as_json:
-        say_json({"from": _here(folder), "to": _name(place), "root_key": root_key})
+        say_json({"from": _describe_folder(folder), "to": _name(place), "root_key": root_key})
         return
     say(Text(f"The data of {folder.path} is in {_name(place)} now."))
     say(Text(f"Copy {file} to each machine, and start there, with a new folder:"))
@@ -81,9 +81,9 @@ def to_folder(settings: Settings, *, as_json: bool) -> None:
             folder.save_signing_key(key)
             with shown_progress(as_json=as_json) as tell:
                 work.copy(_name(place), tell)
-            work.finish(lambda: GONE.write(source, _here(folder)))
+            work.finish(lambda: GONE.write(source, _describe_folder(folder)))
     if as_json:
-        say_json({"from": _name(place), "to": _here(folder)})
+        say_json({"from": _name(place), "to": _describe_folder(folder)})
         return
     say(Text(f"The data is in {folder.path} now. Start the node:"))
     say(Text(f"  aeorsync start -D {shlex.quote(str(folder.path))}"))
@@ -165,7 +165,7 @@ def _show_root_key_once(file: Path, root_key: str | None, *, as_json: bool) -> I
         raise
 
 
-def _here(folder: DataFolder) -> str:
+def _describe_folder(folder: DataFolder) -> str:
     return f"{folder.path.absolute()} on {socket.gethostname()}"
 
 
