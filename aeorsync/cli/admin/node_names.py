@@ -21,7 +21,7 @@ _LIST_OF: Final = {
 _DEADLINE_S: Final = 3.0
 
 
-def find(node: Target, name: str, among: str = PEERS) -> Reply:
+def find_node(node: Target, name: str, among: str = PEERS) -> Reply:
     """Return the peer or member that the user named."""
     nodes = [one for one in send_request(node, "GET", among)["items"] if not one.get("removed_at")]
     wanted = name.rstrip("/")

@@ -12,7 +12,7 @@ import typer
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.admin.node_names import complete_peer, find
+from aeorsync.cli.admin.node_names import complete_peer, find_node
 from aeorsync.cli.admin.stated_paths import warn_of_unmatched
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.node_call import CommandError, Reply
@@ -168,7 +168,7 @@ def change(
     body = terms.given() | ({} if address is None else {"address": address})
     if not body:
         raise CommandError("no changes were specified; see --help", Exit.USAGE)
-    place = f"/sync/peers/{find(caller.node, peer)['node_id']}"
+    place = f"/sync/peers/{find_node(caller.node, peer)['node_id']}"
     caller.show(caller.request("PATCH", place, body), lambda peer: [peers_table([peer])])
     warn_of_unmatched(caller.node, "the exclusion", terms.exclude or ())
 
@@ -176,7 +176,7 @@ def change(
 @peers.command("remove")
 def remove(peer: NodeArgument, *, caller: Caller) -> None:
     """Remove a peer connection. Both nodes keep their files."""
-    was = find(caller.node, peer)
+    was = find_node(caller.node, peer)
     reply = caller.request("DELETE", f"/sync/peers/{was['node_id']}")
     caller.show(reply, lambda answer: _draw_removal(answer, _again(caller.node, was)))
 
@@ -218,7 +218,7 @@ def push(peer: AnyNodeArgument = None, *, caller: Caller) -> None:
 def _cycle(caller: Caller, peer: str | None, direction: str) -> None:
     query = {"direction": direction}
     if peer is not None:
-        query["peer"] = find(caller.node, peer)["node_id"]
+        query["peer"] = find_node(caller.node, peer)["node_id"]
     reply = caller.request("POST", f"/sync/trigger?{urlencode(query)}", deadline_s=_CYCLE_S)
     caller.show(reply, lambda answer: [cycles_table(answer, direction)])
     if text := missed(reply, direction):

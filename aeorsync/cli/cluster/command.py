@@ -14,7 +14,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin import peers
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
-from aeorsync.cli.admin.node_names import MEMBERS, MemberArgument, find
+from aeorsync.cli.admin.node_names import MEMBERS, MemberArgument, find_node
 from aeorsync.cli.cluster import overview
 from aeorsync.cli.cluster.overview import words
 from aeorsync.cli.commands import Caller, Commands
@@ -159,7 +159,7 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: Caller) -> N
     To only stop syncing between two nodes, use aeorsync peers remove.
     """
     node = caller.node
-    member = find(node, name, MEMBERS)
+    member = find_node(node, name, MEMBERS)
     called = printable(name)
     orphans = _orphans_of(node, member["node_id"])
     text = (
@@ -248,7 +248,7 @@ def set_role(
     """Set whether a node's changes are replicated, or it is a read-only replica."""
     if role not in _ROLES:
         raise CommandError("specify full or readonly; nothing was changed", Exit.USAGE)
-    member = find(caller.node, name, MEMBERS)
+    member = find_node(caller.node, name, MEMBERS)
     terms = {"replica_only": _ROLES[role]}
     reply = caller.request("PATCH", f"{MEMBERS}/{member['node_id']}", terms)
     effect = "only receives changes" if _ROLES[role] else "sends and receives changes"

@@ -13,4 +13,4 @@ def test_what_a_node_lacks_does_not_name_it(monkeypatch: pytest.MonkeyPatch, nam
     behind_nat = {"node_id": 7, "label": None, "name": "laptop", "address": None}
     monkeypatch.setattr(node_names, "send_request", lambda *_: {"items": [behind_nat]})
     with pytest.raises(CommandError, match="there is no node"):
-        node_names.find(Target(NOBODY, None), name, node_names.MEMBERS)
+        node_names.find_node(Target(NOBODY, None), name, node_names.MEMBERS)
