@@ -65,7 +65,7 @@ AnyNodeArgument = Annotated[
 
 
 @dataclass(frozen=True)
-class LinkTerms:
+class PeerOptions:
     """The options that configure a peer connection."""
 
     label: Annotated[str | None, typer.Option(help="Display name for the peer.")] = None
@@ -141,7 +141,7 @@ def add(
         str, typer.Argument(metavar="ADDRESS", help="The peer's URL, as http://host:port.")
     ],
     *,
-    terms: LinkTerms,
+    terms: PeerOptions,
     caller: Caller,
 ) -> None:
     """Connect a node to another node in its cluster."""
@@ -149,7 +149,7 @@ def add(
     warn_of_unmatched(caller.node, "the exclusion", terms.exclude or ())
 
 
-def link(caller: Caller, address: str, terms: LinkTerms) -> Reply:
+def link(caller: Caller, address: str, terms: PeerOptions) -> Reply:
     """Add a peer connection. A bare ``host:port`` gets the scheme of the calling node."""
     if ":" in address:  # a mere word may be the name of a node
         address = complete(address, urlsplit(caller.node.url).scheme)
@@ -161,7 +161,7 @@ def change(
     peer: NodeArgument,
     *,
     address: Annotated[str | None, typer.Option(help="The peer's new address.")] = None,
-    terms: LinkTerms,
+    terms: PeerOptions,
     caller: Caller,
 ) -> None:
     """Change a peer connection. Omitted options are unchanged."""

@@ -226,7 +226,7 @@ def add(
         str | None, typer.Argument(metavar="[full|readonly]", help="The peer's role.")
     ] = None,
     *,
-    terms: peers.LinkTerms,
+    terms: peers.PeerOptions,
     caller: Caller,
 ) -> None:
     """Connect a node to another node, like aeorsync peers add."""
