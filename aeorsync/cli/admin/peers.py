@@ -145,11 +145,11 @@ def add(
     caller: Caller,
 ) -> None:
     """Connect a node to another node in its cluster."""
-    caller.show(link(caller, address, terms), lambda peer: [peers_table([peer])])
+    caller.show(add_peer(caller, address, terms), lambda peer: [peers_table([peer])])
     warn_of_unmatched(caller.node, "the exclusion", terms.exclude or ())
 
 
-def link(caller: Caller, address: str, terms: PeerOptions) -> Reply:
+def add_peer(caller: Caller, address: str, terms: PeerOptions) -> Reply:
     """Add a peer connection. A bare ``host:port`` gets the scheme of the calling node."""
     if ":" in address:  # a mere word may be the name of a node
         address = complete(address, urlsplit(caller.node.url).scheme)

@@ -232,7 +232,7 @@ def add(
     """Connect a node to another node, like aeorsync peers add."""
     if role is not None and role not in _ROLES:
         raise CommandError("specify full or readonly; nothing was changed", Exit.USAGE)
-    reply = peers.link(caller, address, terms)
+    reply = peers.add_peer(caller, address, terms)
     if role is not None:
         caller.request("PATCH", f"{MEMBERS}/{reply['node_id']}", {"replica_only": _ROLES[role]})
     caller.show(reply, lambda one: [peers_table([one])])
