@@ -178,7 +178,7 @@ def remove(peer: NodeArgument, *, caller: Caller) -> None:
     """Remove a peer connection. Both nodes keep their files."""
     was = find_node(caller.node, peer)
     reply = caller.request("DELETE", f"/sync/peers/{was['node_id']}")
-    caller.show(reply, lambda answer: _draw_removal(answer, _again(caller.node, was)))
+    caller.show(reply, lambda answer: _draw_removal(answer, _readd_command(caller.node, was)))
 
 
 @peers.command("decide")
@@ -259,7 +259,7 @@ def _draw_removal(reply: Reply, again: str) -> list[RenderableType]:
     return [*lines, Text("to restore the connection:"), Text(f"    {again}", "cyan")]
 
 
-def _again(node: Target, peer: Reply) -> str:
+def _readd_command(node: Target, peer: Reply) -> str:
     """Return the command that creates a removed link again, with the same filters and options."""
     words = [str(peer["address"])]
     for flag, field in _FLAGS.items():
