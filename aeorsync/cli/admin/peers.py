@@ -46,7 +46,7 @@ _FLAGS: Final = {
 }
 
 _DEFAULT: Final = "default"
-_LEFT_TO_NODE: Final = ("compression", "bandwidth_limit")
+_INHERITED_FIELDS: Final = ("compression", "bandwidth_limit")
 
 NodeArgument = Annotated[
     str,
@@ -114,7 +114,7 @@ class PeerOptions:
             "bandwidth_limit": _limit(self.bandwidth_limit),
         }
         found = {name: value for name, value in terms.items() if value is not None}
-        return found | {name: None for name in _LEFT_TO_NODE if found.get(name) == _DEFAULT}
+        return found | {name: None for name in _INHERITED_FIELDS if found.get(name) == _DEFAULT}
 
 
 commands = Commands()
