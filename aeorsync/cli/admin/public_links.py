@@ -51,7 +51,7 @@ commands = Commands()
 
 
 @dataclass(frozen=True)
-class Wish:
+class LinkOptions:
     """The options that configure a public link."""
 
     hand_in: Annotated[
@@ -113,12 +113,12 @@ def share(
         ),
     ] = None,
     *,
-    wish: Wish,
+    wish: LinkOptions,
     is_list: Annotated[bool, typer.Option("--list", help="List existing links.")] = False,
     caller: Caller,
 ) -> None:
     """Create a public link for viewing, downloading or uploading files without a key."""
-    if is_list == (path is not None) or (is_list and wish != Wish()):
+    if is_list == (path is not None) or (is_list and wish != LinkOptions()):
         raise CommandError("specify a path to share, or --list on its own", Exit.USAGE)
     if path is None:
         items = [
