@@ -17,7 +17,7 @@ from rich.table import Table
 from rich.text import Text
 
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
-from aeorsync.cli.admin.rules import Rules, shown, warn_of_unmatched_denials
+from aeorsync.cli.admin.rules import Rules, format_rules, warn_of_unmatched_denials
 from aeorsync.cli.admin.users import user_id
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.node_call import CommandError, Reply, send_request
@@ -252,7 +252,7 @@ def _table(keys: list[dict[str, Any]], now: int) -> Table:
 
 def _format_permissions(key: dict[str, Any]) -> str:
     """Return the rules of a key, one on each line."""
-    lines = [shown(key["rules"])] if key["rules"] else []
+    lines = [format_rules(key["rules"])] if key["rules"] else []
     if key["bounds"]:
         lines.append("limited by the rules of the key that created it")
     if lines:

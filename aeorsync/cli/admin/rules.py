@@ -75,7 +75,7 @@ def warn_of_unmatched_denials(node: Target, stated: Sequence[Mapping[str, str]] 
     warn_of_unmatched(node, "the denial", denied)
 
 
-def shown(rules: Sequence[Mapping[str, str]]) -> str:
+def format_rules(rules: Sequence[Mapping[str, str]]) -> str:
     """Return rules as a node lists them, one on each line, for people."""
     lines: list[str] = []
     last = ("", "")

@@ -12,7 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
-from aeorsync.cli.admin.rules import Rules, shown, warn_of_unmatched_denials
+from aeorsync.cli.admin.rules import Rules, format_rules, warn_of_unmatched_denials
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.node_call import CommandError, Reply, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
@@ -202,7 +202,7 @@ def _table(users: list[dict[str, Any]]) -> Table:
         for note in filter(None, notes):
             name.append(f"\n{note}", "not bold")
         lists = [one["rules"], *one["bounds"]]
-        may = "\nand within\n".join(map(shown, filter(None, lists)))
+        may = "\nand within\n".join(map(format_rules, filter(None, lists)))
         state = Text("active", "green") if one["is_active"] else Text("disabled", "red")
         made.add_row(name, state, Text(may or "set by each key's rules"))
     return made

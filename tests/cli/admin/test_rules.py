@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from aeorsync.cli.admin.rules import Rules, shown
+from aeorsync.cli.admin.rules import Rules, format_rules
 from aeorsync.cli.node_call import CommandError
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.auth.api_keys import read_rules
@@ -15,14 +15,14 @@ def test_a_folder_and_what_is_in_it_are_shown_on_one_line() -> None:
         Rules(["/x=crudl---"], ["docs", "/"], None, ["docs/private"]).stated() or []
     )
     listed = [{"glob": one.glob, "permitted": one.permitted} for one in stated]
-    assert shown(listed).splitlines() == [
+    assert format_rules(listed).splitlines() == [
         "crudl--- /x",
         "-------- /docs/private and inside",
         "-r--l--- /docs and inside",
         "-r--l--- **",
     ]
     apart = [{"glob": "/a", "permitted": "-r--l---"}, {"glob": "/a/**", "permitted": "--------"}]
-    assert shown(apart).splitlines() == ["-r--l--- /a", "-------- /a/**"]
+    assert format_rules(apart).splitlines() == ["-r--l--- /a", "-------- /a/**"]
 
 
 NAMES = st.text(
