@@ -60,7 +60,7 @@ class Rules:
         """Return the rules that the options state; None when none was given."""
         if self == Rules():
             return None
-        stated = [_as_it_is(text) for text in self.rule or ()]
+        stated = [_parse_raw_rule(text) for text in self.rule or ()]
         words = [(_NOTHING, self.deny), (_READ, self.read), (_WRITE, self.write)]
         placed = [(_names(path), flags) for flags, paths in words for path in paths or ()]
         # The sort is stable, so of one path the stricter word comes first.
@@ -89,7 +89,7 @@ def format_rules(rules: Sequence[Mapping[str, str]]) -> str:
     return "\n".join(lines)
 
 
-def _as_it_is(text: str) -> dict[str, str]:
+def _parse_raw_rule(text: str) -> dict[str, str]:
     glob, equals, flags = text.rpartition("=")
     if not equals:
         raise CommandError(
