@@ -100,7 +100,7 @@ def _ask(address: str, found: str, before: str | None) -> None:
     confirm(question, is_agreed=False)
 
 
-class Arrival(msgspec.Struct, frozen=True):
+class RedeemedCode(msgspec.Struct, frozen=True):
     """The login received in exchange for an invitation code."""
 
     node: Target  # the node, with the new key, and whom to trust there
@@ -120,7 +120,7 @@ def parse_code(text: str) -> Code:
         raise CommandError(error.message, Exit.USAGE) from error
 
 
-def redeem(address: str, code: Code) -> Arrival:
+def redeem(address: str, code: Code) -> RedeemedCode:
     """Use up a code, and find out how to trust the node from then on.
 
     ``address`` is a URL, or a host, at which HTTPS is tried first.
@@ -130,7 +130,7 @@ def redeem(address: str, code: Code) -> Arrival:
     return asyncio.run(_redeemed(urls, code))
 
 
-async def _redeemed(urls: list[str], code: Code) -> Arrival:
+async def _redeemed(urls: list[str], code: Code) -> RedeemedCode:
     guest = Guest(socket.gethostname().partition(".")[0])
     for url in urls:
         try:
@@ -156,18 +156,18 @@ def _nobody(url: str, error: UnavailableError) -> CommandError:
     return CommandError(text, Exit.NODE_UNREACHABLE)
 
 
-async def _settled(url: str, welcome: Welcome) -> Arrival:
+async def _settled(url: str, welcome: Welcome) -> RedeemedCode:
     """Choose the address for the login: never an unencrypted one if the node has another."""
     best = next((one for one in welcome.addresses if is_weaker(url, one)), url)
     if not best.startswith("https:"):
-        return Arrival(Target(best, welcome.key), None, welcome)
+        return RedeemedCode(Target(best, welcome.key), None, welcome)
     try:
         is_own = await shows(best, welcome.authority)
     except AeorError as error:
         text = f"the node advertises the address {best}, which does not work: {error.message}"
         raise CommandError(f"{text}. Nothing was stored", Exit.NODE_UNREACHABLE) from error
     if not is_own:
-        return Arrival(Target(best, welcome.key), None, welcome)
+        return RedeemedCode(Target(best, welcome.key), None, welcome)
     name = fingerprint(welcome.authority)
     kept = Profiles.find().keep_authority(name, welcome.authority)
-    return Arrival(Target(best, welcome.key, kept), name, welcome)
+    return RedeemedCode(Target(best, welcome.key, kept), name, welcome)
