@@ -54,7 +54,7 @@ def trusted_authority(address: str, flag: str | None) -> Path | None:
             text = f"--fingerprint: {address} is not encrypted, so it has no certificate"
             raise CommandError(f"{text}; nothing was stored", Exit.CONFIG)
         return None
-    authority = asyncio.run(_asked(address, is_needed=given is not None))
+    authority = asyncio.run(_fetch_authority(address, is_needed=given is not None))
     if authority is None:
         if given is None:
             return None
@@ -74,7 +74,7 @@ def trusted_authority(address: str, flag: str | None) -> Path | None:
     return profiles.keep_authority(found, authority)
 
 
-async def _asked(address: str, *, is_needed: bool) -> str | None:
+async def _fetch_authority(address: str, *, is_needed: bool) -> str | None:
     """Return the authority of a server, unless its certificate is trusted without it."""
     if not is_needed and await is_trusted(Connection(address)):
         return None

@@ -58,7 +58,7 @@ def test_a_login_believes_the_authorities_that_other_commands_believe(
 ) -> None:
     file = Authority(tmp_path, "ours").file
     monkeypatch.setenv("AEORSYNC_CLUSTER_CA", file.name)
-    monkeypatch.setattr(trusting, "_asked", AsyncMock(return_value=None))
+    monkeypatch.setattr(trusting, "_fetch_authority", AsyncMock(return_value=None))
     aeorsync("login", "https://b.example:1", give=b"second")
     monkeypatch.delenv("AEORSYNC_CLUSTER_CA")
     assert target(None, None).cluster_ca == file
