@@ -70,7 +70,7 @@ def trusted_authority(address: str, flag: str | None) -> Path | None:
         )
     profiles = Profiles.find()
     if given is None and profiles.authority_of(address) != found:
-        _ask(address, found, profiles.authority_of(address))
+        _confirm_fingerprint(address, found, profiles.authority_of(address))
     return profiles.keep_authority(found, authority)
 
 
@@ -81,7 +81,7 @@ async def _fetch_authority(address: str, *, is_needed: bool) -> str | None:
     return await ask_authority(address)
 
 
-def _ask(address: str, found: str, before: str | None) -> None:
+def _confirm_fingerprint(address: str, found: str, before: str | None) -> None:
     if not sys.stdin.isatty():
         raise CommandError(
             f"{address} belongs to an unknown cluster, and there is no terminal for "
