@@ -139,7 +139,7 @@ async def _redeemed(urls: list[str], code: Code) -> RedeemedCode:
             raise CommandError(error.message, Exit.NODE_REFUSED) from error
         except UnavailableError as error:
             if url == urls[-1]:
-                raise _nobody(url, error) from error
+                raise _unreachable_error(url, error) from error
         except AeorError as error:
             raise to_command_error(Target(url, None), error) from error
         else:
@@ -147,7 +147,7 @@ async def _redeemed(urls: list[str], code: Code) -> RedeemedCode:
     raise AssertionError(urls)
 
 
-def _nobody(url: str, error: UnavailableError) -> CommandError:
+def _unreachable_error(url: str, error: UnavailableError) -> CommandError:
     if isinstance(error, UntrustedError):
         return CommandError(error.message, Exit.NODE_UNREACHABLE)
     parts = urlsplit(url)
