@@ -143,7 +143,7 @@ async def _redeemed(urls: list[str], code: Code) -> RedeemedCode:
         except AeorError as error:
             raise to_command_error(Target(url, None), error) from error
         else:
-            return await _settled(url, welcome)
+            return await _choose_address(url, welcome)
     raise AssertionError(urls)
 
 
@@ -156,7 +156,7 @@ def _unreachable_error(url: str, error: UnavailableError) -> CommandError:
     return CommandError(text, Exit.NODE_UNREACHABLE)
 
 
-async def _settled(url: str, welcome: Welcome) -> RedeemedCode:
+async def _choose_address(url: str, welcome: Welcome) -> RedeemedCode:
     """Choose the address for the login: never an unencrypted one if the node has another."""
     best = next((one for one in welcome.addresses if is_weaker(url, one)), url)
     if not best.startswith("https:"):
