@@ -36,7 +36,7 @@ UserArgument = Annotated[str, typer.Argument(metavar="USER", help="Name or id.")
 
 
 @dataclass(frozen=True)
-class Notes:
+class UserDetails:
     """The options that set a user's descriptive fields."""
 
     email: Annotated[
@@ -72,7 +72,7 @@ def list_users(*, caller: Caller) -> None:
 def add(
     name: Annotated[str, typer.Argument(metavar="NAME", help="Letters, digits and . - _ + @")],
     *,
-    notes: Notes,
+    notes: UserDetails,
     rules: Rules,
     with_key: Annotated[
         str | None,
@@ -103,7 +103,7 @@ def change(
     user: UserArgument,
     *,
     name: Annotated[str | None, typer.Option(help="The new user name.")] = None,
-    notes: Notes,
+    notes: UserDetails,
     enable: Annotated[
         bool | None, typer.Option("--enable/--disable", help="Enable or disable the user's keys.")
     ] = None,
@@ -161,7 +161,7 @@ def user_id(node: Target, name: str) -> str:
     raise CommandError(f"there is no user {name}; see aeorsync users list", Exit.NOT_FOUND)
 
 
-def _terms(notes: Notes, rules: list[dict[str, str]] | None) -> dict[str, Any]:
+def _terms(notes: UserDetails, rules: list[dict[str, str]] | None) -> dict[str, Any]:
     """Return the options that were given, keyed by their API field names."""
     terms: dict[str, Any] = {}
     if notes.email is not None:
