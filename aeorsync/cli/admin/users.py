@@ -83,7 +83,7 @@ def add(
     caller: Caller,
 ) -> None:
     """Create a user. The rules limit what all of the user's keys may do."""
-    body = {"username": name, **_terms(notes, rules.stated())}
+    body = {"username": name, **_request_fields(notes, rules.stated())}
     reply = caller.request("POST", "/system/users", body)
     if with_key is not None:
         asked = {"label": with_key, "user_id": reply["user_id"]}
@@ -123,7 +123,7 @@ def change(
         if stated is not None:
             raise CommandError("give rules, or --no-rules, not both", Exit.USAGE)
         stated = []
-    body = _terms(notes, stated)
+    body = _request_fields(notes, stated)
     body.update({} if name is None else {"username": name})
     body.update({} if enable is None else {"is_active": enable})
     if not body:
@@ -161,7 +161,7 @@ def user_id(node: Target, name: str) -> str:
     raise CommandError(f"there is no user {name}; see aeorsync users list", Exit.NOT_FOUND)
 
 
-def _terms(notes: UserDetails, rules: list[dict[str, str]] | None) -> dict[str, Any]:
+def _request_fields(notes: UserDetails, rules: list[dict[str, str]] | None) -> dict[str, Any]:
     """Return the options that were given, keyed by their API field names."""
     terms: dict[str, Any] = {}
     if notes.email is not None:
