@@ -62,7 +62,7 @@ _PAUSE_S: Final = 0.3
 _TRIES: Final = 200
 
 LEAVING: Final = "/sync/leaving"
-_LOOK_S: Final = 1.0
+_POLL_INTERVAL_S: Final = 1.0
 _LONG_S: Final = 120.0
 
 
@@ -406,7 +406,7 @@ def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
     try:
         with console(err=True).status(words(state)) as shown:
             while not state["done"]:
-                asyncio.run(asyncio.sleep(_LOOK_S))
+                asyncio.run(asyncio.sleep(_POLL_INTERVAL_S))
                 state = send_request(node, "GET", LEAVING)
                 if not state["leaving"]:
                     raise CommandError("leaving was canceled by someone else; this node stays")
