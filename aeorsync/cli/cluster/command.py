@@ -134,7 +134,7 @@ def join(
             Exit.USAGE,
         )
     known = fingerprint_given(fingerprint) or Profiles.find().authority_of(url)
-    reply = _joined(node, url, _key_for(url, join_token), known, is_merging=merge)
+    reply = _join_cluster(node, url, _key_for(url, join_token), known, is_merging=merge)
     caller.show(reply, lambda reply: _draw_joined(reply, node.url, url))
 
 
@@ -282,7 +282,7 @@ def push_config(
         caller.show(reply, lambda _: [Text(text)])
         return
     known = Profiles.find().authority_of(node.url)
-    reply = _joined(other, ours.get("address") or node.url, node.key, known, is_merging=False)
+    reply = _join_cluster(other, ours.get("address") or node.url, node.key, known, is_merging=False)
     caller.show(reply, lambda reply: _draw_joined(reply, url, node.url))
 
 
@@ -334,7 +334,7 @@ def _draw_joined(reply: Reply, asked: str, other: str) -> list[RenderableType]:
     return lines
 
 
-def _joined(
+def _join_cluster(
     node: Target, address: str, key: str | None, fingerprint: str | None, *, is_merging: bool
 ) -> Reply:
     """Let a node join; at a terminal, ask first whom to trust, and whether to merge clusters."""
@@ -350,14 +350,14 @@ def _joined(
             from aeorsync.remote.authorities import ask_to_trust  # noqa: PLC0415
 
             confirm(ask_to_trust(address, found), is_agreed=False)
-            return _joined(node, address, key, found, is_merging=is_merging)
+            return _join_cluster(node, address, key, found, is_merging=is_merging)
         if not isinstance(lines, tuple) or is_merging:
             raise
         question = "\n".join((*lines, "Merge the two clusters?"))
         if not sys.stdin.isatty():
             raise CommandError(f"{question} Pass --merge to confirm", error.exit_code) from error
         confirm(question, is_agreed=False)
-        return _joined(node, address, key, fingerprint, is_merging=True)
+        return _join_cluster(node, address, key, fingerprint, is_merging=True)
     _await_ready(node)
     return reply
 
