@@ -43,7 +43,7 @@ _BRIEF_MS: Final = 2_000
 _LONG_MS: Final = 86_400_000
 
 
-def collected(node: Target) -> Reply:
+def fetch_overview(node: Target) -> Reply:
     """Fetch a node's view of its cluster. Removed nodes are omitted."""
     status = send_request(node, "GET", "/sync/status")
     members = send_request(node, "GET", "/sync/members")["items"]

@@ -32,7 +32,7 @@ def top(*, server: Server) -> None:
         )
         raise CommandError(text, Exit.USAGE)
     node = server.node
-    overview.collected(node)  # reports a bad address or key the same way as other commands
+    overview.fetch_overview(node)  # reports a bad address or key the same way as other commands
     # Imported here: loading it takes longer than most commands run.
     from aeorsync.cli.cluster.top_view import ClusterView  # noqa: PLC0415
 

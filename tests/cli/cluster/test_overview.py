@@ -178,5 +178,5 @@ def test_a_nearly_full_disk_is_reported(monkeypatch: pytest.MonkeyPatch) -> None
     status = {"node_id": 1, "peers": [], "full_disk": "the data folder's disk is 95 % full"}
     empty = {"items": [], "more": False}
     monkeypatch.setattr(overview, "send_request", lambda *call: status if "/sync/status" in call else empty)
-    reply = overview.collected(Mock())
+    reply = overview.fetch_overview(Mock())
     assert "95 % full" in seen([], [], full_disk=reply["full_disk"])
