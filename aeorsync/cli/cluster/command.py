@@ -87,7 +87,7 @@ def status(*, caller: Caller) -> None:
 
     For details on one node's peer connections, use aeorsync status.
     """
-    caller.show(overview.fetch_overview(caller.node), lambda it: overview.drawn(it, caller.node))
+    caller.show(overview.fetch_overview(caller.node), lambda it: overview.render_overview(it, caller.node))
 
 
 @cluster.command("join")

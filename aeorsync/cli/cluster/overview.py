@@ -147,7 +147,7 @@ def _presence(facts: Reply, link: Reply | None) -> str:
     return told if told != "active" and state != "honeymoon" else _STATES.get(state, state)
 
 
-def drawn(reply: Reply, target: Target | None = None) -> list[RenderableType]:
+def render_overview(reply: Reply, target: Target | None = None) -> list[RenderableType]:
     """Render the overview for 80 columns. Recommended commands address ``target``."""
     found = reply["nodes"]
     columns: dict[str, list[str | Text]] = {

@@ -32,7 +32,7 @@ def seen(
     facts = {"conflict_count": 0, "more_conflicts": False, **more}
     console = Console(width=80, no_color=True, record=True, highlight=False, markup=False)
     console.print(
-        *overview.drawn({"nodes": overview.nodes(status, members, placed), **facts}), sep="\n"
+        *overview.render_overview({"nodes": overview.nodes(status, members, placed), **facts}), sep="\n"
     )
     return "\n".join(line.rstrip() for line in console.export_text().splitlines())
 
@@ -163,7 +163,7 @@ def test_what_is_wrong_is_told_in_lines_that_a_terminal_does_not_break(
     status = {"node_id": 1, "name": "alpha", "address": None}
     status["peers"] = [peer(2, reason="no room on the disk of this node; " * 4)]
     facts = {"conflict_count": 0, "more_conflicts": False}
-    say(*overview.drawn({"nodes": overview.nodes(status, [], None), **facts}))
+    say(*overview.render_overview({"nodes": overview.nodes(status, [], None), **facts}))
     lines = capsys.readouterr().out.splitlines()
     assert max(map(len, lines)) <= 80
     assert lines[-1].startswith(("no ", "room ", "on ", "the ", "disk ", "of ", "this ", "node"))
