@@ -151,7 +151,7 @@ def render_overview(reply: Reply, target: Target | None = None) -> list[Renderab
     """Render the overview for 80 columns. Recommended commands address ``target``."""
     found = reply["nodes"]
     columns: dict[str, list[str | Text]] = {
-        "NODE": [name_cell(called(node)) for node in found],
+        "NODE": [name_cell(display_name(node)) for node in found],
         "PRESENCE": [Text(node["presence"], COLOURS.get(node["presence"], "")) for node in found],
         "LAG": [lag(node) for node in found],
         "ROLE": [role(node) for node in found],
@@ -162,17 +162,17 @@ def render_overview(reply: Reply, target: Target | None = None) -> list[Renderab
     for cells in zip(*told.values(), strict=True):
         rows.add_row(*cells)
     notes = [
-        Text(f"{called(node)}: {node['reason']}", "dim")
+        Text(f"{display_name(node)}: {node['reason']}", "dim")
         for node in reply["nodes"]
         if node["reason"] and node["presence"] != "paused"
     ]
-    notes += [Text(f"{called(node)}: {text}") for node in found for text in _work(node)]
+    notes += [Text(f"{display_name(node)}: {text}") for node in found for text in _work(node)]
     notes += [Text(text, "yellow") for text in _advice(reply, target)]
     # As a group they are wrapped between words, like the notes of `aeorsync peers list`.
     return [Text(_title(reply), "bold"), Text(), rows, *([Group(*notes)] if notes else [])]
 
 
-def called(node: Reply) -> str:
+def display_name(node: Reply) -> str:
     """Return what to call a node: its name, else its address, else its id."""
     return str(node["name"] or f"node {node['node_id']}")
 
@@ -255,7 +255,7 @@ def _advice(reply: Reply, target: Target | None) -> Iterator[str]:
         if reply.get(trouble):
             yield printable(reply[trouble])
     for text in filter(None, (reply.get("full_disk"), reply.get("old_versions"))):
-        yield f"{called(reply['nodes'][0])}: {printable(text)}"
+        yield f"{display_name(reply['nodes'][0])}: {printable(text)}"
     for folder in reply.get("unwritten", ()):
         names = ", ".join(map(printable, folder["writers"]))
         command = _command(target, "policies", "set", _name(folder["path"]), "--writers", "NODE")
@@ -269,7 +269,7 @@ def _advice(reply: Reply, target: Target | None) -> Iterator[str]:
     for node in reply["nodes"]:
         if node["presence"] == "failed" and SystemClock().now_ms() - node["since"] > _LONG_MS:
             command = _command(target, "cluster", "remove", str(node["node_id"]))
-            yield f"{called(node)} has been offline for a long time; if it is lost: {command}"
+            yield f"{display_name(node)} has been offline for a long time; if it is lost: {command}"
     voting = (node for node in reply["nodes"] if node["is_member"] and not node["replica_only"])
     states = [node["presence"] for node in voting]
     voters, there = len(states), sum(state in _THERE for state in states)

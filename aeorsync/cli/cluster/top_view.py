@@ -19,7 +19,7 @@ from textual.screen import ModalScreen, Screen
 from textual.widgets import DataTable, Footer, RichLog, Static
 
 from aeorsync.cli.admin.console import link_to
-from aeorsync.cli.cluster.overview import COLOURS, THIS, called, lag, name_cell, nodes, role
+from aeorsync.cli.cluster.overview import COLOURS, THIS, display_name, lag, name_cell, nodes, role
 from aeorsync.cli.conflicts.work import version_line, what_happened
 from aeorsync.cli.files.events import event_lines
 from aeorsync.cli.node_call import Reply, error_text
@@ -57,7 +57,7 @@ class Row:
 
     def __init__(self, node: Reply, link: dict[str, Any] | None) -> None:
         self.node_id: int = node["node_id"]
-        self.name = printable(called(node))
+        self.name = printable(display_name(node))
         self.link = link
         presence = node["presence"]
         limits = [*filter(None, [role(node)]), *(terms(link) if link else [])]
