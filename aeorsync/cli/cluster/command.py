@@ -16,7 +16,7 @@ from aeorsync.cli.admin import peers
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.node_names import MEMBERS, MemberArgument, find_node
 from aeorsync.cli.cluster import overview
-from aeorsync.cli.cluster.overview import words
+from aeorsync.cli.cluster.overview import describe_leaving
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError, Reply, send_request, show
@@ -404,13 +404,13 @@ def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
     """Have a node leave, and wait until others have everything that only it had."""
     state = send_request(node, "PUT", LEAVING)
     try:
-        with console(err=True).status(words(state)) as shown:
+        with console(err=True).status(describe_leaving(state)) as shown:
             while not state["done"]:
                 asyncio.run(asyncio.sleep(_POLL_INTERVAL_S))
                 state = send_request(node, "GET", LEAVING)
                 if not state["leaving"]:
                     raise CommandError("leaving was canceled by someone else; this node stays")
-                shown.update(words(state))
+                shown.update(describe_leaving(state))
     except KeyboardInterrupt:
         status = node_command(node, "cluster", "status")
         stay = node_command(node, "cluster", "leave", "--stay")
@@ -432,7 +432,7 @@ def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
 
 def _draw_left(node: Target, state: Reply) -> list[Text]:
     if state["deleted"]:
-        return [Text(printable(words(state)), "yellow")]
+        return [Text(printable(describe_leaving(state)), "yellow")]
     lines = [Text("other nodes have everything: this one may be switched off")]
     if state["removed"]:
         lines.append(Text("it is removed from the cluster and can only rejoin as a new node"))

@@ -199,7 +199,7 @@ def _work(node: Reply) -> Iterator[str]:
     """Yield what a node still has to do for folders that not every node keeps."""
     moves, leaving = node["moves"], node["leaving"]
     if leaving and leaving["leaving"]:
-        yield words(leaving)
+        yield describe_leaving(leaving)
     if moves and moves["lacking"]:
         rate, left = moves["bytes_per_s"], moves["lacking_bytes"]
         time = f", about {lasting(left // rate)} left" if rate and left > rate else ""
@@ -209,7 +209,7 @@ def _work(node: Reply) -> Iterator[str]:
         yield moves["problem"]
 
 
-def words(state: Reply) -> str:
+def describe_leaving(state: Reply) -> str:
     """Summarize the progress of a node that is leaving."""
     if state["done"] and state.get("deleted"):
         reason = f" ({state['problem']})" if state["problem"] else ""
