@@ -155,7 +155,7 @@ def render_overview(reply: Reply, target: Target | None = None) -> list[Renderab
         "PRESENCE": [Text(node["presence"], COLOURS.get(node["presence"], "")) for node in found],
         "LAG": [lag(node) for node in found],
         "ROLE": [role(node) for node in found],
-        "KEEPS": [kept(node) for node in found],
+        "KEEPS": [format_stored_share(node) for node in found],
     }
     told = {name: cells for name, cells in columns.items() if any(cells)}
     rows = table(*told)
@@ -224,7 +224,7 @@ def describe_leaving(state: Reply) -> str:
     return "leaving"
 
 
-def kept(node: Reply) -> str:
+def format_stored_share(node: Reply) -> str:
     """Return how much a node keeps of folders; empty if it keeps everything."""
     shares = [f"{share} % of {_name(folder)}" for folder, share in sorted(node["keeps"].items())]
     more = len(shares) - _MOST_SHARES

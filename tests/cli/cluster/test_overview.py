@@ -68,8 +68,8 @@ def test_it_is_said_how_much_a_node_keeps_where_not_every_node_keeps_all() -> No
     folders = {f"/{name}/**": 50 for name in "abcde"}
     placed = {1: {"keeps": {"/films/**": 67, "/**": 33}}, 2: {"keeps": folders}}
     alpha, beta = overview.nodes(status, [member(1), member(2)], placed)
-    assert overview.kept(alpha) == "33 % of /, 67 % of /films"
-    assert overview.kept(beta) == "50 % of /a, 50 % of /b, 50 % of /c, 2 more"
+    assert overview.format_stored_share(alpha) == "33 % of /, 67 % of /films"
+    assert overview.format_stored_share(beta) == "50 % of /a, 50 % of /b, 50 % of /c, 2 more"
     assert "KEEPS" not in seen([peer(2)], [member(1), member(2)])
 
 
