@@ -66,7 +66,7 @@ def fetch_overview(node: Target) -> Reply:
         "old_versions": status.get("old_versions"),
         "held_back": status.get("held_back"),
         "consistency": _levels(status, policies),
-        "unwritten": unwritten(members, policies),
+        "unwritten": find_folders_without_writers(members, policies),
         "conflict_count": len(conflicts["items"]),
         "more_conflicts": conflicts["more"],
     }
@@ -78,7 +78,7 @@ def _levels(status: Reply, policies: list[Reply]) -> list[str]:
     return sorted(map(str, said - {None}))
 
 
-def unwritten(members: list[Reply], policies: list[Reply]) -> list[Reply]:
+def find_folders_without_writers(members: list[Reply], policies: list[Reply]) -> list[Reply]:
     """Return the folders whose writers were all removed, so no node replicates them."""
     there = {one["node_id"] for one in members if not one["removed_at"]}
     return [

@@ -114,7 +114,7 @@ def test_what_nobody_may_give_to_new_nodes_is_named_with_the_node_that_had_it_la
         {"path": "/all/**", "writers": [], "writer_names": []},
         {"path": "/any/**", "writers": None, "writer_names": None},
     ]
-    found = overview.unwritten(members, [photos, *others])
+    found = overview.find_folders_without_writers(members, [photos, *others])
     assert found == [{"path": "/photos/**", "writers": ["nas"]}]
     text = " ".join(seen([peer(2)], members, unwritten=found).split())
     assert "in step" not in text
