@@ -8,7 +8,7 @@ import pytest
 from textual.pilot import Pilot
 from textual.widgets import DataTable, RichLog, Static
 
-from aeorsync.cli.cluster.top_view import ClusterView, ConflictList, Question
+from aeorsync.cli.cluster.top_view import ClusterView, ConflictList, ConfirmDialog
 from aeorsync.config.settings import Target
 from tests.nodes.conftest import COMMAND, SOON, Run
 from tests.support.nodes import NodeProcess, Pair, await_links
@@ -125,9 +125,9 @@ def test_a_node_is_removed_only_after_a_yes(nodes: Pair) -> None:
     async def hesitate(pilot: Pilot[None], view: ClusterView) -> None:
         for answer in ("enter", "escape", "n"):
             await pilot.press("down", "x")
-            await until(pilot, lambda: isinstance(view.screen, Question))
+            await until(pilot, lambda: isinstance(view.screen, ConfirmDialog))
             await pilot.press(answer)
-            await until(pilot, lambda: not isinstance(view.screen, Question))
+            await until(pilot, lambda: not isinstance(view.screen, ConfirmDialog))
         assert len(view.screen_stack) == 1
 
     play(nodes[0], hesitate)

@@ -127,7 +127,7 @@ class Box(ModalScreen[bool]):
         self.dismiss(is_sure)
 
 
-class Question(Box):
+class ConfirmDialog(Box):
     """A confirmation dialog. Only ``y`` confirms."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -387,7 +387,7 @@ class ClusterView(App[None]):
                 "on that node stays there. All nodes will reject it, and it can only rejoin "
                 "as a new node. This cannot be undone."
             )
-            question = Question(f"Remove {row.name} permanently?", "\n".join([*orphans, text]))
+            question = ConfirmDialog(f"Remove {row.name} permanently?", "\n".join([*orphans, text]))
             self.push_screen(question, decided)
             return ""
 

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 from textual.widgets import Static
 
-from aeorsync.cli.cluster.top_view import ClusterView, Question
+from aeorsync.cli.cluster.top_view import ClusterView, ConfirmDialog
 from aeorsync.config.settings import Target
 from aeorsync.errors import NotFoundError
 from tests.support.loops import until
@@ -27,7 +27,7 @@ async def test_what_only_a_node_holds_is_told_before_it_is_removed(
     async with view.run_test() as pilot:
         monkeypatch.setattr(view._client, "call", AsyncMock(side_effect=[told]))
         await pilot.press("x")
-        await until(lambda: isinstance(view.screen, Question))
+        await until(lambda: isinstance(view.screen, ConfirmDialog))
         await pilot.pause()
         shown = " ".join(str(one.render()) for one in view.screen.query(Static))
         assert (LINE in shown) is isinstance(told, dict)
