@@ -136,7 +136,7 @@ class ConfirmDialog(Box):
     ]
 
 
-class Shown(Box):
+class MessageDialog(Box):
     """Shows a text until a key is pressed."""
 
     BINDINGS: ClassVar[list[BindingType]] = [Binding("escape,enter,q", "answer(False)", "Close")]
@@ -356,7 +356,7 @@ class ClusterView(App[None]):
                 typer.launch(link)
                 return "The console is in your browser."
             self.copy_to_clipboard(link)
-            self.push_screen(Shown("Open this single-use sign-in link in a browser:", link))
+            self.push_screen(MessageDialog("Open this single-use sign-in link in a browser:", link))
             return "Copied to the clipboard, if your terminal allows it."
 
         self._start(open_it)
