@@ -38,7 +38,7 @@ _COLUMNS: Final = ("NODE", "PRESENCE", "LAG", "MOVES", "EXCHANGES")
 _SIGNS: Final = {"pull": "from it", "push": "to it"}
 _FIRST_GUESS_MS: Final = 1_000
 """The minimum duration of a transfer before its speed is estimated."""
-_TOLD: Final = ("entries_created", "entries_deleted", "conflicts_created", "syncs_failed")
+_LOGGED_EVENTS: Final = ("entries_created", "entries_deleted", "conflicts_created", "syncs_failed")
 _MOVING: Final = ("syncs_completed", "syncs_failed", "peers_changed", "conflicts_created", "reset")
 _LOOK_EVERY_S: Final = 3.0
 _WHILE_MOVING_S: Final = 1.0
@@ -279,7 +279,7 @@ class ClusterView(App[None]):
     # -- what happens ------------------------------------------------------------------------
 
     async def _listen(self) -> None:
-        kinds = {*_TOLD, *_MOVING, CONNECTED, DISCONNECTED}
+        kinds = {*_LOGGED_EVENTS, *_MOVING, CONNECTED, DISCONNECTED}
         pauses = Backoff()
         while True:
             with suppress(AeorError):
@@ -289,7 +289,7 @@ class ClusterView(App[None]):
             await self._client.rest(pauses)
 
     def _handle_event(self, event: Event) -> None:
-        if event.kind in _TOLD:
+        if event.kind in _LOGGED_EVENTS:
             lines = event_lines(event)
             if (more := len(lines) - _MAX_PATHS) > 0:
                 lines = [*lines[:_MAX_PATHS], Text(f"           and {more:,} more", "dim")]
