@@ -40,7 +40,7 @@ _FIRST_GUESS_MS: Final = 1_000
 """The minimum duration of a transfer before its speed is estimated."""
 _LOGGED_EVENTS: Final = ("entries_created", "entries_deleted", "conflicts_created", "syncs_failed")
 _MOVING: Final = ("syncs_completed", "syncs_failed", "peers_changed", "conflicts_created", "reset")
-_LOOK_EVERY_S: Final = 3.0
+_POLL_INTERVAL_S: Final = 3.0
 _WHILE_MOVING_S: Final = 1.0
 _GATHERED_S: Final = 0.25
 """Events within this interval cause a single refresh."""
@@ -216,7 +216,7 @@ class ClusterView(App[None]):
             await self._refresh_status()
             is_moving = any(row.link and row.link.get("progress") for row in self._rows)
             with suppress(TimeoutError):
-                pause = _WHILE_MOVING_S if is_moving else _LOOK_EVERY_S
+                pause = _WHILE_MOVING_S if is_moving else _POLL_INTERVAL_S
                 await asyncio.wait_for(self._news.wait(), pause)
             await asyncio.sleep(_GATHERED_S)
 
