@@ -57,7 +57,7 @@ def list_conflicts(path: FolderArgument = "/", *, caller: Caller) -> None:
     """List the conflicts at and below a path."""
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
 
-    work.tell_all(_place(path, caller), as_json=caller.as_json)
+    work.tell_all(_resolve_path(path, caller), as_json=caller.as_json)
 
 
 @conflicts.command("show", epilog=EPILOG)
@@ -65,7 +65,7 @@ def show(path: PathArgument, *, caller: Caller) -> None:
     """Show the conflicting versions of a path, with author, time and size."""
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
 
-    work.tell(_place(path, caller), as_json=caller.as_json)
+    work.tell(_resolve_path(path, caller), as_json=caller.as_json)
 
 
 @conflicts.command("diff", epilog=EPILOG)
@@ -84,7 +84,7 @@ def diff(
     """Compare two conflicting versions, or a version and their common base."""
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
 
-    where = _place(path, server)
+    where = _resolve_path(path, server)
     work.compare(where, old, new or (work.THIS if where.is_copy else "loser"))
 
 
@@ -180,7 +180,7 @@ def _check_pick(pick: str, paths: list[str], *, are_globs: bool) -> None:
 
 
 def _places(paths: list[str], server: Server) -> list[ServerPath]:
-    wanted = [_place(path, server) for path in paths]
+    wanted = [_resolve_path(path, server) for path in paths]
     if len({one.node for one in wanted}) > 1:
         raise CommandError(
             "these paths are on several servers; run one command per server", Exit.USAGE
@@ -188,7 +188,7 @@ def _places(paths: list[str], server: Server) -> list[ServerPath]:
     return wanted
 
 
-def _place(path: str, server: Server) -> ServerPath:
+def _resolve_path(path: str, server: Server) -> ServerPath:
     from aeorsync.cli.conflicts import local_paths  # noqa: PLC0415
 
     return local_paths.place(path, server)
