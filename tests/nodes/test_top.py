@@ -8,7 +8,7 @@ import pytest
 from textual.pilot import Pilot
 from textual.widgets import DataTable, RichLog, Static
 
-from aeorsync.cli.cluster.top_view import ClusterView, ConflictList, ConfirmDialog
+from aeorsync.cli.cluster.top_view import ClusterView, ConfirmDialog, ConflictList
 from aeorsync.config.settings import Target
 from tests.nodes.conftest import COMMAND, SOON, Run
 from tests.support.nodes import NodeProcess, Pair, await_links

@@ -87,7 +87,9 @@ def status(*, caller: Caller) -> None:
 
     For details on one node's peer connections, use aeorsync status.
     """
-    caller.show(overview.fetch_overview(caller.node), lambda it: overview.render_overview(it, caller.node))
+    caller.show(
+        overview.fetch_overview(caller.node), lambda it: overview.render_overview(it, caller.node)
+    )
 
 
 @cluster.command("join")
@@ -275,14 +277,19 @@ def push_config(
     node = caller.node
     url = _url(address, node)
     other = Target(url, _key_for(url, join_token), target(url, None).cluster_ca)
-    ours, theirs = send_request(node, "GET", "/sync/status"), send_request(other, "GET", "/sync/status")
+    ours, theirs = (
+        send_request(node, "GET", "/sync/status"),
+        send_request(other, "GET", "/sync/status"),
+    )
     if ours.get("cluster") and ours.get("cluster") == theirs.get("cluster"):
         reply: Reply = {"address": url, "node_id": theirs["node_id"], "cluster": ours["cluster"]}
         text = f"{printable(url)} is in this cluster; its settings sync automatically"
         caller.show(reply, lambda _: [Text(text)])
         return
     known = Profiles.find().authority_of(node.url)
-    reply = _join_cluster(other, ours.get("address") or node.url, node.key, known, is_merging=False)
+    reply = _join_cluster(
+        other, ours.get("address") or node.url, node.key, known, is_merging=False
+    )
     caller.show(reply, lambda reply: _draw_joined(reply, url, node.url))
 
 

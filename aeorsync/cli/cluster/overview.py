@@ -49,7 +49,9 @@ def fetch_overview(node: Target) -> Reply:
     members = send_request(node, "GET", "/sync/members")["items"]
     conflicts = send_request(node, "GET", "/sync/conflicts")
     # An older node has none of the fields that tell what policies say.
-    policies = send_request(node, "GET", "/sync/policies")["items"] if "consistency" in status else []
+    policies = (
+        send_request(node, "GET", "/sync/policies")["items"] if "consistency" in status else []
+    )
     has_placement = any(one.get("copies") or one.get("zones") for one in policies)
     has_placement |= any(one.get("leaving") for one in members)
     placement = send_request(node, "GET", "/sync/placement") if has_placement else None

@@ -356,7 +356,9 @@ class ClusterView(App[None]):
                 typer.launch(link)
                 return "The console is in your browser."
             self.copy_to_clipboard(link)
-            self.push_screen(MessageDialog("Open this single-use sign-in link in a browser:", link))
+            self.push_screen(
+                MessageDialog("Open this single-use sign-in link in a browser:", link)
+            )
             return "Copied to the clipboard, if your terminal allows it."
 
         self._start(open_it)
@@ -387,7 +389,9 @@ class ClusterView(App[None]):
                 "on that node stays there. All nodes will reject it, and it can only rejoin "
                 "as a new node. This cannot be undone."
             )
-            question = ConfirmDialog(f"Remove {row.name} permanently?", "\n".join([*orphans, text]))
+            question = ConfirmDialog(
+                f"Remove {row.name} permanently?", "\n".join([*orphans, text])
+            )
             self.push_screen(question, decided)
             return ""
 

@@ -112,7 +112,7 @@ def resolve(
 
     picked = pick or work.THIS
     _check_pick(picked, paths, are_globs=all_)
-    wanted = _places(paths, caller)
+    wanted = _resolve_paths(paths, caller)
     work.resolve(wanted, picked, are_globs=all_, dry_run=dry_run, as_json=caller.as_json)
 
 
@@ -146,7 +146,7 @@ def keep_both(
         raise CommandError("--name applies to a single conflict; omit it for several", Exit.USAGE)
     if pick is not None:
         _check_pick(pick, paths, are_globs=all_)
-    wanted = _places(paths, caller)
+    wanted = _resolve_paths(paths, caller)
     work.keep_both(wanted, name or "", pick, are_globs=all_, as_json=caller.as_json)
 
 
@@ -169,7 +169,7 @@ def undo(
 
     if version is not None and len(paths) > 1:
         raise CommandError("--version applies to a single path; omit it for several", Exit.USAGE)
-    work.undo(_places(paths, caller), version, as_json=caller.as_json)
+    work.undo(_resolve_paths(paths, caller), version, as_json=caller.as_json)
 
 
 def _check_pick(pick: str, paths: list[str], *, are_globs: bool) -> None:
@@ -179,7 +179,7 @@ def _check_pick(pick: str, paths: list[str], *, are_globs: bool) -> None:
         raise CommandError("for several conflicts pick winner, loser or newest", Exit.USAGE)
 
 
-def _places(paths: list[str], server: Server) -> list[ServerPath]:
+def _resolve_paths(paths: list[str], server: Server) -> list[ServerPath]:
     wanted = [_resolve_path(path, server) for path in paths]
     if len({one.node for one in wanted}) > 1:
         raise CommandError(

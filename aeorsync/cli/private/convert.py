@@ -131,7 +131,9 @@ def _preview(where: ServerPath, path: str) -> Reply | None:
     except CommandError as error:
         if not isinstance(error.__cause__ and error.__cause__.__cause__, NotFoundError):
             raise
-    send_request(where.node, "GET", purge.PURGES)  # a node that is too old for purges also says 404
+    send_request(
+        where.node, "GET", purge.PURGES
+    )  # a node that is too old for purges also says 404
     return None
 
 

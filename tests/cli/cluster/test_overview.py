@@ -32,7 +32,8 @@ def seen(
     facts = {"conflict_count": 0, "more_conflicts": False, **more}
     console = Console(width=80, no_color=True, record=True, highlight=False, markup=False)
     console.print(
-        *overview.render_overview({"nodes": overview.nodes(status, members, placed), **facts}), sep="\n"
+        *overview.render_overview({"nodes": overview.nodes(status, members, placed), **facts}),
+        sep="\n",
     )
     return "\n".join(line.rstrip() for line in console.export_text().splitlines())
 
@@ -177,6 +178,8 @@ def test_addresses_that_never_answered_do_not_count_for_a_quorum() -> None:
 def test_a_nearly_full_disk_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     status = {"node_id": 1, "peers": [], "full_disk": "the data folder's disk is 95 % full"}
     empty = {"items": [], "more": False}
-    monkeypatch.setattr(overview, "send_request", lambda *call: status if "/sync/status" in call else empty)
+    monkeypatch.setattr(
+        overview, "send_request", lambda *call: status if "/sync/status" in call else empty
+    )
     reply = overview.fetch_overview(Mock())
     assert "95 % full" in seen([], [], full_disk=reply["full_disk"])
