@@ -57,22 +57,21 @@ _FRAME_BYTES: Final = 512 * KIB
 
 NO_FILTER: Final = Filter()
 MAX_SCAN = 20_000
-"""Most entries of a listing, or rows of the feed, that are read for one page."""
+"""Maximum number of listing entries or feed rows that are read for one page."""
 
 
 class ReaderFilter(msgspec.Struct, frozen=True):
     """Decides which changes a reader gets."""
 
     wanted: Filter = NO_FILTER  # the filter that the reader asks for
-    # Whether the reader gets the system namespace. No filter hides it then, except for snapshots
-    # and forks.
+    # Whether the reader gets the system namespace. If so, filters hide only its snapshots and
+    # forks.
     shows_system: bool = False
-    # Node id of the reader, which does not get back the changes that it sent; 0 to send these as
-    # well.
+    # Node id of the reader, so that its own changes are not echoed back; 0 to include them.
     asker: int = 0
     shows_graves: bool = False  # whether a listing includes tombstones
-    access: Access = EVERYTHING  # what the reader's key allows it to read
-    given: PeerScope = ALL  # what the filters of this node allow the reader to get
+    access: Access = EVERYTHING  # the permissions of the reader's API key
+    given: PeerScope = ALL  # the paths that this node's filters allow for the reader
 
     @property
     def rules(self) -> Access:
@@ -84,9 +83,9 @@ class ReaderFilter(msgspec.Struct, frozen=True):
         return not (self.given.is_everything or is_wanted(self.given.filter, key))
 
     def prefixes(self) -> list[bytes]:
-        """Return what the keys of a listing begin with, in tree order; none begins another."""
+        """Return the key prefixes to list, in tree order; none is a prefix of another."""
         if self.shows_system or not self.given.is_everything:
-            return [b""]  # a node also has to hear of records, and of what is kept back
+            return [b""]  # a peer also needs system records and the hidden-change flag
         keys = (one[1:].replace(b"/", b"\0").rstrip(b"\0") for one in self.wanted.beginnings())
         found: list[bytes] = []
         for key in sorted(keys):
@@ -102,7 +101,7 @@ class ReaderFilter(msgspec.Struct, frozen=True):
         return may_read and is_wanted(self.wanted, key) and is_wanted(self.given.filter, key)
 
     def names_hidden_path(self, step: "Step") -> bool:
-        """Return whether a step has the record of a move from or to a path that does not pass."""
+        """Return whether a step is a move record whose source or destination is filtered out."""
         if step.key is None or not move_records.is_record(step.key) or step.entry is None:
             return False
         filters = self.wanted, self.given.filter
@@ -111,11 +110,11 @@ class ReaderFilter(msgspec.Struct, frozen=True):
 
 
 def is_wanted(wanted: Filter, key: bytes) -> bool:
-    """Return whether the filter of a link lets a path pass.
+    """Return whether a key matches the filter of a link.
 
-    Most of the system namespace always passes. Snapshots and forks never pass a filter, since each
-    names a tree of all files. A node that got the record but not the tree would wait for the tree
-    for ever, and would keep every replaced tree node meanwhile.
+    Most of the system namespace always matches. Snapshots and forks never match a filter, because
+    each refers to a tree of all files. A node that received the record without the tree would wait
+    for the tree forever, and would retain every replaced tree node in the meantime.
     """
     if wanted.is_everything:
         return True
@@ -123,17 +122,17 @@ def is_wanted(wanted: Filter, key: bytes) -> bool:
         return wanted.passes(from_key(key))
     if is_record_key(key):
         return False
-    # So does the record of a purge if the path does, or something in it.
+    # A purge record matches if its path matches, or if a path below it does.
     purged = path_in_purge(key)
     if purged is not None:
         return wanted.passes(purged) or wanted.leads_through(purged)
-    # What is kept of the past of a path passes if the path does.
+    # The version history of a path matches if the path does.
     path = path_in_fork(key)
     return path is None or (key.startswith(OF_PATHS) and wanted.passes(path))
 
 
 class FeedRange(msgspec.Struct, frozen=True):
-    """A span: all rows about one path in a range of the feed, put together."""
+    """A span: all rows about one path in a range of the feed, combined."""
 
     key: bytes
     first: int  # number of the first row
@@ -156,7 +155,7 @@ def spans(rows: Iterable[Change]) -> list[FeedRange]:
 
 
 def gone(span: FeedRange, now: int, *, exact: bool) -> set[int]:
-    """Return the kinds that a reader may have and that are gone; ``now`` is the present kind."""
+    """Return the entry kinds to report as deleted; ``now`` is the current kind."""
     had = {span.was} if exact else span.kinds
     return set(had - {0, now})
 
@@ -187,7 +186,7 @@ class Step(msgspec.Struct, frozen=True, dict=True):
 
 
 def is_usable(cursor: Cursor, head: Head, repository: Repository) -> bool:
-    """Return whether a reader can go on from ``cursor``; if not, it needs a new listing."""
+    """Return whether a reader can resume from ``cursor`` without a new listing."""
     return cursor.seq <= head.seq and repository.has_feed_since(cursor.epoch, cursor.seq)
 
 
@@ -204,11 +203,11 @@ def is_done(cursor: Cursor, head: Head) -> bool:
 def walk(
     repository: Repository, view: View, cursor: Cursor, reader_filter: ReaderFilter
 ) -> Iterator[Step]:
-    """Yield what a reader gets from ``cursor`` on, reading at most `MAX_SCAN` entries or rows.
+    """Yield the reader's entries from ``cursor``, scanning at most `MAX_SCAN` rows. Blocking.
 
-    The last step only moves the cursor, and comes even if there was no entry for the reader. The
-    caller may stop after any step. Blocking. StaleError if the feed no longer reaches back to the
-    cursor.
+    The last step only advances the cursor, and is yielded even if there was no entry for the
+    reader. The caller may stop after any step. Raises StaleError if the feed no longer reaches
+    back to the cursor.
     """
     # A position that is valid now is valid in this epoch, whatever epoch the cursor is from.
     cursor = msgspec.structs.replace(cursor, epoch=repository.epoch)
@@ -242,7 +241,7 @@ def _list(view: View, cursor: Cursor, reader_filter: ReaderFilter) -> Iterator[S
 def _within(
     read: Callable[..., Iterator[tuple[bytes, bytes]]], prefixes: Iterable[bytes], after: bytes
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the entries past a key whose keys have one of some sorted prefixes; read no others."""
+    """Yield the entries after a key that match one of the sorted prefixes; skip all others."""
     for prefix in prefixes:
         # No key has the byte FF, so none lies between this and the prefix.
         before = prefix and prefix[:-1] + bytes([prefix[-1] - 1, 0xFF])
@@ -274,16 +273,16 @@ def _follow(
 
 
 def senders(batch: Batch[Committed], asker: int) -> tuple[int, ...]:
-    """Return the nodes that sent all changes of a batch, but for the one that asks.
+    """Return the nodes that sent the changes of a batch, excluding the requesting node.
 
-    Nothing is returned if any change was made on this node, or is not known any more.
+    The result is empty if any change was made on this node, or if the batch has lost changes.
     """
     found = {change.via for committed in batch.events for change in committed.changes}
     return () if batch.lagged or 0 in found else tuple(sorted(found - {asker}))
 
 
 def is_news(batch: Batch[Committed], asker: int, given: PeerScope = ALL) -> bool:
-    """Return whether a batch has any change that a node may get and did not send itself."""
+    """Return whether a batch has a change that a node may receive and did not send itself."""
     return batch.lagged or any(
         (change.via != asker or not asker) and is_wanted(given.filter, change.key)
         for committed in batch.events
@@ -295,11 +294,11 @@ class Page(msgspec.Struct, frozen=True):
     """One page of changes."""
 
     items: list[Item]
-    cursor: Cursor  # the reader's cursor once it has taken the page
+    cursor: Cursor  # the reader's cursor after it has applied the page
     has_more: bool
     head: Head
-    # The first files, about `MOST_INLINE`, that were written on this node since the reader's
-    # cursor. They are sent inline, since the reader can seldom have them yet.
+    # The first files (about `INLINE_FILE_LIMIT`) that were written on this node since the reader's
+    # cursor. They are sent inline, because the reader is unlikely to have them.
     fresh: list[Content] = []
     kept_back: bool = False  # whether the filters of this node hid any change from the reader
 
@@ -311,12 +310,12 @@ def read_page(
     max_content: int | None = None,
     held: tuple[str, str] | None = None,
 ) -> Page:
-    """Read the next page from one view. Blocking.
+    """Read the next page from one consistent view. Blocking.
 
-    Without a usable cursor, a listing of all entries begins; but not if this node's trees are
-    those that the reader has (``held``: hex roots of live entries and of tombstones). The files of
-    a page have at most ``max_content`` bytes together, unless it is a single one. After a
-    StaleError the request can be repeated.
+    Without a usable cursor, a listing of all entries starts. The listing is skipped if the reader
+    already has this node's trees (``held``: the hex roots of live entries and of tombstones). The
+    files of a page total at most ``max_content`` bytes, unless the page has a single file. The
+    request can be retried after a StaleError.
     """
     items: list[Item] = []
     fresh: list[Content] = []
@@ -367,7 +366,7 @@ def chunks_in_scope(repository: Repository, items: Iterable[Item]) -> set[bytes]
 
 
 def contents_of(versions: Iterable[Version]) -> list[Content]:
-    """Return the files among some versions; those of deleted versions need not be stored."""
+    """Return the file contents of the live versions; deleted versions need no content."""
     return [v.content for v in versions if v.kind == Kind.FILE and not v.deleted]
 
 

@@ -1,8 +1,9 @@
-"""Sends small files *inline*, inside a page of changes, and stores those that came so.
+"""Sends small files *inline*, inside a page of changes, and stores received inline files.
 
-That saves a round trip. It is only so for files that were written on the sending node: one that it
-got from a peer, the receiver may get from that peer, too, and should get only once. A node that
-pulls asks for them only with a cursor, and over a link that compresses by zstd.
+Inlining saves a round trip. Only files that were written on the sending node are inlined. A file
+that came from another peer may reach the receiver from that peer too, and should be transferred
+only once. A pulling node requests inline files only if it has a cursor and the link uses zstd
+compression.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -20,19 +21,19 @@ from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import KIB
 
 MOST_INLINE: Final = 16
-"""About how many files one page includes; for more, a further request costs little."""
+"""Approximate number of inline files per page; beyond that, an extra request costs little."""
 _FEW: Final = 4 * MOST_INLINE
-"""Most small files of a page that are looked up in the store, unless all of them came inline."""
+"""Maximum number of small files per page to look up in the store, unless all were inline."""
 LARGEST_INLINE: Final = 4 * KIB
-"""Bytes of the largest inline file: of the same order of magnitude as its entry."""
+"""Maximum size of an inline file in bytes, of the same order of magnitude as its entry."""
 
 
 class InlineFiles(msgspec.Struct, frozen=True):
     """The inline files of one page that were stored."""
 
     chunks: int = 0
-    bytes: int = 0  # as they were sent
-    is_all: bool = False  # whether all files that the page needs are now here and proven
+    bytes: int = 0  # size as transferred
+    is_all: bool = False  # whether all files of the page are now stored and verified
 
 
 NO_INLINE: Final = InlineFiles()
@@ -53,12 +54,12 @@ def store_inline(
     chunks: Sequence[Chunk],
     held: Collection[Content] = (),
 ) -> InlineFiles:
-    """Store the inline chunks that are missing here. Blocking; readable on return.
+    """Store the inline chunks that are missing locally. Blocking; readable on return.
 
-    On any error the result is `NO_INLINE`, and the chunks are requested like all others. If a page
-    needs only a few small files, those that are stored here already are read and proven at once,
-    so that no request and no survey is left to do. The files in ``held`` are in this node's tree,
-    and so are proven.
+    On any error the result is `NO_INLINE`, and the chunks are requested in the usual way. If a
+    page needs only a few small files, those that are already stored are read and verified
+    immediately, so that no further request or lookup is needed. The files in ``held`` are in this
+    node's tree and therefore already verified.
     """
     names = {chunk.id for chunk in chunks}
     inline = [content for content in contents if content.refs[:HASH_SIZE] in names]
@@ -86,7 +87,7 @@ def store_inline(
 def _is_proven(
     repository: Repository, content: Content, came: Mapping[bytes, bytes | memoryview]
 ) -> bool:
-    """Return whether the chunk of a small file, sent or stored here, matches its content hash."""
+    """Return whether a small file's chunk, received or stored, matches its content hash."""
     plain = came.get(content.refs[:HASH_SIZE])
     if plain is not None:
         return is_content_of(content, plain)

@@ -84,7 +84,7 @@ _log = get_logger(__name__)
 class Member:
     """This node as a member of its cluster. Belongs to one event loop."""
 
-    def __init__(  # noqa: PLR0913  # a node is put together here, by name
+    def __init__(  # noqa: PLR0913  # takes all dependencies by keyword
         self,
         repository: Repository,
         mint: Mint,
@@ -104,11 +104,12 @@ class Member:
         role: Said = NOTHING_SAID,
         terms: Terms = EVENTUAL,
     ) -> None:
-        """Create all parts; `start` runs them.
+        """Create all components; `start` runs them.
 
-        ``answers_at`` is the address that this node tells its peers (`wire.headers.AT_HEADER`).
-        Without ``facts`` it says nothing about itself, without ``grave_retention_s`` it never
-        forgets a tombstone, and without ``commits`` it pushes at intervals only.
+        ``answers_at`` is the address that this node advertises to its peers
+        (`wire.headers.AT_HEADER`). Without ``facts``, the node publishes no metadata about itself.
+        Without ``grave_retention_s``, tombstones never expire. Without ``commits``, the node
+        pushes only at intervals.
         """
         self.node_id = repository.head.node
         self.roster = Roster(repository, facts)
@@ -145,7 +146,7 @@ class Member:
             return self.links.all
 
         self.guarantees = Guarantees(self._context, self.roster, links, self.roles, terms)
-        # Brings chunks that somebody reads and that are not here.
+        # Fetches chunks that a client reads and that are not stored locally.
         self.source = Source(repository, self.connections)
         self.holdings = Holdings(repository, links, wall)
         self.keeper = Keeper(self.holdings, self.source, defaults.replace_after_s)
@@ -184,13 +185,13 @@ class Member:
         await self._stack.aclose()
 
     async def remove_member(self, node_id: int, by: Intent) -> Membership:
-        """Remove a node for ever; this one does not wait for it any more before it votes."""
+        """Remove a node permanently, and stop waiting for it before this node may vote."""
         removed = await self.roster.remove(node_id, by)
         await self.guarantees.vote.reconsider()
         return removed
 
     async def refusal(self) -> str | None:
-        """Return why this node refuses changes of files by clients; None if it takes them."""
+        """Return why this node rejects client writes; None if it accepts them."""
         if not self.roles.is_fresh:
             await bridge.run(self.roles.all)
         await self.shut_out.renew()
@@ -209,7 +210,7 @@ class Member:
         )
 
     def names(self) -> Mapping[int, str]:
-        """Return the names of all nodes that were ever heard of, by node id. Blocking."""
+        """Return the names of all nodes that were ever known, by node id. Blocking."""
         return self.roster.facts.names()
 
     def peers(self) -> list[PeerState]:
@@ -217,7 +218,7 @@ class Member:
         return [link.peer_state() for link in self.links.all.values()]
 
     def set_sync_interval(self, seconds: float) -> None:
-        """Change the time between two pulls from a peer that reports no news."""
+        """Change the interval between pulls from a peer that reports no changes."""
         self._context.sync_interval_s = seconds
         for link in self.links.all.values():
             link.wake()
@@ -225,11 +226,11 @@ class Member:
     async def add_peer(
         self, address: str, terms: PeerTerms = NO_TERMS, node_id: int | None = None
     ) -> PeerState:
-        """Link to the node at an address. If that node has a link already, change its address.
+        """Add a link to the node at an address, or update the address of its existing link.
 
-        Of an existing link, only the given ``terms`` change. Without ``node_id``, the node is
-        asked for it. This node itself is refused (ConflictError), and so is one that was removed
-        from the cluster (RemovedError).
+        For an existing link, only the given ``terms`` change. Without ``node_id``, the id is
+        requested from the node. Raises ConflictError if the address is this node's own, and
+        RemovedError if the node was removed from the cluster.
         """
         address, changes = parse_address(address), parse_terms(terms, self._context.wall.now_ms())
         self._refuse_own(address)
@@ -243,7 +244,7 @@ class Member:
         return await self.links.add(address, {**changes, "meshed": False}, node_id)
 
     async def add_peers(self, addresses: Sequence[str]) -> None:
-        """Link to nodes that settings name; those that do not answer delay no other."""
+        """Add the peers from the configuration concurrently, so that none delays another."""
 
         async def add(address: str) -> None:
             try:
@@ -254,11 +255,11 @@ class Member:
         await asyncio.gather(*map(add, addresses))
 
     async def change_peer(self, node_id: int, terms: PeerTerms) -> PeerState:
-        """Change settings of a link, all or none; durable on return.
+        """Change the settings of a link atomically; durable on return.
 
-        Settings that need no new connection take effect with the next cycle at the latest. Wider
-        filters bring the files that were skipped; narrower ones delete nothing. ConflictError if
-        another node answers at the new address.
+        Settings that need no new connection take effect by the next cycle. Wider filters fetch the
+        files that were skipped, and narrower filters delete nothing. Raises ConflictError if a
+        different node responds at the new address.
         """
         changes = parse_terms(terms, self._context.wall.now_ms())
         answering = None
@@ -268,13 +269,13 @@ class Member:
         return await self.links.change(node_id, {**changes, "meshed": False}, answering)
 
     async def identify(self, address: str) -> int | None:
-        """Return the id of the node of this cluster that answers at an address; None without."""
+        """Return the id of the cluster node at an address; None if no node responds."""
         return await introduce(self._context, address)
 
     async def agree(self, node_id: int, terms: PeerTerms) -> PeerState:
-        """Change settings of a link, and its direction at the other end, too.
+        """Change the settings of a link, and update its direction on the peer as well.
 
-        If the peer does not answer, nothing is changed.
+        If the peer does not respond, nothing is changed.
         """
         parse_terms(terms, self._context.wall.now_ms())
         if isinstance(terms.direction, str):
@@ -292,18 +293,19 @@ class Member:
         return await self.add_peer(address, terms, node_id)
 
     async def welcome(self, address: str, terms: PeerTerms, node_id: int | None) -> PeerState:
-        """Do what `admit` does, for a node that joins through this one."""
+        """Call `admit` for a node that is joining through this node."""
         members = await self.roster.present()
         peer = await self.admit(address, terms, node_id)
         if peer.node_id not in members:
-            # It is not asked what was deleted: it does not answer before it has got the keys.
+            # Skip the check for missed deletions: the new node cannot respond until it has the
+            # keys.
             await self.absence.meet()
         return peer
 
     async def remove_peer(self, node_id: int) -> Removal:
-        """Remove the link to a peer, then ask the peer to do the same, for at most `LEAVE_S`.
+        """Remove the link to a peer, then ask the peer to do the same, within `LEAVE_S`.
 
-        No mesh makes the link again, before somebody does.
+        The mesh does not recreate the link until a user adds it again.
         """
         peer_id = self.links.found(node_id).record.peer_id
         await bridge.run(self.roster.parted.add, peer_id, Remover.HERE)
@@ -327,23 +329,23 @@ class Member:
         node_id: int | None = None,
         is_push: bool = False,
     ) -> TriggerReport:
-        """Run a cycle over every active link now and wait for its end, at most 60 s each.
+        """Run a cycle on every active link now, and wait up to 60 s for each.
 
         With ``node_id``, only the link to that peer is used. ``force_activate`` first activates
-        links that are not active, even if their clocks are off.
+        inactive links, even if their clocks disagree.
         """
         links = self.links.meant(node_id)
         return await run_cycles(links, force_activate=force_activate, is_push=is_push)
 
     def stop_cycles(self, node_id: int | None = None) -> list[CycleStopped]:
-        """Stop the running cycles with a peer, or with all; what they have taken stays."""
+        """Cancel the running cycles with one peer or all peers; applied changes are kept."""
         peers = [link.record.peer_id for link in self.links.meant(node_id)]
         return [
             CycleStopped(peer, way) for peer in peers for way in self._context.stats.stop(peer)
         ]
 
     def push_policy(self, node_id: int) -> PushPolicy:
-        """Return whether this node takes pushed changes from a peer, and with which filters."""
+        """Return whether this node accepts pushes from a peer, and with which filters."""
         link = self.links.known(node_id)
         if link is None:
             paths, excludes = self.rights.of(node_id)
@@ -353,11 +355,11 @@ class Member:
         return PushPolicy(takes and link.is_active, takes, record.sync_paths, record.exceptions)
 
     def wake(self, node_id: int, *, repair: bool = False, address: str | None = None) -> None:
-        """Pull from a peer that reported news, without waiting for the next interval.
+        """Pull from a peer that reported changes, without waiting for the next interval.
 
-        Links whose node id is not known yet are woken too, since they may lead to that peer. With
-        ``repair`` the trees are compared as well, since the peer's feed may not contain all of the
-        news. ``address`` is where the peer says it answers.
+        Links whose node id is not known yet are woken too, because they may lead to that peer.
+        With ``repair``, the trees are also compared, because the peer's feed may not contain all
+        changes. ``address`` is the peer's advertised address.
         """
         if address is not None:
             self.links.discovery.hear(node_id, address)
@@ -373,22 +375,22 @@ class Member:
         return await repair_all(self.links.meant(node_id))
 
     def silenced(self) -> list[Remote]:
-        """Return a new `Remote` for each active peer that may not write everywhere."""
+        """Return a new `Remote` for each active peer with restricted write access."""
         links = active_nodes(self.links.all.values())
         limited = [link for link in links if self.rights.of(link.record.peer_id) != EVERYTHING]
         return [self._context.dial(link.record.address) for link in limited]
 
     def ways(self) -> list[Remote]:
-        """Return a new `Remote` for each active peer with versions; the caller closes them."""
+        """Return a new `Remote` for each active aeorsync peer; the caller closes them."""
         return [
             self._context.dial(link.record.address)
             for link in active_nodes(self.links.all.values())
         ]
 
     def connections(self, *, is_whole: bool = False) -> list[Remote]:
-        """Return the connections of the links to the same peers, nearest first.
+        """Return the existing connections to active aeorsync peers, nearest first.
 
-        With ``is_whole``, only those of links without a filter.
+        With ``is_whole``, links that have a filter are excluded.
         """
         return [
             link.remote
@@ -404,5 +406,5 @@ class Member:
 
 
 def _distance(link: Link) -> tuple[bool, float]:
-    """Return how near a peer is; one that may be gone comes after all others."""
+    """Return a sort key by round-trip time, with peers that may be offline last."""
     return link.presence.state is not Presence.ACTIVE, link.status.clock.round_trip_ms

@@ -1,4 +1,4 @@
-"""Runs cycles and repairs over several links at once, when a person asks and waits for them."""
+"""Runs sync cycles and repairs on several links concurrently, at a user's request."""
 
 import asyncio
 from collections.abc import Sequence
@@ -12,21 +12,22 @@ from aeorsync.errors import AeorError
 from aeorsync.wire.tree_nodes import PeerAside, RepairResult
 
 TRIGGER_S: Final = 60.0
-"""Longest time a request waits for one peer's cycle."""
+"""Timeout for one peer's cycle."""
 REPAIR_S: Final = 300.0
-"""Longest time a request waits for one peer's repair."""
+"""Timeout for one peer's repair."""
 
 
 class PeerResult(msgspec.Struct, frozen=True, kw_only=True):
-    """How a cycle went that somebody asked for.
+    """The result of a manually triggered sync cycle with one peer.
 
     Attributes:
-        node_id: The peer.
-        ok: Whether everything it has is here now; of a push, everything we have there.
-        changes_applied: Whether anything changed here; of a push, there.
-        operations_applied: How many entries changed.
-        conflicts_detected: How many of them are in conflict.
-        error: Why it is not ok.
+        node_id: The peer's node id.
+        ok: Whether all of the peer's changes were pulled or, for a push, all local changes were
+            delivered.
+        changes_applied: Whether anything changed on this node or, for a push, on the peer.
+        operations_applied: The number of entries that changed.
+        conflicts_detected: The number of changed entries that are in conflict.
+        error: The reason for the failure.
     """
 
     node_id: int
@@ -38,7 +39,7 @@ class PeerResult(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PeerSkipped(msgspec.Struct, frozen=True):
-    """A peer that was not asked, and why."""
+    """A peer that was skipped, with the reason."""
 
     node_id: int
     state: str
@@ -46,16 +47,15 @@ class PeerSkipped(msgspec.Struct, frozen=True):
 
 
 class TriggerReport(msgspec.Struct, frozen=True, kw_only=True):
-    """How the cycles went that somebody asked for.
+    """The results of manually triggered sync cycles.
 
     Attributes:
-        peers_synced: How many are ok.
-        peers_failed: How many are not.
-        peers_skipped: How many were not asked.
-        results: Of those asked.
-        skipped: Those not asked.
-        forced_active: Node ids of those that were not active and are now, because of
-            ``force_activate``.
+        peers_synced: The number of peers that synced successfully.
+        peers_failed: The number of peers that failed to sync.
+        peers_skipped: The number of peers that were skipped.
+        results: The result for each peer that was contacted.
+        skipped: The peers that were skipped.
+        forced_active: The node ids of the inactive peers that ``force_activate`` activated.
     """
 
     peers_synced: int
@@ -119,7 +119,7 @@ async def _cycle(link: Link, *, is_push: bool) -> PeerResult:
     except AeorError as error:
         return PeerResult(node_id=node_id, ok=False, error=error.message)
     return PeerResult(
-        node_id=link.record.peer_id,  # a link may have learned it meanwhile
+        node_id=link.record.peer_id,  # the id may have become known during the cycle
         ok=not report.is_partial,
         changes_applied=report.changed > 0,
         operations_applied=report.changed,

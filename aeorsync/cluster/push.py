@@ -84,25 +84,25 @@ from aeorsync.wire.peers import Taken
 from aeorsync.wire.push import OfferedChunksReply, OfferHeader, OfferProblem, OfferReply
 
 MAX_CONTENT: Final = GIB
-"""Most bytes of the files of one page, so that the peer acknowledges at least every so many."""
+"""Maximum total file size per page, so that the peer acknowledges progress regularly."""
 SEND_BYTES: Final = 4 * MIB
 _READ_IDS: Final = 16
 _MAX_RESTARTS: Final = 2
 _MAX_RECEIPT: Final = 16_384
 
 TAKE_BYTES: Final = 2 * MIB
-"""Least bytes of chunks that are handed to the store at a time, except for the last ones."""
+"""Minimum number of chunk bytes per write to the store, except for the last write."""
 _TOLD_PROBLEMS: Final = 20
 _MAX_PATH: Final = 1000
 _MAX_TEXT: Final = 500
 
 
 class Pushed(Report, frozen=True):
-    """What a push cycle did, and whether the peer needs pushes."""
+    """The result of a push cycle, including whether the peer needs pushes."""
 
     is_linked: bool = False  # whether the peer pulls from this node by itself
     takes: bool = True  # whether the peer accepts any changes from this node
-    # How far the peer has taken this node's changes; None if it does not say so.
+    # The peer's acknowledgement of this node's changes; None if it sends none.
     taken: Taken | None = None
 
 
@@ -111,9 +111,9 @@ async def run_push(
 ) -> Pushed:
     """Send every change that the peer lacks.
 
-    ``ahead`` is a cursor that an earlier, partial cycle reached: this one goes on from there, and
-    records nothing, since what the peer did not take must be offered again. If a person asked for
-    it, it pushes even if the peer pulls by itself.
+    ``ahead`` is the cursor that an earlier, partial cycle reached. This cycle then resumes from it
+    and records no position, because the entries that the peer rejected must be offered again. A
+    push that a user requested runs even if the peer pulls by itself.
     """
     mark = await bridge.run(LinkBook(context.repository).pushed, context.link)
     if mark is not None and not mark.fits(context.link, context.database):
@@ -122,7 +122,7 @@ async def run_push(
     reply: OfferReply | None = None
     has_more = True
     while has_more:
-        # The knowledge is read before the page, so the trees contain all that it covers.
+        # Read the knowledge vector before the page, so that the trees contain all that it covers.
         known = await bridge.run(context.repository.known)
         page = await bridge.run(
             read_page, context.repository, push.cursor, push.reader_filter, MAX_CONTENT
@@ -147,7 +147,7 @@ async def run_push(
 
 
 class _Push:
-    """One running push cycle. Belongs to one task and those it starts."""
+    """A running push cycle. Used only by one task and its child tasks."""
 
     def __init__(
         self,
@@ -175,7 +175,7 @@ class _Push:
         self._chunks = self._bytes = 0  # sent for the page that is being offered
 
     async def offer(self, page: Page, known: Knowledge) -> OfferReply:
-        """Offer a page and send its chunks; return the last answer."""
+        """Offer a page and send its chunks; return the last response."""
         context = self._context
         remote, link = context.remote, context.link
         header = OfferHeader(
@@ -215,30 +215,30 @@ class _Push:
             sent.update(name for name in wanted if name not in lost)
 
     def _knowledge(self, page: Page, known: Knowledge) -> Vector | None:
-        """Return the knowledge that the peer has once it took this page; None if it lacks some."""
+        """Return the knowledge vector that the peer has after this page; None if incomplete."""
         context = self._context
         is_whole = self._records and not (self.report.is_partial or page.has_more)
         is_asked = context.asks_knowledge and not context.link.leaves_out
-        # A peer with filters has not taken everything. If it drops them, `must_restart` offers
-        # everything again.
+        # A peer with filters has not received everything. If it removes them, `must_restart`
+        # offers everything again.
         was_narrow = any(self._taken or ())
         return to_vector(known) if is_whole and is_asked and not was_narrow else None
 
     def acknowledged(self, reply: OfferReply) -> Taken | None:
-        """Return how far the peer is after the last page; None if it does not say so."""
+        """Return the peer's acknowledgement after the last page; None if it sends none."""
         if reply.standing is None or not self._records or self.is_vain(reply):
             return None
         cursor = None if self.report.is_partial else self.report.reached
         return Taken(cursor, reply.sync_paths, reply.excludes, reply.standing)
 
     def is_vain(self, reply: OfferReply) -> bool:
-        """Return whether the peer accepts nothing, or pulls by itself and no person asked."""
+        """Return whether the peer accepts nothing, or pulls itself and no user asked to push."""
         return not reply.takes or (reply.linked and not self._is_asked_for)
 
     def must_restart(self, reply: OfferReply) -> bool:
-        """Return whether everything has to be offered again; if so, go back to the beginning.
+        """Return whether everything must be offered again; if so, reset the cursor.
 
-        That is so when the peer lost data or changed its filters.
+        A restart is needed when the peer has lost data or changed its filters.
         """
         has_changed = self._receipt is not None and _taken(reply) != self._taken
         if reply.known and not has_changed:
@@ -252,7 +252,7 @@ class _Push:
         return True
 
     async def note(self, page: Page, reply: OfferReply) -> None:
-        """Add an acknowledged page to the report, and record how far the peer is."""
+        """Add an acknowledged page to the report, and record the peer's position."""
         if reply.receipt is None or len(reply.receipt) > _MAX_RECEIPT:
             raise BadRequestError(f"{self._context.link.address} gave no receipt")
         report, told = self.report, len(page.items)
@@ -307,9 +307,9 @@ class _Batch:
 
     frames: list[Buffer]  # in parts, to be joined once
     missing: list[bytes]
-    read: int = 0  # how many of the requested ids were dealt with
-    bytes: int = 0  # as they are sent
-    size: int = 0  # plain
+    read: int = 0  # number of requested ids that were processed
+    bytes: int = 0  # size as transferred
+    size: int = 0  # uncompressed size
 
 
 def _read_batch(repository: Repository, names: Sequence[bytes]) -> _Batch:
@@ -329,13 +329,13 @@ def _read_batch(repository: Repository, names: Sequence[bytes]) -> _Batch:
 
 
 def _files(page: Page) -> dict[Content, bytes]:
-    """Return the files of a page, each with a key at which it lies. Blocking."""
+    """Return the files of a page, each with one of its tree keys. Blocking."""
     entries = ((key, decode_entry(data)) for key, data in page.items)
     return {file: key for key, entry in entries for file in contents_of(entry.versions)}
 
 
 def _damaged(repository: Repository, reply: OfferedChunksReply) -> list[bytes]:
-    """Return the chunks that a peer refused; they are read here to find those that are damaged."""
+    """Return the chunks that a peer rejected, and read each to detect local corruption."""
     names = _names(reply.refused)
     for name in names:
         with suppress(CorruptError):
@@ -355,7 +355,7 @@ def _taken(reply: OfferReply) -> Filters:
 
 
 def _record(context: PeerContext, reply: OfferReply, cursor: Cursor) -> None:
-    """Store how far the peer is. Blocking; durable on return."""
+    """Store the peer's position. Blocking; durable on return."""
     mark = PushRecord(
         node_id=context.link.peer_id,
         database=context.database,
@@ -369,7 +369,7 @@ def _record(context: PeerContext, reply: OfferReply, cursor: Cursor) -> None:
 
 
 class PushPolicy(msgspec.Struct, frozen=True):
-    """What this node accepts from a peer that pushes."""
+    """The rules for accepting pushed changes from a peer."""
 
     # Whether this node has an active link to the peer, and so pulls by itself.
     is_linked: bool = False
@@ -388,7 +388,7 @@ class Offer:
 
 
 class PushReceiver:
-    """Takes offers and their chunks from all peers. Belongs to one event loop."""
+    """Receives offers and their chunks from all peers. Belongs to one event loop."""
 
     def __init__(self) -> None:
         self._expected: dict[int, frozenset[bytes]] = {}
@@ -466,7 +466,7 @@ class PushReceiver:
         self._expected.pop(sender, None)
         self._expected[sender] = frozenset(names)
         if len(self._expected) > limits.MAX_OFFERERS:
-            # The peer whose request is oldest offers its page again, and gets a new request.
+            # Evict the oldest request. That peer offers its page again and gets a new one.
             del self._expected[next(iter(self._expected))]
 
 
@@ -532,8 +532,8 @@ class _Intake:
         ready, self._waiting, size, self.size = self._waiting, [], self.size, 0
         if not ready:
             return
-        # There was room when they were requested. A few bytes may use the space that files leave
-        # free, since they can belong to a record of the cluster.
+        # Free space was checked when the chunks were requested. A small batch may use the reserved
+        # space, because it can belong to a cluster record.
         received = await bridge.run(
             partial(receive, are_plain=False, is_ours=size <= RECORD), self.repository, ready, {}
         )
@@ -544,7 +544,7 @@ class _Intake:
 async def _complete(
     repository: Repository, plan: Plan, missing: Collection[bytes]
 ) -> tuple[Complete, list[bytes]]:
-    """Return the part of a plan that can be applied; or nothing, and chunks that are missing."""
+    """Return the applicable part of a plan, or an empty plan and the missing chunks."""
     lost = {name: f"the sender does not hold chunk {name.hex()}" for name in missing}
     spoiled: Spoiled = {}
     whole: list[Content] = []

@@ -49,7 +49,7 @@ from aeorsync.wire.sync import Item, pack
 BATCH: Final = 128
 """Tree nodes per request."""
 PASSES: Final = 5
-"""Most descents of one repair, if the peer keeps dropping tree nodes."""
+"""Maximum number of descents per repair, if the peer keeps dropping tree nodes."""
 _PAGE: Final = 4_000
 _MAX_LOST: Final = 1_000
 _MAX_PAUSE_S: Final = 1.0
@@ -62,24 +62,24 @@ Roots = tuple[bytes, bytes]
 """Hashes of a tree of live entries and of its tree of tombstones."""
 
 _FEW: Final = 1_000
-"""Entries that are always cheap to list."""
+"""Number of entries below which a full listing is always cheap."""
 
 
 @dataclass(slots=True)
 class RepairReport:
-    """What a repair did."""
+    """The result of a repair."""
 
     round_trips: int = 0  # requests for tree nodes
     nodes: int = 0
-    bytes: int = 0  # of those requests and their answers
+    bytes: int = 0  # size of those requests and their responses
     compared: int = 0  # entries of either node that were compared
     regained: int = 0  # missing nodes of this node's own tree that were fetched
     pulled: Report = NOTHING_PULLED
     is_equal: bool = False
     is_ahead: bool = False  # whether the peer seems to lack entries of this node
     asked_peer: bool = False  # whether the peer was asked to run a repair itself
-    # Roots of the peer's trees, live entries and tombstones, of which this node has everything
-    # that passes its filter; None if something was refused.
+    # Roots of the peer's trees (live entries, tombstones) if this node now has all of their
+    # entries that match its filter; None if an entry was rejected.
     taken: Roots | None = None
 
 
@@ -90,12 +90,13 @@ async def run_repair(
     asks_peer: bool = True,
     most: int | None = None,
 ) -> RepairReport:
-    """Compare the trees of both nodes, and take over every entry of the peer that differs.
+    """Compare the trees of both nodes, and merge every entry of the peer that differs.
 
-    A gentle repair pauses between two steps for as long as a step took. With ``asks_peer``, a peer
-    that lacks entries of this node is asked to run a repair itself. After ``most`` differences it
-    gives up. NotFoundError if the peer gives this node no tree nodes; BadRequestError if it sends
-    bytes that are no part of its tree, and none are stored.
+    A gentle repair pauses after each step for as long as the step took. With ``asks_peer``, a peer
+    that lacks entries of this node is asked to run its own repair. The repair stops after
+    ``max_differences`` differences. Raises NotFoundError if the peer does not serve tree nodes to
+    this node. Raises BadRequestError, and stores nothing invalid, if the peer sends data that is
+    not part of its tree.
     """
     work = _Repair(context, is_gentle=is_gentle, most=most)
     report = await work.run()
@@ -175,7 +176,7 @@ class _Repair:
 
     def _wanted(self) -> list[bytes]:
         names = self.lives.wanted(BATCH)
-        # No honest peer has the same tree node in both trees. If one does, request it once.
+        # A correct peer never has the same tree node in both trees. If it does, request it once.
         return list(dict.fromkeys([*names, *self.graves.wanted(BATCH - len(names))]))
 
     async def _ask(self, names: list[bytes]) -> NodesAnswer:
@@ -200,7 +201,7 @@ class _Repair:
                 self._sift(descent.begin(tree))
 
     def _compare(self, answer: NodesAnswer) -> list[Item]:
-        """Take the tree nodes of an answer; return the peer's entries that differ from ours."""
+        """Process the tree nodes of a response; return the peer's entries that differ."""
         found: list[Item] = []
         with self.context.repository.view() as view:
             for descent, tree in self._pairs(view):
@@ -216,7 +217,7 @@ class _Repair:
         return found
 
     def _sift(self, differences: Iterator[Difference]) -> list[Item]:
-        """Return those of some differences that have an entry of the peer and pass the filters."""
+        """Return the peer's entries among the differences that match the filters."""
         wanted = self.context.link.filter
         found: list[Item] = []
         for key, ours, theirs in differences:
@@ -227,7 +228,7 @@ class _Repair:
                     found.append((key, theirs))
         return found
 
-    # Healing
+    # Applying the differences
 
     async def _heal(self, items: list[Item]) -> None:
         repository = self.context.repository
@@ -255,12 +256,12 @@ def _read_named(read: Reader, name: bytes) -> Node:
 
 
 async def run_first_cycle(context: PeerContext) -> Report:
-    """Take over every change that the peer has and this node lacks, as `run_cycle` does.
+    """Run the first pull cycle with a peer, for which there is no cursor yet.
 
-    That is the first cycle with a peer, without a cursor. Where this node has nearly the same
-    files, comparing the trees costs far less than a list of all entries, which the peer then
-    leaves out. That is so in a mesh, between copies of a data folder, and after a cursor has
-    become void. With few files or many differences, the list is cheaper.
+    The result is that of `run_cycle`. If this node has nearly the same files, comparing the trees
+    costs far less than a listing of all entries, which the peer then skips. This happens in a
+    mesh, between copies of a data folder, and after a cursor has become invalid. With few files or
+    many differences, the listing is cheaper.
     """
     count = await bridge.run(_count, context.repository)
     if count < _FEW and not context.link.meshed:
@@ -271,7 +272,7 @@ async def run_first_cycle(context: PeerContext) -> Report:
         )
     except NotFoundError:  # the peer has a filter for this node, and so shows no tree
         return await run_cycle(context)
-    # What was refused is in the list, too, and may be had by then.
+    # Rejected entries also appear in the listing, and may be available by then.
     before = msgspec.structs.replace(repair.pulled, problems=(), problem_count=0, awaited=0)
     return await run_cycle(msgspec.structs.replace(context, held=repair.taken), before=before)
 

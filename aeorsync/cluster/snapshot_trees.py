@@ -1,13 +1,13 @@
-"""Fetches the trees of snapshots that were made on other nodes.
+"""Fetches the trees of snapshots that were created on other nodes.
 
-The record of a snapshot (`storage.snapshots.snapshots`) replicates like any file, but the tree it
-names may not be here. This node requests the missing tree nodes by id, checks each against its
-position (`core.tree.diff`), and then fetches the bytes of the files. All of it is stored as
-it arrives, so an interrupted fetch goes on where it stopped. Until a tree is complete, reading it
-answers 503.
+A snapshot record (`storage.snapshots.snapshots`) replicates like any file, but the tree that it
+refers to may be missing locally. This node requests the missing tree nodes by id, validates each
+against its position (`core.tree.diff`), and then fetches the file contents. Everything is stored
+as it arrives, so an interrupted fetch resumes where it stopped. Reading an incomplete tree returns
+503.
 
-Links with filters are not asked, because a tree holds everything. There is no hurry: between two
-steps the task rests for as long as a step took.
+Links with filters are not used, because a tree contains all files. The task has low priority:
+after each step it sleeps for as long as the step took.
 """
 
 import asyncio
@@ -61,9 +61,9 @@ class SnapshotTrees:
             await (asyncio.sleep(PAUSE_S) if is_whole else self._rest())
 
     async def _rest(self) -> None:
-        """Wait before the next attempt; if there was no active peer, only until there is one.
+        """Wait before the next attempt, or until a peer becomes active if there was none.
 
-        So a node that has just started, and has no connections yet, does not lose a minute.
+        This saves a minute on a node that has just started and has no connections yet.
         """
         loop = asyncio.get_running_loop()
         end = loop.time() + RETRY_S
@@ -73,9 +73,9 @@ class SnapshotTrees:
                 return
 
     async def bring(self, contents: Sequence[Content]) -> None:
-        """Fetch files that are in no current tree: those of deleted and of given-up versions.
+        """Fetch the contents of deleted and discarded versions, which are in no current tree.
 
-        UnavailableError if no reachable peer has all of them.
+        Raises UnavailableError if no reachable peer has all of them.
         """
         if (await bridge.run(self._repository.touch, contents))[0]:
             await self._fetch_files(list(contents))

@@ -44,31 +44,31 @@ from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import MIB
 
 SILENT_S: Final = 1.0
-"""After so long without a chunk, another node is asked, too."""
+"""Seconds without a chunk after which another node is queried in parallel."""
 GIVE_UP_S: Final = 10.0
-"""After so long without a chunk, with all nodes asked, nobody is waited for any more."""
+"""Seconds without a chunk after which the fetch fails, once all nodes were queried."""
 PAUSE_S: Final = 15.0
-"""Pause between two attempts to fetch what was found damaged."""
+"""Pause between attempts to fetch damaged chunks."""
 MAX_PAUSE_S: Final = 3600.0
-"""Longest such pause; it doubles while no node has any of the chunks."""
+"""Maximum of that pause, which doubles while no node has any of the chunks."""
 BATCH: Final = 200
 """Damaged chunks that are fetched at a time."""
 _WINDOW: Final = 256
-"""Chunks that are on their way, or wait to be read; half as many are asked for together."""
+"""Maximum chunks in flight or waiting to be read; half as many are requested at a time."""
 _TOGETHER: Final = 64
-"""Chunks that a reader waits for at a time, once they are on their way."""
+"""Number of in-flight chunks that a reader waits for at a time."""
 _ROOM: Final = 32 * MIB
-"""Room for borrowed chunks, below which none are borrowed before they are needed."""
+"""Free space for borrowed chunks below which prefetching stops."""
 _Waiting = dict[bytes, asyncio.Future[bool]]
-"""Chunks that are on their way; each future tells whether its chunk came."""
+"""Chunks in flight; each future's result is whether its chunk arrived."""
 _log = get_logger(__name__)
 
 
 class Source:
-    """Brings chunks and files. Belongs to one event loop."""
+    """Fetches chunks and files from peers. Belongs to one event loop."""
 
     def __init__(self, repository: Repository, peers: Callable[[], Sequence[Remote]]) -> None:
-        """``peers`` returns the links' connections to those that may be asked, nearest first."""
+        """``peers`` returns the connections to the peers to query, nearest first."""
         self.peers = peers
         self._repository = repository
         self._coming: _Waiting = {}
@@ -76,7 +76,7 @@ class Source:
         self._last: Remote | None = None
 
     async def run(self) -> None:
-        """Fetch at intervals what was found damaged or lost here; runs until cancelled."""
+        """Periodically fetch damaged or lost chunks again; runs until cancelled."""
         pause = PAUSE_S
         try:
             while True:
@@ -92,7 +92,7 @@ class Source:
                 await self.close()
 
     async def _restore(self, lost: Collection[bytes]) -> set[bytes]:
-        """Fetch chunks that nobody waits for, however long that takes; return those nobody has."""
+        """Fetch chunks in the background, with no timeout; return those that no peer has."""
         await bridge.run(self._repository.store.retry, lost)
         left = await bridge.run(self._repository.missing, lost)
 
@@ -105,20 +105,20 @@ class Source:
         return left
 
     async def close(self) -> None:
-        """Bring nothing more."""
+        """Cancel all running fetches."""
         for task in list(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
-    # Files that have to be here
+    # Files to store locally
 
     async def files(
         self, contents: Collection[Content], *, is_own: bool = False
     ) -> tuple[list[Content], str | None]:
-        """Fetch files to keep them; ask one node after the other for what is still missing.
+        """Fetch and store files, querying each node in turn for those that are still missing.
 
-        With ``is_own``, the nodes give only what they have themselves. Returns the files that
-        nobody gave, and the last thing that went wrong, but for missing chunks.
+        With ``is_own``, the nodes send only content that they store themselves. Returns the files
+        that no node provided, and the last error other than a missing chunk.
         """
         left, problem = list(contents), None
         for remote in self.peers():
@@ -135,12 +135,12 @@ class Source:
             problem = next(reasons, problem)
         return left, problem
 
-    # Chunks that somebody waits for
+    # Chunks that a reader is waiting for
 
     async def bring(self, names: Collection[bytes], ahead: Sequence[bytes] = ()) -> bool:
-        """Bring chunks that are not here; return whether all of them can be read now.
+        """Fetch chunks that are missing locally; return whether all of them are now readable.
 
-        Those in ``ahead`` will be needed next, and may be here already.
+        The chunks in ``ahead`` will be needed next, and may already be present.
         """
         has_room = self._repository.borrowed.room > _ROOM
         fresh = await self._fresh([*names, *ahead[:_WINDOW]] if has_room else names)
@@ -149,7 +149,7 @@ class Source:
             self._begin(fresh)
             if len(ahead) > _WINDOW:
                 self._start(self._follow(ahead))
-        # Who reads faster than the chunks come waits for several, which costs less.
+        # A reader that is faster than the transfer waits for several chunks, which costs less.
         awaited = [*names, *ahead[:_TOGETHER]] if is_begun else names
         coming = [self._coming[name] for name in awaited if name in self._coming]
         for future in coming:
@@ -158,7 +158,7 @@ class Source:
         return all(future.result() for future in coming)
 
     async def _follow(self, names: Sequence[bytes]) -> None:
-        """Bring what somebody will read next, as long as that goes on and there is room."""
+        """Prefetch chunks for as long as the reader continues and there is free space."""
         borrowed = self._repository.borrowed
         for at in range(_WINDOW, len(names), _WINDOW // 2):
             middle = names[at - _WINDOW // 2]
@@ -174,9 +174,9 @@ class Source:
             self._begin(await self._fresh(names[at : at + _WINDOW // 2]))
 
     async def _fresh(self, names: Iterable[bytes]) -> dict[bytes, bool]:
-        """Return those chunks that are not here, and for which nobody has been asked.
+        """Return the chunks that are missing locally and have not been requested yet.
 
-        Each comes with whether it stays once it is here.
+        Each id maps to whether the chunk is to be stored after it arrives.
         """
         unasked = [name for name in dict.fromkeys(names) if name not in self._coming]
         lacking = await bridge.run(self._lacking, unasked)
@@ -203,9 +203,9 @@ class Source:
         task.add_done_callback(self._tasks.discard)
 
     async def _bring(self, waiting: _Waiting, kept: Collection[bytes]) -> None:
-        """Ask one node after the other for chunks, and a further one beside a silent one.
+        """Request chunks from each node in turn, adding the next node when one stalls.
 
-        Chunks that are here leave ``waiting``; those in ``kept`` are stored.
+        Chunks that arrive are removed from ``waiting``. Those in ``kept`` are stored.
         """
         now = asyncio.get_running_loop().time
         asked = set[asyncio.Task[None]]()
@@ -231,14 +231,14 @@ class Source:
         finally:
             for task in asked:
                 task.cancel()
-            self._arrived([*waiting], waiting, came=False)  # they may be asked for again
+            self._arrived([*waiting], waiting, came=False)  # they may be requested again
 
     async def _ask(self, remote: Remote, waiting: _Waiting, kept: Collection[bytes]) -> None:
-        """Ask one node for all chunks that are still waited for."""
+        """Request all outstanding chunks from one node."""
         borrowed = self._repository.borrowed
 
         async def take(whole: list[StoredChunk]) -> None:
-            # Whoever reads them checks them, and sends them on from the cache of his processor.
+            # The reader verifies them, and then sends them while they are in the CPU cache.
             lent = [chunk for chunk in whole if chunk.id not in kept]
             borrowed.borrow(lent)
             came = [chunk.id for chunk in lent]
@@ -248,12 +248,12 @@ class Source:
                 self._last = remote
             self._arrived(came, waiting)
 
-        # The node has to check what is stored here, and what came damaged before.
+        # The peer must verify chunks that will be stored here, or that arrived damaged before.
         is_checked = not waiting.keys().isdisjoint(kept) or borrowed.were_damaged(waiting)
         await _request(remote, [*waiting], take, "held" if is_checked else "own")
 
     def _store(self, chunks: Sequence[StoredChunk]) -> list[bytes]:
-        """Store chunks, and return the ids of the sound ones. Blocking."""
+        """Store chunks, and return the ids of the valid ones. Blocking."""
         sound = []
         for chunk in chunks:
             with suppress(CorruptError):
@@ -276,7 +276,7 @@ async def _request(
     take: Callable[[list[StoredChunk]], Awaitable[None]],
     manner: Literal["held", "own"],
 ) -> None:
-    """Ask a node for whole chunks; if that fails, ``take`` gets fewer."""
+    """Request complete chunks from a node; after a failure, ``take`` receives fewer."""
 
     async def take_whole(chunks: list[Chunk | Delta]) -> None:
         await take([StoredChunk(*chunk) for chunk in chunks if isinstance(chunk, Chunk)])

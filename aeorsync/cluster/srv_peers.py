@@ -1,8 +1,8 @@
-"""Links this node to the nodes that SRV records name.
+"""Discovers peers through DNS SRV records and adds links to them.
 
-A record that comes up is used at the next look. One that goes removes nothing: its node may still
-be a member, and only a person removes members. If a look fails, all stays as it was, and the
-status says why. Nothing that is found is written into a file of settings.
+A new record is used at the next lookup. A record that disappears removes nothing: its node may
+still be a member, and only a user removes members. If a lookup fails, nothing changes and the
+status shows the error. Discovered peers are never written to a configuration file.
 """
 
 import asyncio
@@ -18,19 +18,20 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 
 FIRST_S: Final = 5.0
-"""Pause after a failed look, until one succeeds for the first time."""
+"""Pause after a failed lookup, until the first lookup succeeds."""
 _log = get_logger(__name__)
 
 
 class SrvState(msgspec.Struct, frozen=True):
-    """What is known of nodes by SRV records.
+    """The state of peer discovery through DNS SRV records.
 
     Attributes:
-        name: Name of the records.
-        addresses: Base URLs that the records named when they were last read.
-        silent: Those at which no node of this cluster answered then.
-        read_at: When that was, in milliseconds since the Unix epoch; None if it never succeeded.
-        error: Why the last look failed; None if it did not.
+        name: The DNS name of the records.
+        addresses: The base URLs from the last successful lookup.
+        silent: The addresses at which no node of this cluster responded after that lookup.
+        read_at: The time of that lookup, in milliseconds since the Unix epoch; None if no lookup
+            has succeeded.
+        error: The reason why the last lookup failed; None if it succeeded.
     """
 
     name: str
@@ -51,8 +52,8 @@ class SrvPeers:
         interval_s: float,
         scheme: str,
     ) -> None:
-        """With an ``interval_s`` of 0 it looks only once; ``scheme`` is ``http`` or ``https``."""
-        # None where no records name nodes.
+        """An ``interval_s`` of 0 means a single lookup; ``scheme`` is ``http`` or ``https``."""
+        # None if SRV discovery is not configured.
         self.state: SrvState | None = None if service is None else SrvState(service.name)
         self._member = member
         self._service = service
@@ -61,7 +62,7 @@ class SrvPeers:
         self._scheme = scheme
 
     async def run(self) -> None:
-        """Look at every interval."""
+        """Look up the records at every interval."""
         while self._service is not None and self.state is not None:
             self.state = state = await self._look(self._service, self.state)
             if state.read_at is None:
@@ -73,7 +74,7 @@ class SrvPeers:
 
     async def _look(self, service: Service, before: SrvState) -> SrvState:
         """Read the records, and link to the nodes that have no link yet."""
-        from aeorsync.remote.srv import hosts_of  # noqa: PLC0415  # its library loads for long
+        from aeorsync.remote.srv import hosts_of  # noqa: PLC0415  # slow to import
 
         try:
             hosts = await hosts_of(service)
@@ -90,9 +91,9 @@ class SrvPeers:
         return SrvState(service.name, tuple(addresses), tuple(silent), self._wall.now_ms())
 
     async def _link(self, address: str) -> int | None:
-        """Link to the node at an address, unless it has a link or is not to have one.
+        """Add a link to the node at an address, unless one exists or is not allowed.
 
-        Returns the id of the node; None if none answers.
+        Returns the id of the node; None if no node responds.
         """
         member = self._member
         node_id = await member.identify(address)

@@ -1,10 +1,11 @@
-"""Asks the peers for the answer to a write that a client repeats at this node.
+"""Queries the peers for the stored response to a write that a client retries here.
 
-Only the node that carried out a write keeps its answer. A client whose connection broke may repeat
-the write at another node. That node asks its peers and returns the same answer, so that the write
-is not carried out twice, over what other clients have changed, moved or deleted meanwhile.
+Only the node that executed a write stores its response. A client whose connection broke may retry
+the write at another node. That node queries its peers and returns the same response. The write is
+therefore not executed twice, which could overwrite what other clients have changed, moved or
+deleted in the meantime.
 
-A peer that is asked does not ask its own peers.
+A peer does not forward the query to its own peers.
 """
 
 import asyncio
@@ -27,10 +28,10 @@ _KEPT: Final = ("content-type", "etag", "cache-control")
 async def ask_about(
     remotes: Sequence[Remote], owner: bytes, name: str
 ) -> tuple[Answer | None, str | None]:
-    """Return the answer to a write, as its client would have got it, and who has it: an address.
+    """Return the original response to a write, and the address of the peer that has it.
 
-    Both are None if no peer has one. ``owner`` is the 16 bytes that identify the client, and
-    ``name`` the id that it gave the write. The ``remotes`` are closed afterwards.
+    Both are None if no peer has a response. ``owner`` is the 16 bytes that identify the client,
+    and ``name`` is the client's id for the write. The ``remotes`` are closed afterwards.
     """
     path = f"/sync/commits/{owner.hex()}/{quote(name, safe='')}"
     answers = await asyncio.gather(*(_ask(remote, path) for remote in remotes))
@@ -41,7 +42,7 @@ async def ask_about(
 async def _ask(remote: Remote, path: str) -> Answer | None:
     try:
         return await _read_answer(remote, Request("GET", path))
-    except AeorError:  # it has no answer, is too old to know this request, or is unreachable
+    except AeorError:  # the peer has no response, lacks this route, or is unreachable
         return None
     finally:
         await remote.close()

@@ -1,1 +1,1 @@
-"""Which nodes hold what was written on this one, and who waits for them."""
+"""Tracks which peers have acknowledged local writes, and the clients that wait for them."""

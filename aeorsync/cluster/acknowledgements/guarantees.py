@@ -1,7 +1,7 @@
-"""Lets clients wait for other nodes: until these hold a write, or until a majority was heard.
+"""Implements consistency levels: waits for write acknowledgements and for quorum reads.
 
-The API asks for that, peers tell how far they are, and health and metrics take their figures from
-here. Each node has one `Guarantees`; `Member` makes it.
+The API requests these guarantees, peers report their positions, and the health and metrics
+endpoints read their figures from here. `Member` creates one `Guarantees` per node.
 """
 
 import asyncio
@@ -32,26 +32,26 @@ from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.peers import Taken
 
 MAX_QUEUE: Final = 10_000
-"""Changes that are counted at most for one peer."""
+"""Maximum number of unacknowledged changes that are counted per peer."""
 _MAX_COMMITS: Final = 4096
 
 
 class Terms(msgspec.Struct, frozen=True):
-    """What this node's settings say about consistency."""
+    """The consistency settings of this node."""
 
-    level: Level = "eventual"  # of writes that name none
-    timeout_s: float = 5.0  # longest wait of a client for other nodes
+    level: Level = "eventual"  # default for writes that specify no level
+    timeout_s: float = 5.0  # maximum time that a client waits for other nodes
 
 
 EVENTUAL: Final = Terms()
 
 
 class PeerProgress(msgspec.Struct, frozen=True):
-    """How far behind one peer is."""
+    """The replication lag of one peer."""
 
-    queue_size: int = 0  # changes of this node that it has not acknowledged, at most `MAX_QUEUE`
+    queue_size: int = 0  # unacknowledged local changes, at most `MAX_QUEUE`
     lag_ms: int = 0  # milliseconds since the oldest of them was made; 0 without any
-    pending_acks: int = 0  # requests whose clients wait, and that it has not acknowledged
+    pending_acks: int = 0  # unacknowledged requests whose clients are waiting
 
 
 class Guarantees:
@@ -65,7 +65,7 @@ class Guarantees:
         roles: Roles,
         terms: Terms = EVENTUAL,
     ) -> None:
-        """Begin without acknowledgements, and let the links tell and hear them."""
+        """Start with no acknowledgements, and register the callbacks that links use for them."""
         own = context.node_id
         self.terms = terms
         self.positions = Positions(context.repository, self._is_there)
@@ -85,7 +85,7 @@ class Guarantees:
         self._repository.listen(self._times.note)
 
     def _is_there(self, node_id: int, is_listening: bool) -> bool:  # noqa: FBT001  # called by name
-        """Return whether a peer gets changes now: it pulls them, or this node pushes them."""
+        """Return whether a peer is currently receiving changes, by pull or by push."""
         links = list(self._links().values())
         link = next((one for one in links if one.record.node_id == node_id), None)
         if link is None:
@@ -102,7 +102,7 @@ class Guarantees:
         return {link.record.peer_id for link in self._links().values()}
 
     def _greet_all(self) -> None:
-        """Run a cycle with each peer, which tells it what has changed about this node."""
+        """Trigger a cycle with each peer, which reports this node's new voting status."""
         for link in self._links().values():
             link.wake()
 
@@ -114,12 +114,12 @@ class Guarantees:
         *,
         is_about_files: bool,
     ) -> WaitingWriter | None:
-        """Begin a request that changes something; return None if its client need not wait.
+        """Begin a write request; return None if its client does not need to wait.
 
-        ``level`` is None if the client did not say. Then policies and settings hold for files.
-        Records of the cluster wait for nobody: by changing them, a person helps a cluster that has
-        lost its majority. ``path`` is None if only the body says what changes. Raises what
-        `Writers.begin` does.
+        ``level`` is None if the client specified none. Folder policies and node settings then
+        apply to files. Changes to cluster records do not wait, because an administrator changes
+        them to recover a cluster that has lost its majority. ``path`` is None if only the request
+        body identifies the affected paths. Raises the same errors as `Writers.begin`.
         """
         if level is not None:
             if level == "eventual":
@@ -133,7 +133,7 @@ class Guarantees:
         if path is not None:
             least = await bridge.run(self._level_at, to_key(path))
         elif is_about_files and (is_done or not stated):
-            # What a repeated request had changed is not known any more: the highest level holds.
+            # The paths of a retried request are no longer known, so use the strictest level.
             least = reduce(strictest, stated, self.terms.level)
         return await self.writers.begin(least, path, level_at=self._level_at, is_done=is_done)
 
@@ -143,7 +143,7 @@ class Guarantees:
         return self.terms.level != "eventual" or any(asked)
 
     async def _levels(self) -> list[Level]:
-        """Return all levels that people have set for folders."""
+        """Return all consistency levels that folder policies set."""
         table = self._policies.latest
         if table is None:
             table = await bridge.run(lambda: self._policies.table)
@@ -151,22 +151,22 @@ class Guarantees:
         return [self._parsed(text) for text in texts if text is not None]
 
     def _level_at(self, key: bytes) -> Level:
-        """Return the level that holds at a path. Blocking."""
+        """Return the consistency level that applies to a path. Blocking."""
         if is_system_key(key):
             return "eventual"
         return self._parsed(self._policies.at(from_key(key)).consistency)
 
     def _parsed(self, text: str | None) -> Level:
-        """Return the level that a policy names; a node of a later version may know others."""
+        """Parse a policy's level, using the default for an unknown level from a newer node."""
         with suppress(BadRequestError):
             if text is not None:
                 return parse_level(text)
         return self.terms.level
 
     async def voters(self) -> Voters:
-        """Return the nodes that vote on what is written here.
+        """Return the nodes that vote on local writes.
 
-        Those that only a peer knows count, too, or two majorities might have no node in common.
+        Members that only a peer knows also count. Otherwise two majorities might not overlap.
         """
         own, known = self._roster.node_id, await self._roster.members()
         if not self._roles.is_fresh:
@@ -186,9 +186,9 @@ class Guarantees:
         )
 
     async def acknowledged(self, node_id: int, taken: Taken, run: int = 0) -> None:
-        """Take in how far a peer has taken this node's changes, as it says itself.
+        """Record a peer's acknowledgement of this node's changes.
 
-        ``run`` is 0 where the peer did not name its run.
+        ``run`` is 0 if the peer sent no run id.
         """
         records = [link.record for link in self._links().values()]
         scope = self._rights.given(scope_of_links(node_id, records))
@@ -200,10 +200,10 @@ class Guarantees:
             await self.writers.release()
 
     async def catch_up(self, path: TreePath | None, timeout_s: float) -> None:
-        """Take over what a majority of the voters has, so that reading here misses no write of it.
+        """Pull from a majority of the voters, so that a local read sees all their writes.
 
-        ``path`` is read with all that is below it; None stands for anything. QuorumError if too
-        few answer in time.
+        ``path`` covers its whole subtree, and None means any path. Raises QuorumError if too few
+        nodes respond in time.
         """
         done = set[int]()
         asked = [link for link in self._links().values() if link.is_active and link.record.pulls]
@@ -228,29 +228,29 @@ class Guarantees:
             )
 
     async def spread(self, path: TreePath | None, timeout_s: float) -> None:
-        """Wait until a majority has what was just read here.
+        """Wait until a majority has the data that was just read on this node.
 
-        Otherwise a later reader, at another node, could still find an older version. ``path`` and
+        Otherwise a later read on another node could still return an older version. ``path`` and
         the error are as in `catch_up`.
         """
         await self.writers.spread(self._repository.head.seq, path, timeout_s)
 
     async def pull_from(self, address: str) -> None:
-        """Take over all that the peer at an address has."""
+        """Pull all changes from the peer at an address."""
         links = self._links().values()
         link = next((one for one in links if one.record.address == address), None)
         if link is None or (await link.pulled()).is_partial:
             raise UnavailableError(f"the change is made at {address}, but it is not here yet")
 
     async def _is_majority(self, done: set[int], path: TreePath | None) -> bool:
-        # Counted anew each time: a peer may have told of nodes that this one did not know.
+        # Recount each time, because a peer may have reported members that this node did not know.
         voters = await self.voters()
         gaps = voters.gaps_of_reading(path)
         answered = (done & self.positions.voting() - gaps.unsure) | voters.here
         return is_enough("quorum", answered, voters.members - gaps.absent, voters.own)
 
     def progress(self, node_id: int) -> PeerProgress | None:
-        """Return how far behind a peer is; None if it has not said how far it is. Blocking."""
+        """Return a peer's replication lag; None if it has reported no position. Blocking."""
         position = self.positions.at(node_id)
         if position is None:
             return None
@@ -276,7 +276,7 @@ async def _pull(link: Link) -> int | None:
 
 
 class CommitTimes:
-    """When the last commits were made. The writer thread adds them, any thread reads them."""
+    """The times of recent commits. The writer thread appends, and any thread may read."""
 
     def __init__(self, wall: WallClock, seq: int) -> None:
         """The changes up to ``seq`` were made before this run of the node."""
@@ -290,7 +290,7 @@ class CommitTimes:
             self._times.append((committed.head.seq, self._wall.monotonic()))
 
     def age_ms(self, seq: int) -> int:
-        """Return for how long a change has been there, as far as this run of the node knows."""
+        """Return the age of a change, counted at most from the start of this process."""
         times, now = list(self._times), self._wall.monotonic()
         at = bisect_left(times, (seq, 0.0))
         when = self._began if at == 0 else times[at][1] if at < len(times) else now

@@ -1,12 +1,12 @@
-"""Counts the votes on a write: who has one, how far each peer is, and whether this node votes.
+"""Counts the votes on a write: the voters, their positions, and this node's own vote.
 
-All members vote that should hold the write, also those that are away.
+Every member that should store the write is a voter, even if it is offline.
 
-A link with filters hides paths from a node, so that node has no vote on them. For other paths of
-the same request it may have one, so each kind of path in a request is decided apart.
+A link with filters hides paths from a node, so that node has no vote on those paths. It may have a
+vote on other paths of the same request, so each group of paths is decided separately.
 
-Where a folder limits its copies, a write needs enough of all voters, which have its metadata, and
-enough of the nodes that keep its content.
+If a folder limits its number of copies, a write needs two quorums: one of all voters, which store
+its metadata, and one of the nodes that store its content.
 """
 
 import asyncio
@@ -42,10 +42,11 @@ _log = get_logger(__name__)
 
 
 class Gaps(NamedTuple):
-    """Which nodes do not count as usual for some paths."""
+    """The nodes that are excluded from the quorum for a group of paths."""
 
-    absent: Nodes = _NOBODY  # they cannot hold them, and have no vote
-    # They may hold them or not: they have a vote, but no acknowledgement of them counts.
+    absent: Nodes = _NOBODY  # nodes that cannot store the paths, and have no vote
+    # Nodes that may or may not store the paths. They are voters, but their acknowledgements do not
+    # count.
     unsure: Nodes = _NOBODY
 
 
@@ -53,31 +54,31 @@ NO_GAPS = Gaps()
 
 
 class Voters(msgspec.Struct, frozen=True):
-    """The nodes that vote on what is written here."""
+    """The nodes that vote on local writes."""
 
     own: int
     members: Nodes  # all members that were not removed, this node included
-    # For nodes that get only some paths: what the filters of either end let pass.
+    # The filters of both ends, for each node that receives only some paths.
     filtered: Mapping[int, tuple[PeerScope, ...]]
-    # Whether this node has just joined, so that what it holds does not count yet.
+    # Whether this node has just joined, so that its own copy does not count yet.
     is_joining: bool = False
-    # Where this node may change files; elsewhere the others take nothing from it.
+    # The paths that this node may write; peers reject its changes elsewhere.
     writable: PeerScope = ALL
     # Tells which nodes keep the content of a path; None where no folder limits its copies.
     placement: Placement | None = None
 
     @property
     def here(self) -> Nodes:
-        """This node, if what it holds counts."""
+        """This node, if its own copy counts as a vote."""
         return _NOBODY if self.is_joining else frozenset((self.own,))
 
     @property
     def unsure(self) -> Gaps:
-        """The gaps for paths that nobody knows any more."""
+        """The exclusions to use when the paths are unknown."""
         return Gaps(unsure=frozenset(self.filtered)) if self.filtered else NO_GAPS
 
     def gaps(self, keys: Iterable[bytes]) -> set[Gaps]:
-        """Return the gaps for the paths with these tree keys, each kind once."""
+        """Return the distinct exclusions for the paths with these tree keys."""
         if not self.filtered and self.writable.is_everything and self.placement is None:
             return {NO_GAPS}
         known = [(key, self._gaps(key)) for key in keys]
@@ -85,14 +86,14 @@ class Voters(msgspec.Struct, frozen=True):
         return found.union(*(self._gaps_of_content(key, gap) for key, gap in known))
 
     def _gaps_of_content(self, key: bytes, gap: Gaps) -> tuple[Gaps, ...]:
-        """Return the gaps for the content of a path, if not all nodes keep it."""
+        """Return the exclusions for the content of a path, if not all nodes store it."""
         keepers = None if self.placement is None else self.placement.holders(from_key(key))
         if keepers is None:
             return ()
         return (Gaps(gap.absent | self.members.difference(keepers), gap.unsure),)
 
     def gaps_of_repeat(self, path: TreePath | None, level: Level) -> set[Gaps]:
-        """Return the gaps for content that an earlier request wrote at a path; None: anywhere."""
+        """Return the content exclusions for a retried write at a path; None means any path."""
         if self.placement is None:
             return set()
         if path is not None:
@@ -107,7 +108,7 @@ class Voters(msgspec.Struct, frozen=True):
     def _gaps(self, key: bytes) -> Gaps:
         if is_wanted(self.writable.filter, key):
             return Gaps(self.without(key))
-        # The others should have it, but never take it from here.
+        # The peers should store the path, but never accept it from this node.
         return Gaps(unsure=self.members - {self.own})
 
     def without(self, key: bytes) -> Nodes:
@@ -119,7 +120,7 @@ class Voters(msgspec.Struct, frozen=True):
         )
 
     def gaps_of_reading(self, path: TreePath | None) -> Gaps:
-        """Return the gaps for whoever reads a path and all that is below it; None: any paths."""
+        """Return the exclusions for a read of a path and its subtree; None means any path."""
         if path is None or not self.filtered:
             return self.unsure
         absent = self.without(to_key(path))
@@ -134,7 +135,7 @@ class Voters(msgspec.Struct, frozen=True):
 def filtered_nodes(
     members: Nodes, links: Iterable[LinkRecord], told: Mapping[int, Filters]
 ) -> dict[int, tuple[PeerScope, ...]]:
-    """Return `Voters.filtered`; peers have ``told`` their filters with their acknowledgements."""
+    """Return `Voters.filtered`, given the filters that peers reported in acknowledgements."""
     scopes: dict[int, tuple[PeerScope, ...]] = {}
     for link in links:
         if link.node_id is not None:
@@ -151,23 +152,23 @@ def filtered_nodes(
 
 
 class Position(msgspec.Struct, frozen=True):
-    """How far one peer has taken this node's feed."""
+    """One peer's acknowledged position in this node's feed."""
 
-    run: int  # the run of the peer that said so
-    seq: int  # it holds what was written up to this change
-    filters: Filters  # what it takes
-    age: int  # `Positions.age` when it began to take that
+    run: int  # id of the peer's process run that reported the position
+    seq: int  # the peer has all writes up to this change
+    filters: Filters  # the peer's filters
+    age: int  # `Positions.age` when those filters took effect
     votes: bool
     members: Nodes  # the members that it knows
-    is_stuck: bool = False  # whether it could not take everything when it last tried
-    mark: str = ""  # the mark of what this node gave it then (`PeerScope.mark`)
-    hears: Nodes = frozenset()  # the nodes whose changes it takes from themselves
+    is_stuck: bool = False  # whether the peer's last pull was incomplete
+    mark: str = ""  # fingerprint of this node's filters for it (`PeerScope.mark`)
+    hears: Nodes = frozenset()  # the nodes that the peer pulls from directly
 
     def covers(self, seq: int, age: int) -> bool:
-        """Return whether the peer holds what was written with a change.
+        """Return whether the peer has the write with this sequence number.
 
-        ``age`` is `Positions.age` when it was found out which peers take that. A peer whose
-        filters changed since then does not count.
+        ``age`` is the value of `Positions.age` when the voters of the write were determined. A
+        peer whose filters have changed since then does not count.
         """
         return self.votes and seq <= self.seq and self.age <= age
 
@@ -187,7 +188,7 @@ class Positions:
     """
 
     def __init__(self, repository: Repository, is_there: Callable[[int, bool], bool]) -> None:
-        """``is_there`` says whether a peer gets changes now, given whether it listens."""
+        """``is_there`` returns whether a peer is receiving changes, given whether it listens."""
         self._repository = repository
         self._is_there = is_there
         self.age = 0  # how often the filters between this node and a peer have changed
@@ -204,9 +205,9 @@ class Positions:
             self._listening[node_id] -= 1
 
     def hear(self, node_id: int, run: int, taken: Taken, mark: str) -> None:
-        """Take in what a peer says of itself.
+        """Record a peer's acknowledgement.
 
-        ``mark`` is that of the filters under which it gets changes (`PeerScope.mark`).
+        ``mark`` is the fingerprint of this node's filters for the peer (`PeerScope.mark`).
         """
         before = self._known.get(node_id)
         filters = taken.sync_paths, taken.excludes
@@ -235,23 +236,23 @@ class Positions:
         return cursor.seq if self._repository.has_given_out(cursor.epoch, cursor.seq) else None
 
     def is_ahead(self, taken: Taken, mark: str) -> bool:
-        """Whether a peer has more of this node than there is: it was put back to an older copy."""
+        """Whether a peer acknowledged changes that this node lost by being restored."""
         return self._seq(taken.cursor, mark) is None
 
     def at(self, node_id: int) -> Position | None:
-        """Return the position of a peer; None if it has not said any."""
+        """Return the position of a peer; None if it has not reported one."""
         return self._known.get(node_id)
 
     def hears(self, node_id: int, others: Collection[int]) -> bool:
-        """Return whether a peer takes the changes of some nodes from themselves.
+        """Return whether a peer pulls directly from all of the given nodes.
 
-        Without any nodes, or while the peer has not said it, that is False.
+        Returns False if no nodes are given, or if the peer has not reported a position.
         """
         position = self._known.get(node_id)
         return position is not None and bool(others) and position.hears.issuperset(others)
 
     def told_filters(self) -> Mapping[int, Filters]:
-        """Return the filters of the peers that have named theirs."""
+        """Return the filters that peers have reported, by node id."""
         return {node: position.filters for node, position in self._known.items()}
 
     def told_members(self) -> Nodes:
@@ -259,12 +260,12 @@ class Positions:
         return frozenset().union(*(position.members for position in self._known.values()))
 
     def holders(self, seq: int, age: int, gaps: Gaps) -> Nodes:
-        """Return the peers that hold what was written with a change; see `Position.covers`."""
+        """Return the peers that have the write with this number; see `Position.covers`."""
         held = {node for node, position in self._known.items() if position.covers(seq, age)}
         return frozenset(held - gaps.absent - gaps.unsure)
 
     def voting(self) -> Nodes:
-        """Return the peers that vote, as they say."""
+        """Return the peers that report that they vote."""
         return frozenset(node for node, position in self._known.items() if position.votes)
 
     def reachable(self) -> Nodes:
@@ -279,19 +280,19 @@ class Positions:
 
 
 class OwnVote:
-    """The vote of this node. Belongs to one event loop.
+    """Decides whether this node votes. Belongs to one event loop.
 
-    A node that joins a cluster has none of its files yet, and most members may not know of it. If
-    it voted, it could make up a majority that lacks what an earlier majority holds. So it votes
-    only once it has taken everything from more than half of the others that vote: one of these
-    holds each write that a majority held, and all of them know of this node from then on. Where
-    nobody votes any more, it votes once it has taken everything from all others.
+    A node that joins a cluster has no files yet, and most members may not know it. If it voted, it
+    could form a majority that lacks a write acknowledged by an earlier majority. It therefore
+    votes only after a complete pull from more than half of the other voters. At least one of them
+    has each write that a majority acknowledged, and all of them know this node from then on. If no
+    voters are left, it votes after a complete pull from all other members.
 
-    The same holds for a node that may be an older copy of itself, and have forgotten what it held
-    when a majority was counted (`storage.store.origin`, `Positions.is_ahead`). One that was
-    switched off without warning cannot be told from a copy of a running machine. But where it can
-    reach nobody who votes, most likely all were switched off. Then it is enough that it and those
-    from whom it has taken everything are a majority.
+    The same applies to a node that may have been restored from an older copy, and may have lost
+    writes that it acknowledged (`storage.store.origin`, `Positions.is_ahead`). A node that crashed
+    cannot be distinguished from a copy of a running machine. But if it cannot reach any voter,
+    most likely all nodes lost power. It is then enough that this node and the nodes that it has
+    pulled from completely form a majority.
     """
 
     def __init__(
@@ -302,7 +303,7 @@ class OwnVote:
         linked: Callable[[], Container[int]],
         tell: Callable[[], None],
     ) -> None:
-        """``tell`` lets all peers know when this node begins to vote."""
+        """``tell`` notifies all peers when this node starts to vote."""
         self._repository = repository
         self._roster = roster
         self._positions = positions
@@ -321,24 +322,24 @@ class OwnVote:
         return self._votes and not self._repository.placement.has_lost
 
     async def standing(self) -> Standing:
-        """Return what this node says of its vote."""
+        """Return the voting status that this node reports to peers."""
         members = await self._roster.present()
         return Standing(await self.is_given(), sorted(members))
 
     async def doubt(self) -> None:
-        """Stop voting, since a peer has seen more of this node than there is."""
+        """Stop voting, because a peer has seen changes of this node that it no longer has."""
         if await self.is_given():
             _log.warning("this node is older than it was: it votes once it has caught up")
             await self.begin_joining()
 
     async def begin_joining(self) -> None:
-        """Note that this node joins a cluster, and does not vote for now; durable on return."""
+        """Record that this node is joining a cluster and does not vote yet; durable on return."""
         await bridge.run(JOINING.write, self._repository, b"1")
         self._votes = self._has_crashed = False
         self._taken.clear()
 
     async def take(self, link: LinkRecord, report: Report) -> Taken:
-        """Note the end of a pull cycle from the recorded cursor; return what to tell the peer."""
+        """Record a finished pull from the stored cursor; return the acknowledgement to send."""
         if not report.is_partial and link.start_time is None:
             await self.note_taken(link.peer_id)
         # All pages up to this cursor were recorded, so what they had is durable here.
@@ -348,15 +349,15 @@ class OwnVote:
         return Taken(cursor, paths, excludes, await self.standing())
 
     async def note_taken(self, node_id: int) -> None:
-        """Note that this node has taken everything that a peer had."""
+        """Record a complete pull from a peer."""
         if not await self.is_given():
             self._taken.add(node_id)
             await self.reconsider()
 
     async def _others(self) -> set[int]:
-        """Return the members that this node can take something from, sooner or later.
+        """Return the members that this node will eventually be able to pull from.
 
-        A node of a star or a chain never gets links to all the others.
+        A node in a star or chain topology never gets links to all other members.
         """
         facts, linked = await bridge.run(self._roster.facts.all), self._linked()
         meshed = {node for node, fact in facts.items() if fact.topology is Topology.MESH}
@@ -364,7 +365,7 @@ class OwnVote:
         return {node for node in present - {own} if node in linked or {node, own} <= meshed}
 
     async def reconsider(self) -> None:
-        """Begin to vote if enough is taken from peers that vote."""
+        """Start voting if this node has pulled completely from enough voters."""
         if await self.is_given():
             return
         async with self._lock:
@@ -373,7 +374,7 @@ class OwnVote:
             joining = {node for node, one in told.items() if one is not None and not one.votes}
             proven = self._taken & self._positions.voting() & others
             is_enough = not others or 2 * len(proven) > len(others - joining)
-            # If nobody votes, since those who did were removed, no majority holds anything else.
+            # If all voters were removed, no majority can hold any other writes.
             known = await self._roster.present() - {self._roster.node_id}
             is_enough = is_enough or known <= joining & self._taken
             if self._has_crashed and not self._positions.voting() & known:

@@ -21,11 +21,11 @@ from aeorsync.errors import OverloadedError, QuorumError, UnconfirmedError
 from aeorsync.storage.commit.draft import Draft
 
 LevelAt = Callable[[bytes], Level]
-"""Returns the level that people have set for the path with a tree key."""
+"""Returns the configured consistency level for the path with a tree key."""
 MAX_WAITING: Final = 4096
-"""Requests that may wait for other nodes at a time."""
+"""Maximum number of requests that may wait for other nodes at a time."""
 _MAX_GAPS: Final = 1000
-"""Kinds of paths that are told apart in one request; any more count as paths nobody knows."""
+"""Maximum number of path groups per request; beyond it, the paths count as unknown."""
 
 
 class WaitingWriter:
@@ -39,10 +39,10 @@ class WaitingWriter:
         path: TreePath | None,
         level_at: LevelAt | None = None,
     ) -> None:
-        self.path = path  # None if only the body of the request says what changes
+        self.path = path  # None if only the request body identifies the paths
         self.has_edited = False
-        self.age = age  # `Positions.age` when it was found out which nodes vote
-        # What it has to wait for; the policies of the paths it changes may raise it.
+        self.age = age  # `Positions.age` when the voters were determined
+        # The required consistency level; the policies of the changed paths may raise it.
         self.level = level
         self._level_at = level_at
         self.seq = 0  # the last change of its commits; 0 while it has made none
@@ -69,7 +69,7 @@ class WaitingWriter:
 
 
 class Writers:
-    """All requests that wait for other nodes. Belongs to the event loop, but for `require`."""
+    """All requests that wait for other nodes. Belongs to the event loop, except `require`."""
 
     def __init__(
         self,
@@ -78,12 +78,12 @@ class Writers:
         count: Callable[[], Awaitable[Voters]],
         wake: Callable[[], None],
     ) -> None:
-        """``count`` finds out who votes; ``wake`` wakes the event streams of all peers."""
-        self.voters = voters  # as of the last look at them
+        """``count`` returns the voters; ``wake`` wakes the event streams of all peers."""
+        self.voters = voters  # as of the last count
         self._positions = positions
         self._count = count
         self._wake = wake
-        self.asked = 0  # how often the peers were asked how far they are, besides at new changes
+        self.asked = 0  # number of explicit requests for the peers' positions
         self._waiting: dict[WaitingWriter, None] = {}
 
     @property
@@ -93,7 +93,7 @@ class Writers:
 
     @property
     def waiting(self) -> list[WaitingWriter]:
-        """Those that wait, the longest waiting first."""
+        """The waiting requests, oldest first."""
         return list(self._waiting)
 
     async def begin(
@@ -104,11 +104,11 @@ class Writers:
         level_at: LevelAt | None = None,
         is_done: bool = False,
     ) -> WaitingWriter:
-        """Begin a request; `end` has to follow.
+        """Begin a request; the caller must call `end` afterwards.
 
-        ``level_at`` is None if the client has said what it wants. A request that may have been
-        carried out before (``is_done``) is not refused for lack of nodes; others get QuorumError.
-        OverloadedError if too many wait already.
+        ``level_at`` is None if the client specified a level. Raises QuorumError if too few nodes
+        are reachable, unless the request may already have been executed (``is_done``). Raises
+        OverloadedError if too many requests are already waiting.
         """
         if len(self._waiting) >= MAX_WAITING:
             raise OverloadedError(
@@ -142,11 +142,11 @@ class Writers:
                 )
 
     async def wait(self, writer: WaitingWriter, timeout_s: float) -> Nodes:
-        """Wait until enough nodes hold what a request wrote, and return them.
+        """Wait until enough nodes have a request's writes, and return those nodes.
 
-        UnconfirmedError when the time is over: what was written stays, and goes on to the others.
+        Raises UnconfirmedError on timeout. The writes are kept and continue to replicate.
         """
-        is_old = not writer.gaps  # no commit of this request will tell the peers
+        is_old = not writer.gaps  # the request made no commit that would notify the peers
         writer.gaps = writer.gaps or {self.voters.unsure}
         if not writer.has_edited:
             writer.gaps |= self.voters.gaps_of_repeat(writer.path, writer.level)
@@ -184,7 +184,7 @@ class Writers:
         return self._holders(writer)
 
     async def release(self) -> None:
-        """Let those go on whose writes enough nodes hold, since a peer has said how far it is."""
+        """Release the requests that have enough acknowledgements, after a peer's report."""
         self.voters = await self._count()
         for writer in self.waiting:
             future = writer.released

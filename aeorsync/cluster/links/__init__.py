@@ -1,1 +1,1 @@
-"""Connections to peers: opened, kept alive, and closed."""
+"""Opens, maintains and closes links, the configured connections to peers."""

@@ -1,7 +1,7 @@
-"""What all links of a node share.
+"""The dependencies and settings that all links of a node share.
 
-A node has one `LinkContext`. What changes while the node runs, like the sync interval, changes in
-it, so everybody who was given it knows.
+A node has one `LinkContext`. Settings that change at run time, such as the sync interval, are
+updated in place, so every holder of the context sees the new value.
 """
 
 from collections.abc import Awaitable, Callable
@@ -29,7 +29,7 @@ class LinkContext:
     node_id: int
     wall: WallClock
     dial: Callable[[str], Remote]  # makes a `Remote` for an address, without connecting
-    sync_interval_s: float  # seconds between two pulls from a peer that reports no news
+    sync_interval_s: float  # seconds between pulls from a peer that reports no changes
     jitter: Callable[[], float]  # returns a random number from 0 to 1
     stats: SyncStats = field(default_factory=SyncStats)
     # Publishes local commits; None to push at intervals only.
@@ -41,10 +41,10 @@ class LinkContext:
     knowledge_s: float = 3600.0
     defaults: LinkDefaults = field(default_factory=LinkDefaults)
     rights: WriteRights = WRITES_ALL
-    # Returns what to tell a peer after a cycle with it; None to acknowledge nothing. `Guarantees`
-    # sets this and the next one, since they need the links themselves.
+    # Returns the acknowledgement to send after a cycle; None to send none. `Guarantees` sets this
+    # callback and the next one, because they depend on the links.
     acknowledge: Callable[[LinkRecord, Report], Awaitable[Taken]] | None = None
-    # Takes in how far a peer has taken what was pushed to it.
+    # Records a peer's acknowledgement of pushed changes.
     hear: Callable[[int, Taken], Awaitable[None]] | None = None
-    # Returns the nodes whose changes all come straight from them; `LinkRegistry` sets it.
+    # Returns the nodes that this node pulls all changes from directly; set by `LinkRegistry`.
     heard: Callable[[], set[int]] = set

@@ -1,13 +1,13 @@
-"""One link to a peer: its stored record, its state, and the loop that pulls over it.
+"""One link to a peer: its stored record, its state, and its pull loop.
 
-`cluster.links.session` connects the link and hands the connection to a session, which knows the
-peer's protocol. The session calls `Link.pull`, which decides when a pull cycle runs:
+`cluster.links.session` connects the link and passes the connection to a session, which implements
+the peer's protocol. The session calls `Link.pull`, which decides when a pull cycle runs:
 
-- The first news of a burst starts a cycle at once.
-- News that arrives during a cycle starts another one, `DEBOUNCE_S` after its end, so that the
-  rest of the burst shares it. Two cycles never run at the same time.
+- The first change notification of a burst starts a cycle immediately.
+- A notification during a cycle starts another cycle `DEBOUNCE_S` after the first ends, so that it
+  covers the rest of the burst. Two cycles never run at the same time.
 
-*Forced*: a person may let data flow although the clocks do not agree. That lasts until the clocks
+A user may *force* a link to be active although the clocks disagree. This lasts until the clocks
 agree, the connection is lost, the link is paused, or the node stops.
 """
 
@@ -38,7 +38,7 @@ from aeorsync.wire.compression import Encoding
 FLOOR_S: Final = 0.25
 """Shortest pause between two attempts to connect, however often the peer wakes this node."""
 DEBOUNCE_S: Final = 0.01
-"""Pause after a cycle during which more news arrived."""
+"""Pause after a cycle during which more changes were reported."""
 ON_REQUEST: Final = "files are exchanged only on request, since --auto-sync is off"
 _INHERITED: Final = ("compression", "bandwidth_limit")
 Cycle = Callable[[str | None], Awaitable[Report]]
@@ -46,9 +46,9 @@ Cycle = Callable[[str | None], Awaitable[Report]]
 the recorded cursor."""
 
 LOOK_S: Final = 2.0
-"""Seconds between two looks at the free space, while files wait for it."""
+"""Seconds between checks of the free disk space, while files are waiting for space."""
 _PATIENCE: Final = 10
-"""Most intervals between two full pulls, while files wait for room."""
+"""Maximum number of sync intervals between full pulls, while files are waiting for space."""
 
 _log = get_logger(__name__)
 
@@ -62,14 +62,14 @@ class Link:
         record: LinkRecord,
         claim: "Callable[[Link, int], Awaitable[None]]",
     ) -> None:
-        """``claim`` raises ConflictError if this link may not lead to the node that answers."""
+        """``claim`` raises ConflictError if the responding node is not valid for this link."""
         self.record = record
         self.status = LinkStatus(context.wall, is_paused=not record.enabled)
         self.presence = PeerPresence(context.defaults.detector, self._note_presence)
         self.pusher = PushLoop(context)
         self.repairs = RepairLoop(self.status.note_failure, auto_sync=context.defaults.auto_sync)
-        # What is known of the peer by whoever speaks with it, while it is connected and tells no
-        # versions (`cluster.links.versionless`); None for all others.
+        # The adapter's state for a connected versionless peer (`cluster.links.versionless`); None
+        # for all other peers.
         self.versionless: object | None = None
         self.remote: Remote | None = None  # None while there is no connection
         self.failures = 0  # connections lost in a row since the last successful cycle
@@ -96,7 +96,7 @@ class Link:
 
     @property
     def compression(self) -> Encoding:
-        """How the peer compresses its answers."""
+        """The compression that the peer uses for its responses."""
         return self.record.compression or self.context.defaults.compression
 
     @property
@@ -136,7 +136,7 @@ class Link:
         self._hurry.set()
 
     def hasten(self) -> None:
-        """Try at once and reset the growing pauses, because a person is waiting."""
+        """Retry immediately and reset the backoff, because a user is waiting."""
         self._note_work()
         self.wake()
 
@@ -166,10 +166,10 @@ class Link:
             self.context.roster.look_again()
 
     async def note_given(self, given: Filters, *, kept_back: bool) -> None:
-        """Store the filters that the peer applies to what it sends this node; durable on return.
+        """Store the filters that the peer applies to its outgoing changes; durable on return.
 
-        ``kept_back`` says whether they have just hidden anything. BadRequestError if one is
-        malformed.
+        ``kept_back`` is whether the filters have just hidden a change. Raises BadRequestError if a
+        filter is malformed.
         """
         record = self.record
         is_filtered = any(given)
@@ -205,7 +205,7 @@ class Link:
             self._tell_change()
 
     async def meet(self, node_id: int) -> None:
-        """Record which node answers at the address, unless `LinkRegistry.claim` refuses it."""
+        """Record the id of the responding node, unless `LinkRegistry.claim` rejects it."""
         if node_id != self.record.node_id or node_id == self.context.node_id:
             await self._claim(self, node_id)
             await self.amend(node_id=node_id)
@@ -254,9 +254,9 @@ class Link:
     # Pulling
 
     async def pull(self, cycle: Cycle, attend: Callable[[], Awaitable[None]]) -> None:
-        """Run a cycle at news, at every interval and for waiting callers, until one fails.
+        """Run a cycle on each notification, interval and user request, until a cycle fails.
 
-        ``attend`` is called instead, if nobody waits and files are exchanged only on request.
+        ``pull_records`` is called instead if automatic sync is off and no caller is waiting.
         """
         self._ahead = None
         auto_sync = self.context.defaults.auto_sync
@@ -300,14 +300,14 @@ class Link:
                 await asyncio.sleep(DEBOUNCE_S)
 
     async def _occasion(self, timer: "FullPullTimer") -> bool:
-        """Wait until a cycle has to run; return whether an interval is over.
+        """Wait until a cycle has to run; return whether the sync interval has elapsed.
 
-        After a person has stopped a cycle, news does not begin another one.
+        After a user has cancelled a cycle, change notifications do not start another one.
         """
         while True:
             await timer.wait(self.news)
-            # Checked even if there is news: with a peer that always has some, files that were
-            # left out would otherwise never be requested again.
+            # Check this even after a notification. Otherwise skipped files would never be
+            # requested again from a peer that changes constantly.
             is_due = timer.due_in_s() <= 0
             self.news.clear()
             if is_due or self._waiters or not self._is_stopped:
@@ -340,7 +340,7 @@ class Link:
         self.worked.set()
 
     def _note_presence(self) -> None:
-        """Log and tell that the peer fell silent or was heard again."""
+        """Log and publish a change in the peer's presence."""
         _log.info(
             "peer",
             peer=self.record.address,
@@ -350,19 +350,18 @@ class Link:
         self._tell_change()
 
     def _tell_change(self) -> None:
-        """Tell all who listen that the link or the presence of the peer has changed."""
+        """Publish an event for a change in the link's state or the peer's presence."""
         state, presence = self.status.state.value, self.presence.state.value
         self.context.stats.tell("peers_changed", PeerChanged(self.record.peer_id, state, presence))
 
 
 class FullPullTimer:
-    """Times the full pulls of one connection. Belongs to one event loop.
+    """Schedules the full pulls of one connection. Belongs to one event loop.
 
-    After a partial cycle, the next ones go on behind the files that were left out. A *full pull*
-    begins at the recorded cursor again and so asks for these files, too. It runs every interval.
-    If files were left out because the disk is full, it runs as soon as there is room for the
-    smallest of them, and otherwise ever less often, since each full pull reads everything since
-    the cursor again.
+    After a partial cycle, later cycles resume past the skipped files. A *full pull* starts from
+    the recorded cursor again, and so retries those files. It runs at every sync interval. If files
+    were skipped because the disk is full, it runs as soon as the smallest of them fits. Until then
+    it backs off, because each full pull reads all changes since the cursor again.
     """
 
     def __init__(
@@ -373,7 +372,7 @@ class FullPullTimer:
         *,
         seeks_room: bool = True,
     ) -> None:
-        """With ``seeks_room``, a full pull is due as soon as there is room for files that wait."""
+        """With ``watches_space``, a full pull is due as soon as a skipped file fits on disk."""
         self._seeks_room = seeks_room
         self._repository = repository
         self._status = status
@@ -388,7 +387,7 @@ class FullPullTimer:
         return self._last_at + self._patience * self._interval_s() - self._clock()
 
     async def wait(self, news: asyncio.Event) -> None:
-        """Wait until the peer has news, a full pull is due, or there is room for waiting files."""
+        """Wait until the peer reports changes, a full pull is due, or a skipped file fits."""
         while not news.is_set() and (rest := self.due_in_s()) > 0:
             awaited = self._status.awaited if self._seeks_room else 0
             with suppress(TimeoutError):
@@ -402,10 +401,11 @@ class FullPullTimer:
         self._last_at = self._clock()
 
     def note_pull(self, record: LinkRecord, report: Report, *, is_due: bool) -> bool:
-        """Take in the report of a full pull; return whether the trees have to be compared.
+        """Record the result of a full pull; return whether the trees must be compared.
 
-        That is so when neither root changed for a whole interval and the peer sent everything
-        since the cursor, but the roots still differ: the cursor then probably skips a change.
+        A comparison is needed if the roots differ although neither changed for a whole interval
+        and the peer sent everything since the cursor. The cursor has then probably skipped a
+        change.
         """
         self.put_off()
         self._patience = min(2 * self._patience, _PATIENCE) if report.awaited else 1

@@ -61,11 +61,11 @@ BACK_OFF_S: Final = 1.0
 BACK_OFF_CAP_S: Final = 300.0
 _MAX_WAITING: Final = 16
 Begin = Callable[[], PeerContext]
-"""Returns the context for a cycle that begins now."""
+"""Returns the context for a new cycle."""
 
 ROUTINE_S: Final = 6 * 3600.0
 DOUBT_PAUSE_S: Final = 300.0
-"""Pause between two runs because of doubt, before it doubles."""
+"""Initial pause between repairs that are triggered by a suspected mismatch."""
 ASKED_PAUSE_S: Final = 2.0
 """Pause between two runs that the peer asked for, before it doubles."""
 
@@ -106,30 +106,30 @@ class PushLoop:
 
     @property
     def is_needed(self) -> bool:
-        """Whether the peer takes what this node pushes, and does not pull by itself."""
+        """Whether the peer accepts pushes and does not pull by itself."""
         return not self._rests
 
     @property
     def is_pulled_from(self) -> bool:
-        """Whether the peer pulls from this node by itself, as far as its calls tell."""
+        """Whether the peer has recently pulled from this node."""
         return asyncio.get_running_loop().time() < self._pulls_until
 
     def note_pull(self) -> None:
-        """Put the next push off until the peer has had time to pull again."""
+        """Postpone the next push until the peer has had time to pull again."""
         now = asyncio.get_running_loop().time()
         self._pulls_until = now + self._context.sync_interval_s + GRACE_S
         if not self._failures:
             self._due_at = self._pulls_until
 
     def lose(self, error: BaseException) -> None:
-        """Raise an error in the callers of `pushed`, since the connection is lost."""
+        """Fail the callers of `wait_for_push`, because the connection is lost."""
         self._waiters.take().fail(error)
 
     async def run(self, begin: Begin) -> None:
         """Push for as long as the connection lasts."""
         self._rests, self._is_pushing, self._ahead = True, False, None
-        # The peer may have been restored from a backup that is older than its last receipt. So
-        # one whole push of each connection also offers what this node once got from the peer.
+        # The peer may have been restored from a backup that is older than its last receipt. One
+        # complete push per connection therefore also offers the changes that came from the peer.
         self._offers_echo = True
         self._tells_at = asyncio.get_running_loop().time()
         self._due_at = self._tells_at + GRACE_S
@@ -142,7 +142,7 @@ class PushLoop:
     async def _hear(self, heard: Listener[Committed], begin: Begin) -> None:
         async for batch in heard:
             if self._rests and not self._is_pushing:
-                continue  # the next push, when it is due, begins with all that is here
+                continue  # the next scheduled push includes these changes
             link = begin().link
             if is_news(batch, link.peer_id, scope_of_all([link])):
                 self._news.set()
@@ -169,7 +169,7 @@ class PushLoop:
         try:
             if not peer.link.pushes:
                 raise ConflictError("this link only pulls; nothing was pushed")  # noqa: TRY301
-            # Changes that the peer did not take are offered again only when an interval is over.
+            # Changes that the peer rejected are offered again only after the sync interval.
             ahead = None if is_due or waiters else self._mark(peer)
             if self._context.roster is not None:
                 await self._context.roster.admit(peer.link.peer_id)
@@ -245,10 +245,10 @@ class PushLoop:
 
 
 class RepairLoop:
-    """Collects the reasons to repair over one link, and repairs. Belongs to one event loop."""
+    """Schedules and runs the repairs of one link. Belongs to one event loop."""
 
     def __init__(self, note_failure: Callable[[str], None], *, auto_sync: bool = True) -> None:
-        """Without ``auto_sync``, neither the peer's wish nor routine is a reason to repair."""
+        """Without ``auto_sync``, routine repairs and the peer's requests are skipped."""
         self._auto_sync = auto_sync
         self._note_failure = note_failure
         self.report: RepairReport | None = None  # of the last repair
@@ -280,7 +280,7 @@ class RepairLoop:
         return await waiter
 
     def fail(self, error: BaseException) -> None:
-        """Raise an error in the callers of `repaired`, since the connection is lost."""
+        """Fail the callers of `wait_for_repair`, because the connection is lost."""
         self._waiters.take().fail(error)
 
     async def run(self, begin: Begin) -> None:
@@ -307,8 +307,8 @@ class RepairLoop:
     async def _serve(self, request: "_Request", peer: PeerContext) -> None:
         """Run one repair; if it fails, its reasons are kept for the next run."""
         is_gentle = not request.waiters
-        # A node that was asked by its peer must not ask back: two that cannot agree would go on
-        # for ever.
+        # A repair that the peer requested must not request one in return. Two nodes that cannot
+        # converge would otherwise loop forever.
         asks_peer = bool(request.waiters) or not request.peer_asks
         try:
             report = await mend(peer, is_gentle=is_gentle, asks_peer=asks_peer)
@@ -382,7 +382,7 @@ class Waiters(Generic[R]):
         return waiter
 
     def take(self) -> "Waiters[R]":
-        """Move the callers that wait now into an object of their own, for the run that begins."""
+        """Move the current waiters into a new object, for the run that is starting."""
         taken = Waiters[R](self._what)
         taken._futures, self._futures = self._futures, []
         return taken

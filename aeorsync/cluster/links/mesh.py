@@ -38,15 +38,15 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.node_facts import NodeFacts
 
 PAUSE_S: Final = 1.0
-"""Pause between two looks at the links; changes of members are seen at once."""
+"""Pause between checks of the links; membership changes are handled immediately."""
 IDLE_S: Final = 30.0
-"""The same, while nothing is to be done."""
+"""Pause between checks while there is nothing to do."""
 BACK_OFF_S: Final = 0.5
 BACK_OFF_CAP_S: Final = 60.0
 ALONE_S: Final = 5.0
-"""Time in which a node that joins a cluster gets its first link."""
+"""Time that a joining node waits for its first link."""
 SPREAD_S: Final = 0.1
-"""Seconds for each member over which the nodes spread their first calls to a new one."""
+"""Seconds per member over which the nodes stagger their first requests to a new member."""
 _AT_ONCE: Final = 4
 _log = get_logger(__name__)
 
@@ -60,7 +60,7 @@ class _Search:
 
 
 class Mesh:
-    """Gives and takes the links of one node. Belongs to its event loop."""
+    """Adds and removes the mesh links of one node. Belongs to its event loop."""
 
     def __init__(
         self,
@@ -80,7 +80,7 @@ class Mesh:
         self._alone_since: float | None = None
 
     async def run(self) -> None:
-        """Let the links follow the members; runs until cancelled."""
+        """Keep the links consistent with the membership; runs until cancelled."""
         while True:
             self._shut_out()
             linked = (link.record.node_id for link in self._links.all.values())
@@ -95,13 +95,13 @@ class Mesh:
                     await self._roster.changed()
 
     def greet(self, node_id: int) -> None:
-        """Take in that a node has a link to this one, and so can probably be reached."""
+        """Record that a node has a link to this node, and so is probably reachable."""
         if self._links.known(node_id) is None:
             self._greeted.add(node_id)
             self._roster.look_again()
 
     def _shut_out(self) -> None:
-        """Have the links to nodes whose certificates were revoked call them, which ends these."""
+        """Wake the links to nodes with revoked certificates, so that these links disconnect."""
         revoked = set(self._roster.revocations.all())
         for serial in revoked - self._revoked:
             if link := self._links.known(Serial.of(serial).node_id):
@@ -109,7 +109,7 @@ class Mesh:
         self._revoked = revoked
 
     async def _outlive(self) -> None:
-        """Find another node for an explicit one whose links all lead to nodes that leave."""
+        """Link to a remaining node if the topology is explicit and all peers are leaving."""
         own, present = self._roster.facts.own, await self._roster.present()
         if own is None or own.topology is not Topology.EXPLICIT or not self._links.all:
             return
@@ -122,15 +122,15 @@ class Mesh:
         if heir == self._context.node_id:
             return
         with suppress(AeorError):
-            # The nodes that leave know where it is, as long as they answer.
+            # The leaving nodes know its address, as long as they still respond.
             if address := await self._links.discovery.locate(heir):
                 await self._links.add(address, {"meshed": False}, heir)
                 _log.info("linked, since the others are leaving", node=heir, peer=address)
 
-    # One look at all links
+    # Reconciling the links
 
     async def _turn(self) -> float:
-        """Make and remove links, as far as it can be done now; return the seconds to the next."""
+        """Add and remove links where possible; return the seconds until the next check."""
         members = await self._roster.members()
         own, me = self._roster.facts.own, members.get(self._context.node_id)
         if own is None or me is None or me.is_removed:
@@ -154,7 +154,7 @@ class Mesh:
         return await self._seek(wanted, greeted, len(members))
 
     async def _say(self, own: NodeFacts, members: Iterable[int]) -> None:
-        """Tell all others which links somebody made here, and whether this node has its files."""
+        """Publish this node's manually added links, and whether its first sync is done."""
         # Removing a link does not lift its limit: the other end may still name the link as plain.
         linked, limited = set(own.linked), set(own.limited)
         for link in self._links.all.values():
@@ -177,14 +177,15 @@ class Mesh:
             await bridge.run(self._roster.facts.tell)
 
     def _is_taking_first_files(self) -> bool:
-        """Whether this node has not had all files of any peer yet, and may get them soon."""
+        """Whether this node's first complete sync is still pending and may finish soon."""
         links = [link for link in self._links.all.values() if link.record.enabled]
         if not self._context.defaults.auto_sync or any(map(_has_synced, links)):
             return False
         now = asyncio.get_running_loop().time()
         if links:
             return any(link.record.pulls and not link.failures for link in links)
-        # Its first link is made after the members are on record; if none is, others link to it.
+        # The first link is added after the members are recorded. If none is added, the other nodes
+        # link to this one.
         self._alone_since = self._alone_since or now
         return now < self._alone_since + ALONE_S
 
@@ -194,7 +195,7 @@ class Mesh:
             link, facts = self._links.known(node_id), self._roster.facts
             if link is not None and link.record.meshed and facts.own is not None:
                 _log.info("not in this mesh any more", node=node_id)
-                # If it had a limit, that was the other end's, which says so as long as it holds.
+                # Any limit came from the other end, which publishes it for as long as it applies.
                 facts.amend(limited=tuple(one for one in facts.own.limited if one != node_id))
                 await self._links.forget(node_id)
 
@@ -208,7 +209,7 @@ class Mesh:
     # Members without a link
 
     async def _seek(self, wanted: set[int], greeted: set[int], members: int) -> float:
-        """Look for some of the members that are due; return the seconds until more are."""
+        """Try to link to the members that are due; return the seconds until the next is due."""
         now = asyncio.get_running_loop().time()
         spread = SPREAD_S * members * self._context.jitter()
         for node_id in greeted:
@@ -225,7 +226,7 @@ class Mesh:
         return min(IDLE_S, max(0.0, min(ahead, default=now + IDLE_S) - now))
 
     async def _try(self, node_id: int) -> None:
-        """Link to a member if it answers at any address that is known."""
+        """Link to a member if it responds at any known address."""
         search = self._searches[node_id]
         with suppress(AeorError):
             address = await self._links.discovery.locate(node_id)

@@ -55,8 +55,8 @@ from aeorsync.wire.peers import PeerPatch
 from aeorsync.wire.push import OfferHeader
 
 GIVEN_UP_MS: Final = 24 * 3_600_000
-"""A link without settings is removed if its address was taken by another node and its own node
-has not been found for so long."""
+"""Time after which a link with default settings is removed, if another node has taken its address
+and its own node has not been found."""
 
 _MAX_HEARD: Final = 1000
 _MAX_HELPERS: Final = 3
@@ -64,9 +64,9 @@ _MAX_VACANT: Final = 16
 _HERE: Final = ("localhost", "127.0.0.1", "::1")
 
 INTRODUCE_S: Final = 1.0
-"""Longest time this node waits for a peer to answer with its node id."""
+"""Timeout for requesting a peer's node id."""
 LEAVE_S: Final = 2.0
-"""Longest time spent on telling a peer that the link to it was removed."""
+"""Timeout for notifying a peer that its link was removed."""
 _BACK: Final = {"pull": "push", "push": "pull"}
 
 _log = get_logger(__name__)
@@ -115,7 +115,7 @@ class LinkRegistry:
         return next((x for x in self.all.values() if x.record.node_id == node_id), None)
 
     def heard(self) -> set[int]:
-        """Return the nodes whose changes all come straight from them, by an active link."""
+        """Return the nodes that this node pulls all changes from directly, over active links."""
         return {
             link.record.peer_id
             for link in self.all.values()
@@ -126,7 +126,7 @@ class LinkRegistry:
         }
 
     def note_call(self, node_id: int) -> None:
-        """Record that a node has just called: it is there, also if it cannot be reached."""
+        """Record a request from a node, which shows that it is online even if unreachable."""
         if link := self.known(node_id):
             link.presence.note_call()
 
@@ -136,7 +136,7 @@ class LinkRegistry:
             link.pusher.note_pull()
 
     def given(self, node_id: int | None) -> PeerScope:
-        """Return what a node may get from this one; ``node_id`` is None if it does not say it."""
+        """Return the paths that a node may receive; ``node_id`` is None if it sent no id."""
         links = [link.record for link in self.all.values()]
         return self._context.rights.given(scope_of_links(node_id, links))
 
@@ -146,23 +146,23 @@ class LinkRegistry:
             await link.note_given(header.link_filters, kept_back=header.kept_back)
 
     def find(self, node_id: int) -> Link | None:
-        """Return the link with this node id or this stand-in id; None without one.
+        """Return the link with this node id or placeholder id; None if there is none.
 
-        A link whose node has never answered is shown under a stand-in id.
+        A link whose node has never responded is shown under a placeholder id.
         """
-        # The id of a node that answered takes precedence over a stand-in id.
+        # A real node id takes precedence over a placeholder id.
         stand_in = (x for x in self.all.values() if x.record.goes_by(node_id))
         return self.known(node_id) or next(stand_in, None)
 
     def found(self, node_id: int) -> Link:
-        """Return the link that `find` finds; NotFoundError without one."""
+        """Return the result of `find`; raise NotFoundError if there is no such link."""
         link = self.find(node_id)
         if link is None:
             raise NotFoundError(f"there is no peer {node_id}")
         return link
 
     def meant(self, node_id: int | None) -> list[Link]:
-        """Return the link to one peer, as `found` does, or with None all links."""
+        """Return the link to one peer, as `require` does, or all links for None."""
         return list(self.all.values()) if node_id is None else [self.found(node_id)]
 
     async def add(
@@ -189,10 +189,10 @@ class LinkRegistry:
     async def change(
         self, node_id: int, changes: dict[str, object], there: int | None
     ) -> PeerState:
-        """Change fields of a link's record, all or none.
+        """Change fields of a link's record atomically.
 
-        ``there`` is the node that answers at the new address, if there is a new one and any does.
-        ConflictError if the link may not lead to it.
+        ``responder_id`` is the node that responds at the new address, if any. Raises ConflictError
+        if that node is not valid for this link.
         """
         async with self._lock:
             link = self.found(node_id)
@@ -213,12 +213,12 @@ class LinkRegistry:
                 await self._remove(link)
             return None if link is None else link.record
 
-    # Which node answers at which address
+    # Matching nodes to addresses
 
     async def claim(self, link: Link, node_id: int) -> None:
-        """Check that a link may lead to the node that answers at its address.
+        """Check that the node that responds at a link's address is valid for that link.
 
-        After a ConflictError, the task `_follow` moves links to where their nodes answer.
+        After a ConflictError, the task `_follow` moves the links to their nodes' new addresses.
         """
         if not await self._may_be(link, node_id):
             self._met[link.record.address] = node_id
@@ -246,7 +246,7 @@ class LinkRegistry:
         return await self.discovery.find(record, vacant)
 
     def _answers(self, node_id: int, address: object) -> str:
-        """Return a sentence that says which node answers at an address."""
+        """Return a message that names the node that responds at an address."""
         if node_id == self._context.node_id:
             return f"{address} leads to this node itself"
         link = self.known(node_id)
@@ -254,7 +254,7 @@ class LinkRegistry:
         return f"node {node_id}{who} answers at {address} now"
 
     async def _follow(self) -> None:
-        """Move links to the addresses at which `claim` met their nodes; runs until cancelled."""
+        """Move links to the addresses where `claim` found their nodes; runs until cancelled."""
         while True:
             await self._has_met.wait()
             self._has_met.clear()
@@ -342,7 +342,7 @@ class LinkRegistry:
         await bridge.run(self._book.remove, link.record)
         await self._versionless.forget(link.record.id)
         del self.all[link.record.id]
-        if link.record.node_id is not None:  # for whoever wants the link back
+        if link.record.node_id is not None:  # in case the link is added again
             self.discovery.hear(link.record.node_id, link.record.address)
         _log.info("link removed", peer=link.record.address, node=link.record.peer_id)
 
@@ -361,7 +361,7 @@ class LinkRegistry:
 
 
 def _moved(link: LinkRecord, address: str) -> dict[str, object]:
-    """Return the fields that give a link a new address; none if that would give up ``https``."""
+    """Return the field changes for a new address; none for a downgrade from ``https``."""
     return {} if is_weaker(address, link.address) else link.moved(address)
 
 
@@ -383,17 +383,18 @@ class _Members(msgspec.Struct, frozen=True):
 class PeerDiscovery:
     """Finds the new addresses of nodes that moved. Belongs to one event loop.
 
-    These are tried first: the address that the node sent when it last connected to this node
-    (`wire.headers.AT_HEADER`), those that it tells all members (`storage.records.node_facts`), and
-    those at which it answered before (`LinkRecord.others`). Then those at which active peers reach
-    it, and those that other nodes have left, since addresses are swapped and reused.
+    The first candidates are the address that the node sent when it last connected
+    (`wire.headers.AT_HEADER`), the addresses that it publishes to all members
+    (`storage.records.node_facts`), and its previous addresses (`LinkRecord.others`). Next come the
+    addresses at which active peers reach it, and those that other nodes have vacated, because
+    addresses get swapped and reused.
 
-    A peer that now serves HTTPS closes connections by ``http``; then its address is tried with
-    ``https``, too.
+    A peer that has switched to HTTPS closes ``http`` connections. Its address is then also tried
+    with ``https``.
 
-    An address is accepted only if the node with the right id answers there. An ``https`` address
-    is never replaced by an ``http`` one: an attacker who can redirect addresses could then read
-    along.
+    An address is accepted only if the node with the expected id responds there. An ``https``
+    address is never replaced by an ``http`` address, because an attacker who can redirect
+    addresses could then eavesdrop.
     """
 
     def __init__(self, context: LinkContext, helpers: Callable[[], list[Remote]]) -> None:
@@ -402,16 +403,16 @@ class PeerDiscovery:
         self._heard: dict[int, str] = {}
 
     def hear(self, node_id: int, address: str) -> None:
-        """Remember the address at which a node answers, or says that it does."""
+        """Remember an observed or advertised address of a node."""
         self._heard.pop(node_id, None)
         self._heard[node_id] = address
         if len(self._heard) > _MAX_HEARD:
             del self._heard[next(iter(self._heard))]
 
     async def find(self, link: LinkRecord, vacant: list[str]) -> str | None:
-        """Return an address at which the node of a link answers; None if none is found.
+        """Return an address at which the node of a link responds; None if none is found.
 
-        At the addresses in ``vacant``, the nodes of other links answered, but no longer do.
+        ``vacant`` lists the addresses at which the nodes of other links no longer respond.
         """
         if link.node_id is None:
             return None
@@ -433,7 +434,7 @@ class PeerDiscovery:
         return found
 
     async def _told(self, node_id: int) -> list[str]:
-        """Return the addresses at which a node says that it answers."""
+        """Return the advertised addresses of a node."""
         heard = self._heard.get(node_id)
         said = None
         if self._context.roster is not None:
@@ -485,7 +486,7 @@ def _fit(known: str, addresses: Iterable[str]) -> list[str]:
 
 
 async def introduce(context: LinkContext, address: str) -> int | None:
-    """Return the id of the node that answers at an address; None without a prompt answer."""
+    """Return the id of the node at an address; None if it does not respond in time."""
     remote = context.dial(address)
     try:
         reply = await remote.clock(context.wall.now_ms(), deadline_s=INTRODUCE_S)
@@ -502,10 +503,9 @@ def seen_back(direction: str) -> str:
 
 
 async def tell_direction(remote: Remote, node_id: int, direction: str) -> None:
-    """Have a peer set its link to this node to the same direction, seen from there.
+    """Set the matching direction on a peer's link to this node, if it has such a link.
 
-    Nothing is to be done if it has no such link. ``node_id`` and ``direction`` are those of this
-    node.
+    ``node_id`` and ``direction`` are those of this node.
     """
     body = msgspec.json.encode(PeerPatch(direction=seen_back(direction)))
     with suppress(NotFoundError):
@@ -513,10 +513,10 @@ async def tell_direction(remote: Remote, node_id: int, direction: str) -> None:
 
 
 async def notify_removal(context: LinkContext, record: LinkRecord) -> Removal:
-    """Ask a peer to remove its link to this node; a failure is told in the result, not raised."""
+    """Ask a peer to remove its link to this node; a failure is returned, not raised."""
     remote = context.dial(record.address)
     try:
-        # Any answer will do: the peer has removed its link, or had none.
+        # Any response is a success: the peer has removed its link, or had none.
         await remote.leave(context.node_id, record.node_id, LEAVE_S)
     except AeorError as error:
         _log.warning("peer was not told", peer=record.address, why=error.message)
@@ -527,10 +527,9 @@ async def notify_removal(context: LinkContext, record: LinkRecord) -> Removal:
 
 
 class PresenceWatch:
-    """Watches the peers of one node. Belongs to its event loop.
+    """Runs failure detection for the peers of one node. Belongs to its event loop.
 
-    If this node did not listen, because it was suspended or had too much to do, the others are not
-    to blame: that time does not count.
+    Time during which this node was suspended or overloaded does not count against the peers.
     """
 
     def __init__(

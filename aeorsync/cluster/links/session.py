@@ -69,19 +69,19 @@ Find = Callable[[LinkRecord], Awaitable[str | None]]
 """Returns the address at which the node of a link answers; None if it is not known."""
 
 RELAY_S: Final = 5.0
-"""Seconds in which changes have to come from the nodes from which the peer has them."""
+"""Seconds to wait for relayed changes to arrive directly from their origin."""
 RELAY_LOOK_S: Final = 0.5
-"""Pause between two looks whether they have come."""
+"""Pause between checks for the arrival of those changes."""
 EVENTS_S: Final = 150.0
-"""Age at which an event stream is replaced. The peer ends it with the token that opened it, which
-would end the whole connection, whatever is being transferred."""
+"""Age at which an event stream is replaced. The peer closes the stream when its token expires,
+which would end the whole connection and any transfer in progress."""
 
 BURST: Final = 5
 """Probes in a row when a connection begins."""
 MAX_MISSED: Final = 3
-"""Probes in a row without an answer, after which the clocks no longer count as compared."""
+"""Consecutive unanswered probes after which the clock comparison is no longer valid."""
 REST_BEATS: Final = 4
-"""Heartbeats for each probe of a clock that goes as expected."""
+"""Heartbeats between probes while the peer's clock behaves as expected."""
 _TOLERANCE_MS: Final = 1_000
 _SAMPLES: Final = 8
 _MAX_READING: Final = (1 << 63) - 1
@@ -130,7 +130,7 @@ async def _connect(link: Link, versionless: VersionlessPeers) -> None:
                 while not link.judge(await session.unsettled()):
                     await link.rest(HONEYMOON_S)
             except NotFoundError:
-                # Only a node that tells no versions knows no clock probe.
+                # Only a versionless peer lacks the clock probe route.
                 session = await versionless.connect(link, remote)
                 continue
             with suppress(ClockOffError):
@@ -160,9 +160,9 @@ class NodeSession:
         self._has_relayed = asyncio.Event()
 
     async def unsettled(self) -> str | None:
-        """Check which node answers and compare the clocks; return why data may not flow, or None.
+        """Verify the peer's id and compare the clocks; return why sync is blocked, or None.
 
-        NotFoundError says that the node knows no clock probe: it may tell no versions.
+        Raises NotFoundError if the node does not support clock probes, and so may be versionless.
         """
         link, absence = self._link, self._context.absence
         try:
@@ -200,7 +200,7 @@ class NodeSession:
             link.presence.lose()
 
     def _taking(self) -> PeerContext:
-        """Return the context for a cycle that begins now."""
+        """Return the context for a new pull cycle."""
         context = self._context
         return PeerContext(
             context.repository,
@@ -214,7 +214,7 @@ class NodeSession:
         )
 
     def _giving(self) -> PeerContext:
-        """Return the context for a push that begins now."""
+        """Return the context for a new push cycle."""
         link = self._context.rights.giving(self._link.record)
         return msgspec.structs.replace(self._taking(), link=link)
 
@@ -293,8 +293,8 @@ class NodeSession:
                         self._relayed = event
                         self._has_relayed.set()
                         continue
-                # The first event of a stream counts as news, too: earlier changes were not
-                # reported, since no stream was open.
+                # The first event of a stream also triggers a pull, because changes made before the
+                # stream opened were not reported.
                 self._note_news()
 
     def _note_news(self) -> None:
@@ -302,10 +302,10 @@ class NodeSession:
         self._link.status.note_news()
 
     async def _relay(self) -> None:
-        """Pull what the peer has from nodes that this node hears itself, if they do not bring it.
+        """Pull relayed changes from the peer, unless they arrive directly from their origin.
 
-        In a mesh each node tells all others of each change. If all of them pulled it from all
-        others, one write would cost as many requests as there are links. Equal trees show that
+        In a mesh, each node notifies all others of each change. If every node pulled from every
+        other node, one write would cost as many requests as there are links. Equal trees show that
         there is nothing to pull.
         """
         clock = asyncio.get_running_loop().time
@@ -321,12 +321,12 @@ class NodeSession:
                 self._note_news()
 
     def _has_all(self, told: RootMoved) -> bool:
-        """Return whether this node's trees are those that the peer has told of."""
+        """Return whether this node's trees equal those that the peer reported."""
         head = self._context.repository.head
         return (head.root.hex(), head.graves.hex()) == (told.root_hash, told.graves_hash)
 
     async def _greet(self) -> None:
-        """Tell the peer that this node is there, since it may be in a long pause between attempts.
+        """Notify the peer that this node is online, because the peer may be backing off.
 
         After a failure, wait for a successful cycle first: the peer's attempt would fail as well.
         """
@@ -366,9 +366,9 @@ class NodeSession:
         return msgspec.structs.replace(report, is_comparable=not peer.link.is_filtered)
 
     async def _pull_records(self) -> None:
-        """Take over keys, users and other records of the cluster, but no files.
+        """Pull keys, users and other cluster records, but no files.
 
-        So what was revoked on another node ends here, too, while files wait for a request.
+        A revocation on another node therefore takes effect here even while automatic sync is off.
         """
         context, peer = self._context, self._taking()
         if context.roster is not None:
@@ -391,9 +391,9 @@ class ClockOffError(AeorError):
 class PeerClock:
     """The last `_SAMPLES` comparisons with one peer's clock. Belongs to the event loop.
 
-    There are several probes at first, then one each heartbeat. Most of these are left out if the
-    heartbeats of the peer tell the time that was expected, and if it pulls from this node: else
-    the probes tell it that this node is there.
+    A connection starts with several probes, followed by one per heartbeat. Most of these are
+    skipped if the peer's heartbeats carry the expected time and the peer pulls from this node. A
+    peer that does not pull needs the probes to know that this node is online.
     """
 
     def __init__(self, wall: WallClock) -> None:
@@ -408,14 +408,14 @@ class PeerClock:
         return estimate(self._samples)
 
     def rests(self, told_ms: int) -> bool:
-        """Take in the time that a heartbeat tells; return whether the clock needs no probe now."""
+        """Check the time in a heartbeat; return whether the next probe can be skipped."""
         self._beats += 1
         ahead_ms = told_ms - self._wall.now_ms()
         is_expected = abs(ahead_ms - self.estimate.offset_ms) < _TOLERANCE_MS
         return is_expected and self._beats < REST_BEATS
 
     async def probe(self, remote: Remote) -> ClockReply:
-        """Compare the clocks once; return the answer, which names the peer's node id."""
+        """Compare the clocks once; return the response, which includes the peer's node id."""
         self._beats = REST_BEATS  # until it is answered
         began, sent = self._wall.monotonic(), self._wall.now_ns() / 1e6
         reply = await remote.clock(int(sent))
@@ -429,31 +429,30 @@ class PeerClock:
 
 
 class CycleNotes:
-    """What the peer of one connection has not been told. Belongs to one event loop.
+    """Reports cycle results and acknowledgements to one peer. Belongs to one event loop.
 
-    The history of both has the cycles that changed something. How far this node is, counts as its
-    acknowledgement of all that was written there before (`cluster.acknowledgements`).
+    Both nodes record the cycles that changed something in their history. This node's position
+    acknowledges all earlier writes on the peer (`cluster.acknowledgements`).
 
-    Both are told up to `NOTES_PAUSE_S` after the end of a cycle, so that a burst shares one
-    request; but at once if a client of the peer waits for it. A peer of an older version does not
-    want to know.
+    Reports are sent up to `NOTES_PAUSE_S` after a cycle ends, so that a burst shares one request.
+    They are sent immediately if a client of the peer is waiting. Older peers do not support them.
     """
 
     def __init__(self) -> None:
         self._waiting: deque[CycleTold] = deque(maxlen=MAX_CYCLES)
         self._taken: Taken | None = None
         self._told: Taken | None = None
-        self._is_awaited = True  # the peer may have begun just now, and know of nobody
+        self._is_awaited = True  # the peer may have just started, with no known positions
         self._has_some = asyncio.Event()
         self._is_urgent = asyncio.Event()
 
     def add(self, cycle: CycleTold) -> None:
-        """Tell the peer of a cycle soon."""
+        """Queue a cycle report for the peer."""
         self._waiting.append(cycle)
         self._has_some.set()
 
     def hurry(self) -> None:
-        """Tell the peer at once how far the next cycle takes this node."""
+        """Send the acknowledgement immediately after the next cycle."""
         self._is_awaited = True
 
     def begin(self) -> bool:
@@ -462,7 +461,7 @@ class CycleNotes:
         return is_awaited
 
     def take(self, taken: Taken, *, is_awaited: bool) -> None:
-        """Tell the peer how far this node is, if it has not been told that."""
+        """Queue an acknowledgement, unless the same one was already sent."""
         if taken != self._told:
             self._taken = taken
             self._has_some.set()
@@ -470,7 +469,7 @@ class CycleNotes:
                 self._is_urgent.set()
 
     async def run(self, remote: Remote) -> None:
-        """Tell the peer of what is added, until it turns out that it does not want to know."""
+        """Send the queued reports; return if the peer does not support them."""
         while True:
             await self._has_some.wait()
             with suppress(TimeoutError):
@@ -490,7 +489,7 @@ class CycleNotes:
             except AeorError as error:
                 _log.info("cycles not told", peer=remote.address, why=error.message)
                 if taken is not None and self._taken is None:
-                    # Somebody may wait for it, and the next cycle may be long in coming.
+                    # Retry: a client may be waiting, and the next cycle may be far off.
                     self._taken = taken
                     self._has_some.set()
             else:

@@ -28,7 +28,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 
 OFFER_MS: Final = 90_000
-"""For so long after its last push a peer counts as having no news: three of its intervals."""
+"""Time after its last push during which a peer counts as up to date: three of its intervals."""
 
 ANSWER_S: Final = 5.0
 CALL_S: Final = 15.0
@@ -48,17 +48,17 @@ class LinkStatus:
         self.state = LinkState.PAUSED if is_paused else LinkState.DISCONNECTED
         self.clock = ClockEstimate()
         self.cycles = SyncStatus()
-        # When this node last had everything of the peer's; None if never.
+        # When this node last had all of the peer's changes; None if never.
         self.synced_at: int | None = None
         self.is_forced = False  # whether the link is active only because a person forced it
-        # When this node last took everything that the peer pushed; None if the peer did not push.
+        # When this node last applied a complete push from the peer; None if never.
         self.offered_at: int | None = None
         # Free bytes needed for the smallest file that did not fit on this node's disk; 0 if all
         # fitted.
         self.awaited = 0
         self._wall = wall
         self._since = wall.now_ms()
-        # Since when this node may lack changes of the peer's; None while it has all.
+        # Since when this node may be missing changes of the peer; None while it is up to date.
         self.behind_since: int | None = self._since
         self._news_at: int | None = None
         self._is_trying = False
@@ -87,7 +87,7 @@ class LinkStatus:
             self._since = self._wall.now_ms()
             self.state = state
             if state is not LinkState.ACTIVE:
-                # Without a connection, this node does not learn of news.
+                # Without a connection, this node is not notified of changes.
                 self.behind_since = self.behind_since or self._since
             _log.info(
                 "link", peer=record.address, node=record.peer_id, state=state.value, why=reason
@@ -98,25 +98,25 @@ class LinkStatus:
         self._reason = None if is_plain else reason
 
     def recall(self, synced_at: int | None) -> None:
-        """Take over when the cursor was recorded before this process started; None if never."""
+        """Restore the time of the last sync from before this process started; None if never."""
         if self.synced_at is None and synced_at is not None:
             self.synced_at = synced_at
             self.behind_since = min(self.behind_since or synced_at, synced_at)
 
     def note_news(self) -> None:
-        """Record that the peer reported news."""
+        """Record that the peer reported changes."""
         self._news_at = self._news_at or self._wall.now_ms()
         self.behind_since = self.behind_since or self._news_at
 
     def note_offer(self) -> None:
-        """Record that this node took everything the peer pushed, or that there was nothing."""
+        """Record that this node applied a complete push from the peer, even an empty one."""
         self.offered_at = self._wall.now_ms()
 
     def note_room(self, record: LinkRecord, awaited: int, *, is_whole: bool) -> None:
-        """Record how much room the files need that a cycle left out because the disk is full.
+        """Record the disk space needed for the files that a cycle skipped on a full disk.
 
-        Unless the cycle began at the recorded cursor (``is_whole``), files that earlier cycles
-        left out still wait.
+        Unless the cycle began at the recorded cursor (``is_whole``), the files that earlier cycles
+        skipped are still waiting.
         """
         before, others = self.awaited, 0 if is_whole else self.awaited
         self.awaited = min(filter(None, (awaited, others)), default=0)
@@ -125,7 +125,7 @@ class LinkStatus:
             _log.warning(text, peer=record.address, node=record.peer_id, bytes=self.awaited)
 
     def note_attempt(self) -> None:
-        """Record that a cycle or a connection begins; it may miss news reported from now on."""
+        """Record the start of a cycle or connection, which may miss later changes."""
         self._news_at = None
         self.cycles = msgspec.structs.replace(
             self.cycles,
@@ -135,7 +135,7 @@ class LinkStatus:
         self._is_trying = True
 
     def note_success(self) -> None:
-        """Record that a cycle took everything the peer had."""
+        """Record that a cycle pulled all of the peer's changes."""
         self._is_trying = False
         self.synced_at = self._wall.now_ms()
         self.behind_since = self._news_at
@@ -205,10 +205,10 @@ class LinkStatus:
 
 
 class PeerPresence:
-    """Whether one peer is there. Belongs to one event loop."""
+    """Tracks whether one peer is online. Belongs to one event loop."""
 
     def __init__(self, settings: DetectorSettings, tell: Callable[[], None]) -> None:
-        """Begin with a peer that has not been heard; ``tell`` is called after each change."""
+        """Start with no heartbeat received; ``tell`` is called after each change."""
         self._now = asyncio.get_running_loop().time
         self._detector = FailureDetector(settings, self._now())
         self._called_at: float | None = None
@@ -217,38 +217,38 @@ class PeerPresence:
 
     @property
     def state(self) -> Presence:
-        """Whether the peer is there."""
+        """The peer's presence according to the failure detector."""
         return self._detector.presence
 
     @property
     def phi(self) -> float:
-        """How unlikely its silence is."""
+        """The failure detector's suspicion level, which grows while the peer is silent."""
         return self._detector.phi
 
     @property
     def silence_s(self) -> float | None:
-        """For how long nothing has been heard; None if nothing ever was."""
+        """Seconds since the last heartbeat; None if none was ever received."""
         heard = self._detector.heard_at
         return None if heard is None else max(0.0, self._now() - heard)
 
     def hear(self, due_s: float) -> None:
-        """Take in a sign of life; the next one is due in ``due_s``."""
+        """Record a heartbeat; the next one is due in ``due_s``."""
         self._detector.heard(self._now(), due_s)
         self._note()
 
     def lose(self) -> None:
-        """Take in that the connection broke over which the next sign of life was due."""
+        """Record the loss of the connection on which the next heartbeat was expected."""
         self._detector.lost(self._now())
 
     def note_call(self) -> None:
-        """Take in that the peer called this node."""
+        """Record an incoming request from the peer."""
         self._called_at = self._now()
 
     def look(self, missed_s: float, *, is_connected: bool) -> None:
-        """Judge the silence of the peer.
+        """Update the peer's presence from the time since its last heartbeat.
 
-        In the last ``missed_s`` this node did not listen. A connected peer has promised signs of
-        life. They say more than its calls, so these do not count then.
+        This node was not listening during the last ``missed_s``. A connected peer sends regular
+        heartbeats, which are more reliable than its requests, so its requests are then ignored.
         """
         now = self._now()
         if missed_s:

@@ -1,8 +1,8 @@
-"""Peers that tell states without versions, as the rest of the cluster sees them.
+"""The interface to versionless peers, which report file states without versions.
 
-Nodes of aeorsync tell versions, and all that replicates between them rests on these. A versionless
-peer tells only what is there now. `server` gives `Member` an adapter that speaks with such peers,
-and makes versions of what their clients change.
+Replication between aeorsync nodes is based on versions. A versionless peer reports only its
+current state. `server` gives `Member` an adapter that communicates with such peers and creates
+versions for the changes that their clients make.
 """
 
 from collections.abc import Mapping
@@ -28,9 +28,9 @@ class Session(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class StatesRequest:
-    """The request of a versionless peer for what changed here."""
+    """A versionless peer's request for this node's changes."""
 
-    since: str | None  # what it got in place of a root with the last answer, in hex; None to begin
+    since: str | None  # the hex token sent as the root in the last response; None at first
     root: str  # its own root
     host: str  # the IP address that the request came from
     reader_filter: ReaderFilter
@@ -40,19 +40,19 @@ class VersionlessPeers(Protocol):
     """Exchanges files with versionless peers. Belongs to one event loop."""
 
     async def connect(self, link: Link, remote: Remote) -> Session:
-        """Find out who answers at the address of a link, and begin a session.
+        """Identify the node at the address of a link, and start a session.
 
-        It sets `Link.versionless`, which holds until the connection ends. AeorError if nobody
-        answers with whom files can be exchanged.
+        Sets `Link.versionless` until the connection ends. Raises AeorError if no compatible node
+        responds.
         """
 
     async def tell(
         self, links: Mapping[int, Link], rights: WriteRights, request: StatesRequest
     ) -> DiffReply | StatesRequest:
-        """Return the answer to a request.
+        """Return the response to a request.
 
-        If no link leads to the peer, return the request instead, limited to what the peer is
-        given: it is answered like that of any client.
+        If there is no link to the peer, return the request instead, restricted to the paths that
+        the peer may receive. It is then handled like any client's request.
         """
 
     async def doubt(self) -> None:
