@@ -257,7 +257,9 @@ def _follow(
     last = view.head.seq
     rows = [row for row in repository.changes(cursor.seq, MAX_SCAN) if row.seq <= last]
     if cursor.seq < last and (not rows or rows[0].seq != cursor.seq + 1):
-        raise StaleError("the feed was cut short while it was read; ask again")
+        raise StaleError(
+            "the change feed was truncated while it was being read; retry the request"
+        )
     end = rows[-1].seq if rows else cursor.seq
     found = spans(rows)
     kept_back = any(reader_filter.keeps_back(span.key) for span in found)

@@ -204,9 +204,9 @@ class Member:
         if not writers or has_writer(writers, self.roster.gone() | self.roles.leaving()):
             return why
         return (
-            "no node that may change files there is left in the cluster, and the others would not"
-            " take them from this one; nothing was changed. Name another writer, one that has the"
-            " files: aeorsync policies set FOLDER --writers NODE"
+            "no node that is allowed to write to this folder is left in the cluster, and the "
+            "other nodes would not accept changes from this one; nothing was changed. Choose "
+            "another writer that has the files: aeorsync policies set FOLDER --writers NODE"
         )
 
     def names(self) -> Mapping[int, str]:

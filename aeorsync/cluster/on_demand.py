@@ -115,7 +115,7 @@ async def _cycle(link: Link, *, is_push: bool) -> PeerResult:
         async with asyncio.timeout(TRIGGER_S):
             report = await (link.pusher.pushed() if is_push else link.pulled())
     except TimeoutError:
-        return PeerResult(node_id=node_id, ok=False, error=f"no end after {TRIGGER_S:g} s")
+        return PeerResult(node_id=node_id, ok=False, error=f"timed out after {TRIGGER_S:g} s")
     except AeorError as error:
         return PeerResult(node_id=node_id, ok=False, error=error.message)
     return PeerResult(
@@ -153,7 +153,7 @@ async def _repair(link: Link) -> RepairResult:
         async with asyncio.timeout(REPAIR_S):
             report = await link.repairs.repaired()
     except TimeoutError:
-        text = f"no end after {REPAIR_S:g} s; it goes on in the background"
+        text = f"timed out after {REPAIR_S:g} s; the repair continues in the background"
         return RepairResult(node_id=node_id, ok=False, error=text)
     except AeorError as error:
         return RepairResult(node_id=node_id, ok=False, error=error.message)

@@ -203,7 +203,10 @@ class _Push:
             if not sent:
                 context.progress.plan(await bridge.run(_files, page))
             if not (sent | missing).isdisjoint(wanted):
-                text = f"{link.address} asks again for chunks it was sent; what it has is kept"
+                text = (
+                    f"{link.address} requested chunks again that it was already sent; the "
+                    "data it received is kept"
+                )
                 raise UnavailableError(text)
             if link.leaves_out:
                 # A peer may request a chunk of a file that the filters hide from it.
@@ -245,7 +248,10 @@ class _Push:
             return False
         self._restarts += 1
         if self._restarts > _MAX_RESTARTS or self._receipt is None:
-            text = f"{self._context.link.address} forgets what it was told; it is tried again"
+            text = (
+                f"{self._context.link.address} keeps losing track of the changes pushed to "
+                "it; the push will be retried"
+            )
             raise UnavailableError(text)
         self.cursor, self._receipt, self._taken, self._records = None, None, None, True
         self.report = Pushed()
@@ -254,7 +260,7 @@ class _Push:
     async def note(self, page: Page, reply: OfferReply) -> None:
         """Add an acknowledged page to the report, and record the peer's position."""
         if reply.receipt is None or len(reply.receipt) > _MAX_RECEIPT:
-            raise BadRequestError(f"{self._context.link.address} gave no receipt")
+            raise BadRequestError(f"{self._context.link.address} sent no receipt")
         report, told = self.report, len(page.items)
         problems = (Problem(redact(p.path), redact(p.text)) for p in reply.problems)
         self.report = msgspec.structs.replace(
@@ -346,7 +352,7 @@ def _damaged(repository: Repository, reply: OfferedChunksReply) -> list[bytes]:
 def _names(texts: Sequence[str]) -> list[bytes]:
     """Parse the chunk ids that a peer sent."""
     if len(texts) > limits.MAX_LACKING:
-        raise BadRequestError(f"a peer asks for more than {limits.MAX_LACKING} chunks at a time")
+        raise BadRequestError(f"a peer requested more than {limits.MAX_LACKING} chunks at a time")
     return list(dict.fromkeys(map(parse_hash, texts)))
 
 
@@ -400,7 +406,7 @@ class PushReceiver:
         """
         sender, head = offer.header.node_id, repository.head
         if sender == head.node:
-            raise ConflictError("this node cannot offer anything to itself; nothing was changed")
+            raise ConflictError("this node cannot push to itself; nothing was changed")
         reply = OfferReply(
             node_id=head.node,
             database=repository.database_id,
@@ -454,7 +460,7 @@ class PushReceiver:
                 elif frame.kind is Kind.CHUNK:
                     intake.add(parse_chunk(frame.payload))
                 elif frame.kind is not Kind.END:
-                    raise BadRequestError("a frame does not belong among chunks")
+                    raise BadRequestError("unexpected frame type in a chunk upload")
             if intake is not None and intake.size >= TAKE_BYTES:
                 await intake.store()
         if intake is None:
@@ -478,10 +484,10 @@ async def read_offer(frames: AsyncIterator[list[Frame]]) -> Offer:
         found += batch
         size += sum(limits.FRAME_COST + len(frame.payload) for frame in batch)
         if size > limits.MAX_PAGE_BYTES:
-            raise TooLargeError(f"an offer has at most {limits.MAX_PAGE_BYTES} bytes")
+            raise TooLargeError(f"an offer may have at most {limits.MAX_PAGE_BYTES} bytes")
     header, between = parse_header(found), found[1:-1]
     if any(frame.kind not in {Kind.ENTRIES, Kind.MISSING} for frame in between):
-        raise BadRequestError("a frame does not belong into an offer")
+        raise BadRequestError("unexpected frame type in an offer")
     parts = [frame.payload for frame in between if frame.kind is Kind.ENTRIES]
     lost = (parse_missing(frame.payload) for frame in between if frame.kind is Kind.MISSING)
     return Offer(header, parts, {name for names in lost for name in names})
@@ -494,7 +500,7 @@ def parse_header(frames: Sequence[Frame]) -> OfferHeader:
     try:
         return msgspec.msgpack.decode(frames[0].payload, type=OfferHeader)
     except UNREADABLE as error:
-        raise BadRequestError(f"the header is broken: {error}") from error
+        raise BadRequestError(f"the header is malformed: {error}") from error
 
 
 def is_known(repository: Repository, receipt: str | None) -> bool:
@@ -520,9 +526,9 @@ class _Intake:
     def add(self, chunk: Chunk) -> None:
         """Add a chunk to those that wait to be stored."""
         if chunk.id not in self.expected:
-            raise StaleError("a chunk was not asked for; offer the entries that need it first")
+            raise StaleError("a chunk was not requested; offer the entries that need it first")
         if chunk.id in self._seen:
-            raise BadRequestError("a chunk comes twice")
+            raise BadRequestError("a chunk was sent twice")
         self._seen.add(chunk.id)
         self._waiting.append(chunk)
         self.size += len(chunk.stored)

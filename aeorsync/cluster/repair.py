@@ -55,8 +55,9 @@ _MAX_LOST: Final = 1_000
 _MAX_PAUSE_S: Final = 1.0
 _BREATH_S: Final = 0.05
 _NOT_HELD: Final = (
-    "it does not hold the tree that it names: it writes faster than can be read here, or "
-    "its tree is damaged; what was found is repaired, and the rest is tried again"
+    "the peer does not hold the tree that it reported: it writes faster than this node can "
+    "read, or its tree is damaged; the differences found were repaired, and the rest will be "
+    "retried"
 )
 Roots = tuple[bytes, bytes]
 """Hashes of a tree of live entries and of its tree of tombstones."""
@@ -212,7 +213,7 @@ class _Repair:
                         try:
                             found += self._sift(descent.take(name, body, tree))
                         except BadRequestError as error:
-                            text = f"{self.context.link.address} lies about its tree: "
+                            text = f"{self.context.link.address} sent invalid tree data: "
                             raise BadRequestError(text + error.message) from error
         return found
 

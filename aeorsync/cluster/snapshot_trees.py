@@ -139,7 +139,9 @@ class SnapshotTrees:
         for remote in self._source.peers():
             missing = await self._fetch_from(remote, descent, missing)
         if missing:
-            raise UnavailableError(f"{len(missing)} tree nodes are with nobody who can be asked")
+            raise UnavailableError(
+                f"{len(missing)} tree nodes are not available from any reachable peer"
+            )
 
     async def _fetch_from(
         self, remote: Remote, descent: Descent, missing: set[bytes]
@@ -172,13 +174,13 @@ class SnapshotTrees:
             ours, _ = self._repository.trees.ours(view.head)
             bodies = self._repository.trees.bodies(names, _MAX_BYTES).found
             if not bodies:
-                raise CorruptError(f"tree node {names[0].hex()} is damaged here")
+                raise CorruptError(f"tree node {names[0].hex()} is damaged on this node")
             for name, body in bodies.items():
                 for key, _, data in descent.take(name, body, ours):
                     if data is not None:
                         # Checked here, since later readers of the tree trust its paths.
                         if parse_key(key, allow_system=True) == ROOT:
-                            raise BadRequestError("the root is no entry")
+                            raise BadRequestError("the root cannot be an entry")
                         versions = parse_entry(data).versions
                         if self._repository.placement.keeps(key):
                             found += contents_of(versions)
@@ -187,4 +189,6 @@ class SnapshotTrees:
     async def _fetch_files(self, contents: list[Content]) -> None:
         left, _ = await self._source.files(contents)
         if left and (await bridge.run(self._repository.touch, left))[0]:
-            raise UnavailableError(f"{len(left)} files are whole with nobody who can be asked")
+            raise UnavailableError(
+                f"{len(left)} files are not fully available from any reachable peer"
+            )

@@ -57,7 +57,9 @@ async def _read_answer(remote: Remote, request: Request) -> Answer:
         async for piece in answer.pieces:
             body += piece
             if len(body) > MAX_BLOBS_JSON:
-                raise BadRequestError(f"{remote.address} told of a write at length")
+                raise BadRequestError(f"{remote.address} sent a stored response that is too large")
     with suppress(ValueError):
         return Answer(0, bytes.fromhex(digest), answer.status, fields, bytes(body))
-    raise BadRequestError(f"{remote.address} told of no request")
+    raise BadRequestError(
+        f"{remote.address} sent a stored response with an invalid request digest"
+    )

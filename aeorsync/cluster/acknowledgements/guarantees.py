@@ -222,9 +222,9 @@ class Guarantees:
         if not await self._is_majority(done, path):
             count = len((await self.voters()).members)
             raise QuorumError(
-                f"{count // 2 + 1} of {count} nodes must answer before this is read, and only"
-                f" {len(done) + 1} did; try again when more are back, or read what is here without"
-                " X-Read"
+                f"{count // 2 + 1} of {count} nodes must respond for this read, but only "
+                f"{len(done) + 1} did; try again when more nodes are online, or read the "
+                "local copy without X-Read"
             )
 
     async def spread(self, path: TreePath | None, timeout_s: float) -> None:
@@ -240,7 +240,9 @@ class Guarantees:
         links = self._links().values()
         link = next((one for one in links if one.record.address == address), None)
         if link is None or (await link.pulled()).is_partial:
-            raise UnavailableError(f"the change is made at {address}, but it is not here yet")
+            raise UnavailableError(
+                f"the change was made at {address}, but has not reached this node yet"
+            )
 
     async def _is_majority(self, done: set[int], path: TreePath | None) -> bool:
         # Recount each time, because a peer may have reported members that this node did not know.

@@ -112,7 +112,7 @@ class Writers:
         """
         if len(self._waiting) >= MAX_WAITING:
             raise OverloadedError(
-                f"{MAX_WAITING} clients wait for other nodes already; nothing was changed"
+                f"{MAX_WAITING} clients are already waiting for other nodes; nothing was changed"
             )
         age, self.voters = self._positions.age, await self._count()
         if not is_done:
@@ -136,9 +136,9 @@ class Writers:
                 others = len(present & asked - {voters.own})
                 there = f"only {_others(others)}" if others else "no other node"
                 raise QuorumError(
-                    f"{_needed(level, len(asked))} must hold this, but {there} can be reached for"
-                    " it; nothing was changed: try again when more are back, or ask for less"
-                    " consistency"
+                    f"{_needed(level, len(asked))} must hold this write, but {there} can be "
+                    "reached; nothing was changed: try again when more nodes are online, or "
+                    "request a lower consistency level"
                 )
 
     async def wait(self, writer: WaitingWriter, timeout_s: float) -> Nodes:
@@ -162,8 +162,9 @@ class Writers:
             await self._wait(writer, timeout_s, is_old=True)
         except UnconfirmedError as error:
             raise QuorumError(
-                "what is here has not reached a majority of the nodes yet, so a later reader could"
-                " find something older; try again, or read what is here without X-Read"
+                "this data has not reached a majority of the nodes yet, so a later read "
+                "could return an older version; try again, or read the local copy without "
+                "X-Read"
             ) from error
         finally:
             self.end(writer)
@@ -211,9 +212,9 @@ class Writers:
     def _unconfirmed(self, writer: WaitingWriter, timeout_s: float) -> UnconfirmedError:
         holders, voters = self._holders(writer), self.voters.members
         error = UnconfirmedError(
-            f"written, but after {timeout_s:g} s only {len(holders)} of {_nodes(len(voters))} hold"
-            f" it, not {_wanted(writer.level)}; it is kept, and reaches the others by itself:"
-            " repeat the request to wait for them"
+            f"written, but after {timeout_s:g} s only {len(holders)} of {_nodes(len(voters))} "
+            f"hold it, not {_wanted(writer.level)}; the write is kept and replicates "
+            "automatically: repeat the request to wait for the other nodes"
         )
         error.details |= {
             "acknowledged_by": sorted(holders),

@@ -271,7 +271,7 @@ class Link:
             waiters = self._waiters.take()
             if not self.record.pulls:
                 timer.put_off()
-                waiters.fail(ConflictError("nothing is pulled over a link of direction push"))
+                waiters.fail(ConflictError("this peer connection only pushes; nothing was pulled"))
                 self.worked.set()
                 continue
             if not (auto_sync or waiters):

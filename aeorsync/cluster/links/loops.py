@@ -168,7 +168,7 @@ class PushLoop:
         waiters = self._waiters.take()
         try:
             if not peer.link.pushes:
-                raise ConflictError("this link only pulls; nothing was pushed")  # noqa: TRY301
+                raise ConflictError("this peer connection only pulls; nothing was pushed")  # noqa: TRY301
             # Changes that the peer rejected are offered again only after the sync interval.
             ahead = None if is_due or waiters else self._mark(peer)
             if self._context.roster is not None:
@@ -294,7 +294,7 @@ class RepairLoop:
             if not (self._auto_sync or request.waiters or request.is_doubted):
                 continue
             if not current.link.pulls:
-                text = "nothing is taken over a link that only pushes"
+                text = "this peer connection only pushes; nothing was repaired"
                 request.waiters.fail(ConflictError(text))
             elif not (request.is_routine and current.link.is_filtered):
                 await self._serve(request, current)

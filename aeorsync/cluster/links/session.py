@@ -113,7 +113,7 @@ async def keep_connected(link: Link, find: Find, versionless: VersionlessPeers) 
                 await link.context.shut_out.hear(link.record.peer_id, error)
         except BaseException as error:
             is_ours = isinstance(error, asyncio.CancelledError)
-            link.lose(UnavailableError("this node let go of the link"), is_ours=is_ours)
+            link.lose(UnavailableError("this node closed the peer connection"), is_ours=is_ours)
             raise
         await link.rest(backoff(link.failures, BACK_OFF_S, BACK_OFF_CAP_S, link.context.jitter()))
 
@@ -234,7 +234,7 @@ class NodeSession:
 
     async def _meet(self, reply: ClockReply) -> None:
         if not (is_id(reply.node_id) and is_id(reply.database)):
-            raise BadRequestError("the peer answered with an impossible node id or database")
+            raise BadRequestError("the peer responded with an impossible node id or database")
         await self._link.meet(reply.node_id)
         self._link.presence.hear(ANSWER_S)
         self._database = reply.database
@@ -420,7 +420,7 @@ class PeerClock:
         began, sent = self._wall.monotonic(), self._wall.now_ns() / 1e6
         reply = await remote.clock(int(sent))
         if not all(0 < reading <= _MAX_READING for reading in (reply.t1, reply.t2)):
-            raise BadRequestError(f"{remote.address} answered with an impossible time")
+            raise BadRequestError(f"{remote.address} responded with an impossible time")
         # The round trip is measured by the monotonic clock, since the wall clock may be set.
         returned = sent + (self._wall.monotonic() - began) * 1e3
         self._samples.append(ClockSample(sent, reply.t1, reply.t2, returned))
