@@ -73,12 +73,12 @@ async def run_cycles(
 
     ``force_activate`` first activates the links that are not active, even if clocks are off.
     """
-    able = [link for link in links if _allows(link, is_push=is_push)]
-    asleep = [link for link in able if not link.is_active]
-    forced = [link for link in asleep if force_activate and link.record.enabled]
+    eligible = [link for link in links if _allows(link, is_push=is_push)]
+    inactive = [link for link in eligible if not link.is_active]
+    forced = [link for link in inactive if force_activate and link.record.enabled]
     for link in forced:
         link.force()
-    asked = [link for link in able if link.is_active or link in forced]
+    asked = [link for link in eligible if link.is_active or link in forced]
     results = await asyncio.gather(*(_cycle(link, is_push=is_push) for link in asked))
     skipped = [link for link in links if link not in asked]
     good = sum(result.ok for result in results)
