@@ -552,15 +552,15 @@ async def _complete(
 ) -> tuple[Complete, list[bytes]]:
     """Return the applicable part of a plan, or an empty plan and the missing chunks."""
     lost = {name: f"the sender does not hold chunk {name.hex()}" for name in missing}
-    spoiled: Spoiled = {}
+    failed: Spoiled = {}
     whole: list[Content] = []
     space = SpaceCheck(repository, plan.records)
     for group in groups(plan.needed):
         found = await bridge.run(find_missing_that_fit, repository, group, lost, space)
         if found.wanted:
             return Complete([], []), list(islice(found.wanted, limits.MAX_LACKING))
-        spoiled.update(found.spoiled)
+        failed.update(found.spoiled)
         whole += found.kept
     held = plan.held
-    spoiled |= await prove(repository, [content for content in whole if content not in held])
-    return await bridge.run(without_spoiled, repository, plan, spoiled), []
+    failed |= await prove(repository, [content for content in whole if content not in held])
+    return await bridge.run(without_spoiled, repository, plan, failed), []
