@@ -89,7 +89,7 @@ async def run_repair(
     *,
     is_gentle: bool = True,
     asks_peer: bool = True,
-    most: int | None = None,
+    max_differences: int | None = None,
 ) -> RepairReport:
     """Compare the trees of both nodes, and merge every entry of the peer that differs.
 
@@ -99,7 +99,7 @@ async def run_repair(
     this node. Raises BadRequestError, and stores nothing invalid, if the peer sends data that is
     not part of its tree.
     """
-    work = _Repair(context, is_gentle=is_gentle, most=most)
+    work = _Repair(context, is_gentle=is_gentle, most=max_differences)
     report = await work.run()
     if report.is_ahead and asks_peer:
         # This node's repair is done, even if the peer cannot be asked now.
@@ -155,9 +155,9 @@ class _Repair:
         is_whole = True
         while not self._is_too_much() and (names := self._wanted()):
             began = asyncio.get_running_loop().time()
-            answer = await self._ask(names)
-            items = await bridge.run(self._compare, answer)
-            is_whole = is_whole and not answer.missing
+            response = await self._ask(names)
+            items = await bridge.run(self._compare, response)
+            is_whole = is_whole and not response.missing
             for at in range(0, len(items), _PAGE):
                 await self._heal(items[at : at + _PAGE])
             if self.is_gentle:
@@ -181,12 +181,12 @@ class _Repair:
         return list(dict.fromkeys([*names, *self.graves.wanted(BATCH - len(names))]))
 
     async def _ask(self, names: list[bytes]) -> NodesAnswer:
-        answer = await self.context.remote.nodes(names)
-        self.context.check_peer(answer.header.node_id, answer.header.database)
+        response = await self.context.remote.nodes(names)
+        self.context.check_peer(response.header.node_id, response.header.database)
         self.report.round_trips += 1
-        self.report.nodes += len(answer.bodies)
-        self.report.bytes += answer.size
-        return answer
+        self.report.nodes += len(response.bodies)
+        self.report.bytes += response.size
+        return response
 
     # Comparing, in a thread
 
@@ -201,14 +201,14 @@ class _Repair:
             for descent, tree in self._pairs(view):
                 self._sift(descent.begin(tree))
 
-    def _compare(self, answer: NodesAnswer) -> list[Item]:
+    def _compare(self, response: NodesAnswer) -> list[Item]:
         """Process the tree nodes of a response; return the peer's entries that differ."""
         found: list[Item] = []
         with self.context.repository.view() as view:
             for descent, tree in self._pairs(view):
-                for name in filter(descent.wants, answer.missing):
+                for name in filter(descent.wants, response.missing):
                     descent.forget(name)
-                for name, body in answer.bodies.items():
+                for name, body in response.bodies.items():
                     if descent.wants(name):
                         try:
                             found += self._sift(descent.take(name, body, tree))
@@ -240,8 +240,8 @@ class _Repair:
 
     async def _regain(self, lost: _LostNodeError) -> None:
         """Fetch a missing node of this node's own tree from the peer, or raise CorruptError."""
-        answer = await self._ask([lost.name])
-        body = answer.bodies.get(lost.name)
+        response = await self._ask([lost.name])
+        body = response.bodies.get(lost.name)
         if body is None or self.report.regained >= _MAX_LOST:
             text = f"{lost.message}, and {self.context.link.address} does not hold it"
             raise CorruptError(text) from lost
@@ -269,7 +269,7 @@ async def run_first_cycle(context: PeerContext) -> Report:
         return await run_cycle(context)
     try:
         repair = await run_repair(
-            context, is_gentle=False, asks_peer=False, most=max(count // 10, _FEW)
+            context, is_gentle=False, asks_peer=False, max_differences=max(count // 10, _FEW)
         )
     except NotFoundError:  # the peer has a filter for this node, and so shows no tree
         return await run_cycle(context)
