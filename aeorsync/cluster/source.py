@@ -84,8 +84,8 @@ class Source:
                 left = await self._restore(lost) if lost else ()
                 if len(left) < len(lost):
                     _log.info("damaged chunks fetched again", count=len(lost) - len(left))
-                is_vain = bool(lost) and len(left) == len(lost)
-                pause = min(pause * 2, MAX_PAUSE_S) if is_vain else PAUSE_S
+                made_no_progress = bool(lost) and len(left) == len(lost)
+                pause = min(pause * 2, MAX_PAUSE_S) if made_no_progress else PAUSE_S
                 await asyncio.sleep(pause)
         finally:
             with suppress(asyncio.CancelledError):
@@ -254,12 +254,12 @@ class Source:
 
     def _store(self, chunks: Sequence[StoredChunk]) -> list[bytes]:
         """Store chunks, and return the ids of the valid ones. Blocking."""
-        sound = []
+        valid = []
         for chunk in chunks:
             with suppress(CorruptError):
                 self._repository.receive([chunk])
-                sound.append(chunk.id)
-        return sound
+                valid.append(chunk.id)
+        return valid
 
     def _arrived(self, names: Iterable[bytes], waiting: _Waiting, *, came: bool = True) -> None:
         for name in names:
