@@ -133,15 +133,15 @@ class Voters(msgspec.Struct, frozen=True):
 
 
 def filtered_nodes(
-    members: Nodes, links: Iterable[LinkRecord], told: Mapping[int, Filters]
+    members: Nodes, links: Iterable[LinkRecord], reported: Mapping[int, Filters]
 ) -> dict[int, tuple[PeerScope, ...]]:
     """Return `Voters.filtered`, given the filters that peers reported in acknowledgements."""
     scopes: dict[int, tuple[PeerScope, ...]] = {}
     for link in links:
         if link.node_id is not None:
-            theirs = told.get(link.node_id, (link.given_paths, link.given_excludes))
+            theirs = reported.get(link.node_id, (link.given_paths, link.given_excludes))
             scopes[link.node_id] = (PeerScope(link.sync_paths, link.excludes), PeerScope(*theirs))
-    for node, filters in told.items():
+    for node, filters in reported.items():
         scopes.setdefault(node, (PeerScope(*filters),))
     filtered = {
         node: tuple(scope for scope in both if not scope.is_everything)
