@@ -253,7 +253,7 @@ class Link:
 
     # Pulling
 
-    async def pull(self, cycle: Cycle, attend: Callable[[], Awaitable[None]]) -> None:
+    async def pull(self, cycle: Cycle, pull_records: Callable[[], Awaitable[None]]) -> None:
         """Run a cycle on each notification, interval and user request, until a cycle fails.
 
         ``pull_records`` is called instead if automatic sync is off and no caller is waiting.
@@ -264,7 +264,7 @@ class Link:
             self.context.repository,
             self.status,
             lambda: self.context.sync_interval_s,
-            seeks_room=auto_sync,
+            watches_space=auto_sync,
         )
         while True:
             is_due = await self._occasion(timer)
@@ -277,7 +277,7 @@ class Link:
             if not (auto_sync or waiters):
                 timer.put_off()
                 with suppress(StoppedError):
-                    await attend()
+                    await pull_records()
                 self._note_work()
                 await asyncio.sleep(DEBOUNCE_S)
                 continue
@@ -370,10 +370,10 @@ class FullPullTimer:
         status: LinkStatus,
         interval_s: Callable[[], float],
         *,
-        seeks_room: bool = True,
+        watches_space: bool = True,
     ) -> None:
         """With ``watches_space``, a full pull is due as soon as a skipped file fits on disk."""
-        self._seeks_room = seeks_room
+        self._seeks_room = watches_space
         self._repository = repository
         self._status = status
         self._patience = 1
