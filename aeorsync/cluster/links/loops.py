@@ -323,8 +323,8 @@ class RepairLoop:
         finally:
             self._ran_at = asyncio.get_running_loop().time()
         self.report = report
-        is_vain = (request.is_doubted or request.peer_asks) and not report.pulled.changed
-        self._vain = self._vain + 1 if is_vain else 0
+        was_ineffective = (request.is_doubted or request.peer_asks) and not report.pulled.changed
+        self._vain = self._vain + 1 if was_ineffective else 0
         if report.pulled.changed or report.regained:
             _log.info(
                 "trees repaired",
