@@ -118,14 +118,14 @@ class Mesh:
         if None in linked or linked & staying:
             return
         others = await self._roster.linkable(staying & await self._roster.part())
-        heir = min(others | {self._context.node_id})
-        if heir == self._context.node_id:
+        successor = min(others | {self._context.node_id})
+        if successor == self._context.node_id:
             return
         with suppress(AeorError):
             # The leaving nodes know its address, as long as they still respond.
-            if address := await self._links.discovery.locate(heir):
-                await self._links.add(address, {"meshed": False}, heir)
-                _log.info("linked, since the others are leaving", node=heir, peer=address)
+            if address := await self._links.discovery.locate(successor):
+                await self._links.add(address, {"meshed": False}, successor)
+                _log.info("linked, since the others are leaving", node=successor, peer=address)
 
     # Reconciling the links
 
