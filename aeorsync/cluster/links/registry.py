@@ -151,8 +151,8 @@ class LinkRegistry:
         A link whose node has never responded is shown under a placeholder id.
         """
         # A real node id takes precedence over a placeholder id.
-        stand_in = (x for x in self.all.values() if x.record.goes_by(node_id))
-        return self.known(node_id) or next(stand_in, None)
+        placeholder = (x for x in self.all.values() if x.record.goes_by(node_id))
+        return self.known(node_id) or next(placeholder, None)
 
     def found(self, node_id: int) -> Link:
         """Return the result of `find`; raise NotFoundError if there is no such link."""
@@ -187,7 +187,7 @@ class LinkRegistry:
                 await self._add(address, {"meshed": True}, node_id)
 
     async def change(
-        self, node_id: int, changes: dict[str, object], there: int | None
+        self, node_id: int, changes: dict[str, object], responder_id: int | None
     ) -> PeerState:
         """Change fields of a link's record atomically.
 
@@ -196,11 +196,11 @@ class LinkRegistry:
         """
         async with self._lock:
             link = self.found(node_id)
-            if there not in {None, link.record.node_id}:
-                if not await self._may_be(link, there):
-                    text = self._answers(there, changes["address"])
+            if responder_id not in {None, link.record.node_id}:
+                if not await self._may_be(link, responder_id):
+                    text = self._answers(responder_id, changes["address"])
                     raise ConflictError(f"{text}; nothing was changed")
-                changes = {**changes, "node_id": there}
+                changes = {**changes, "node_id": responder_id}
             if isinstance(address := changes.get("address"), str):
                 changes = {**changes, **link.record.moved(address)}
             return await self._change(link, changes)
