@@ -407,10 +407,10 @@ class PeerClock:
         """Offset, round trip and jitter, estimated from all comparisons."""
         return estimate(self._samples)
 
-    def rests(self, told_ms: int) -> bool:
+    def rests(self, reported_ms: int) -> bool:
         """Check the time in a heartbeat; return whether the next probe can be skipped."""
         self._beats += 1
-        ahead_ms = told_ms - self._wall.now_ms()
+        ahead_ms = reported_ms - self._wall.now_ms()
         is_expected = abs(ahead_ms - self.estimate.offset_ms) < _TOLERANCE_MS
         return is_expected and self._beats < REST_BEATS
 
