@@ -78,7 +78,7 @@ class ReaderFilter(msgspec.Struct, frozen=True):
         """The access rules that apply to the reader."""
         return self.access if self.given.is_everything else self.given.access
 
-    def keeps_back(self, key: bytes) -> bool:
+    def hides_path(self, key: bytes) -> bool:
         """Return whether the filters of this node hide a path from the reader."""
         return not (self.given.is_everything or is_wanted(self.given.filter, key))
 
@@ -228,7 +228,7 @@ def _list(view: View, cursor: Cursor, reader_filter: ReaderFilter) -> Iterator[S
         read = view.walk if phase is Phase.LIVE else view.tombstones
         for key, data in _within(partial(read, system=True), reader_filter.prefixes(), cursor.key):
             here = msgspec.structs.replace(cursor, key=key)
-            kept_back = kept_back or reader_filter.keeps_back(key)
+            kept_back = kept_back or reader_filter.hides_path(key)
             if reader_filter.passes(key):
                 yield Step(here, key, stored=data, kept_back=kept_back)
             scanned += 1
@@ -262,7 +262,7 @@ def _follow(
         )
     end = rows[-1].seq if rows else cursor.seq
     found = spans(rows)
-    kept_back = any(reader_filter.keeps_back(span.key) for span in found)
+    kept_back = any(reader_filter.hides_path(span.key) for span in found)
     for at, span in enumerate(found):
         is_echo = reader_filter.asker != 0 and span.via == reader_filter.asker
         if is_echo or not reader_filter.passes(span.key):
