@@ -69,7 +69,7 @@ class ReaderFilter(msgspec.Struct, frozen=True):
     shows_system: bool = False
     # Node id of the reader, so that its own changes are not echoed back; 0 to include them.
     asker: int = 0
-    shows_graves: bool = False  # whether a listing includes tombstones
+    includes_tombstones: bool = False  # whether a listing includes tombstones
     access: Access = EVERYTHING  # the permissions of the reader's API key
     given: PeerScope = ALL  # the paths that this node's filters allow for the reader
 
@@ -221,7 +221,7 @@ def walk(
 def _list(view: View, cursor: Cursor, reader_filter: ReaderFilter) -> Iterator[Step]:
     scanned, kept_back = 0, False
     for phase in (Phase.LIVE, Phase.GRAVES):
-        if phase < cursor.phase or (phase is Phase.GRAVES and not reader_filter.shows_graves):
+        if phase < cursor.phase or (phase is Phase.GRAVES and not reader_filter.includes_tombstones):
             continue
         if phase != cursor.phase:
             cursor = msgspec.structs.replace(cursor, phase=phase, key=b"")

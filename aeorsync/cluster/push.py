@@ -163,7 +163,7 @@ class _Push:
             given=scope_of_all([context.link]),
             shows_system=True,
             asker=0 if context.asker is None else context.link.peer_id,
-            shows_graves=True,
+            includes_tombstones=True,
         )
         self.report = Pushed()
         self._context = context

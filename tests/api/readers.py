@@ -128,7 +128,7 @@ class FrameReader:
 
     repository: Repository
     sieve: ReaderFilter = field(
-        default_factory=lambda: ReaderFilter(shows_system=True, shows_graves=True)
+        default_factory=lambda: ReaderFilter(shows_system=True, includes_tombstones=True)
     )
     cursor: str | None = None
     entries: dict[bytes, Entry] = field(default_factory=dict)

@@ -29,7 +29,7 @@ def chunks_in(frames: bytes) -> list[Chunk]:
 def along(repository: Repository, root: str | None, since: int | None = 0) -> list[Chunk]:
     """What comes along with the news after a place in the feed, to who has a tree of this root."""
     place = None if since is None else Cursor(repository.epoch, since)
-    sieve = ReaderFilter(shows_system=True, shows_graves=True)
+    sieve = ReaderFilter(shows_system=True, includes_tombstones=True)
     return chunks_in(diff._frames(repository, place, sieve, diff.DiffOptions(along=root))[0])
 
 

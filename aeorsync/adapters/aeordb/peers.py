@@ -191,7 +191,7 @@ class AeordbPeers:
             wanted = msgspec.structs.replace(reader_filter.wanted, excluded=PRIVATE)
             reader_filter = msgspec.structs.replace(reader_filter, wanted=wanted)
             return replace(request, since=_plain(since), reader_filter=reader_filter)
-        reader_filter = msgspec.structs.replace(reader_filter, shows_graves=True)
+        reader_filter = msgspec.structs.replace(reader_filter, includes_tombstones=True)
         reply = await bridge.run(self.page, puller.link.record.id, since, reader_filter)
         if reply.changes != Changes():
             puller.look_again()

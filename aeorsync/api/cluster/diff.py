@@ -183,7 +183,7 @@ def _reader_filter(call: Call, request: DiffRequest) -> ReaderFilter:
         wanted=wanted,
         shows_system=is_peer or (request.include_system and call.caller.is_root),
         asker=_asker(call, request) if is_peer else 0,
-        shows_graves=in_frames,
+        includes_tombstones=in_frames,
         access=call.caller.access,
         given=scope_of_caller(call),
     )

@@ -111,7 +111,7 @@ class Wire:
             Filter.parse(tuple(paths) if paths else None, tuple(excludes) if excludes else None),
             shows_system=True,
             asker=asker or 0,
-            shows_graves=True,
+            includes_tombstones=True,
             given=self._given,
         )
         place = None if cursor is None else parse_cursor(cursor, self._given.mark)
