@@ -190,7 +190,7 @@ class Member:
         await self.guarantees.vote.reconsider()
         return removed
 
-    async def refusal(self) -> str | None:
+    async def write_refusal(self) -> str | None:
         """Return why this node rejects client writes; None if it accepts them."""
         if not self.roles.is_fresh:
             await bridge.run(self.roles.all)

@@ -15,7 +15,7 @@ def call(call: Browser) -> Browser:
     """A node that refuses, with files and a conflict."""
     for path, data in (("/a", b"a"), ("/d/b", b"b"), ("/c", b"1"), ("/c", b"2")):
         put(call.repository, path, data, base=())
-    call.here.node.member.refusal = AsyncMock(return_value=WHY)
+    call.here.node.member.write_refusal = AsyncMock(return_value=WHY)
     return call
 
 

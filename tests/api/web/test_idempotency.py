@@ -278,7 +278,7 @@ def test_a_file_that_was_stored_gets_its_answer_though_no_other_is_taken_by_now(
         monkeypatch.setattr(room, "_spare", lambda _: 0)
         monkeypatch.setattr(room, "_credit", 0)
     else:
-        call.here.node.member.refusal = AsyncMock(return_value="it takes nothing")
+        call.here.node.member.write_refusal = AsyncMock(return_value="it takes nothing")
     assert again(call, "PUT", "/files/a", content=body).content == first.content
     for headers in ({}, {REPEAT_HEADER: "true"}):
         other = again(call, "PUT", "/files/b", "other", content=body[::-1], headers=headers)
