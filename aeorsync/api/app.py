@@ -249,7 +249,7 @@ async def _change(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
     async with consistency.write_consistency(call, endpoint, asked) as confirmation:
         intent = Intent(
             author=call.caller.mark,
-            refusal=lambda path: refusal or call.node.member.refusal_at(path),
+            refusal=lambda path: refusal or call.node.member.write_refusal_at(path),
             witness=confirmation.writer,
             is_alike=lambda: not call.node.repository.policies.table.has_writers,
         )

@@ -197,7 +197,7 @@ class Member:
         await self.shut_out.renew()
         return self.shut_out.reason or self.roles.refusal()
 
-    def refusal_at(self, path: TreePath) -> str | None:
+    def write_refusal_at(self, path: TreePath) -> str | None:
         """Return why clients may not change a file now. Blocking; safe from any thread."""
         why = self.shut_out.reason or self.roles.refusal()
         writers = () if why else self._context.repository.policies.at(path).writers
