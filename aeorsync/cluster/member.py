@@ -272,7 +272,7 @@ class Member:
         """Return the id of the cluster node at an address; None if no node responds."""
         return await introduce(self._context, address)
 
-    async def agree(self, node_id: int, terms: PeerTerms) -> PeerState:
+    async def change_peer_on_both_ends(self, node_id: int, terms: PeerTerms) -> PeerState:
         """Change the settings of a link, and update its direction on the peer as well.
 
         If the peer does not respond, nothing is changed.

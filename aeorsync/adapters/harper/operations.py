@@ -165,7 +165,7 @@ async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerTerms) -> int
             told = fact.addresses[0] if fact is not None and fact.addresses else None
             # With its terms at once, since it stays if the node does not answer.
             await node.member.add_peer(told or _address(call, place), terms, known)
-        node_id = (await node.member.agree(known, terms)).node_id
+        node_id = (await node.member.change_peer_on_both_ends(known, terms)).node_id
     if revoked:
         await bridge.run(node.member.roster.revocations.add, revoked, call.intent)
     return node_id
