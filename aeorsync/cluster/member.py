@@ -292,7 +292,7 @@ class Member:
             await self.roster.admit(node_id)
         return await self.add_peer(address, terms, node_id)
 
-    async def welcome(self, address: str, terms: PeerTerms, node_id: int | None) -> PeerState:
+    async def admit_joining_node(self, address: str, terms: PeerTerms, node_id: int | None) -> PeerState:
         """Call `admit` for a node that is joining through this node."""
         members = await self.roster.present()
         peer = await self.admit(address, terms, node_id)

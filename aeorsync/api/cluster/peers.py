@@ -176,7 +176,7 @@ async def join_cluster(call: Call) -> Json[JoinReply]:
     if name := Query.of(call).text("name"):
         await _refuse_taken(node, name, request.node_id)
     terms = PeerTerms(label=request.label or UNSET)
-    peer = await node.member.welcome(request.node_url, terms, request.node_id)
+    peer = await node.member.admit_joining_node(request.node_url, terms, request.node_id)
     key_id = None if call.caller.key_id is None else str(call.caller.key_id)
     record = JoinRecord(
         at=node.wall.now_ms(),
