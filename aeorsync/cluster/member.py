@@ -374,7 +374,7 @@ class Member:
         """Compare trees with every active peer, or with one, now, and wait for the results."""
         return await repair_all(self.links.meant(node_id))
 
-    def silenced(self) -> list[Remote]:
+    def dial_restricted_peers(self) -> list[Remote]:
         """Return a new `Remote` for each active peer with restricted write access."""
         links = active_nodes(self.links.all.values())
         limited = [link for link in links if self.rights.of(link.record.peer_id) != EVERYTHING]

@@ -172,7 +172,7 @@ def _confirmed(node: Node, versions: Mapping[str, Held], access: rules.Access) -
 async def _kept_back(node: Node, versions: Mapping[str, Held]) -> list[str]:
     """Return the paths whose state comes from a peer that may not give it, by no way."""
     found: set[str] = set()
-    for remote in node.member.silenced() if versions else ():
+    for remote in node.member.dial_restricted_peers() if versions else ():
         with suppress(AeorError):
             found.update((await remote.seen(dict(versions))).diverged)
         await remote.close()

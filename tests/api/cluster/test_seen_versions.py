@@ -72,7 +72,7 @@ def test_a_node_that_is_asked_by_another_one_asks_no_third(
 ) -> None:
     asked: list[str] = []
     member = common.here.node.member
-    monkeypatch.setattr(member, "silenced", lambda: asked.append("others") or [])
+    monkeypatch.setattr(member, "dial_restricted_peers", lambda: asked.append("others") or [])
     body = {"versions": {"/folder": {"version": "", "etag": ""}}}  # nobody has seen it
     reply = common("POST", "/sync/seen", json=body, token=common.here.mint(scope=SYNC))
     assert (reply.status_code, asked) == (200, [])
