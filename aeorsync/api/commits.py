@@ -142,7 +142,7 @@ async def committed(call: Call) -> Json[CommitReply] | Response:
     node, owner, name = call.node, call.caller.owner, call.request.path_params["op"]
     stored = await _find(node, owner, name)
     if stored is None:
-        stored, _ = await ask_about(node.member.ways(), owner, name)
+        stored, _ = await ask_about(node.member.dial_active_peers(), owner, name)
     if stored is None:
         raise NotFoundError("no commit of that name is remembered")
     return response_of(stored)

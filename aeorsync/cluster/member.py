@@ -155,7 +155,7 @@ class Member:
         self.past = SnapshotTrees(repository, whole)
         self.leaving = Leaving(self._context, self.holdings, self.guarantees, self.past)
         self.versionless = versionless
-        self.links = LinkRegistry(self._context, self.roster, self.ways, versionless)
+        self.links = LinkRegistry(self._context, self.roster, self.dial_active_peers, versionless)
         self.mesh = Mesh(self._context, self.links, self.roster, self.roles.leaving)
         self._watch = PresenceWatch(self.links.all.values, wall, defaults.detector.heartbeat_s)
         self._stack = AsyncExitStack()
@@ -380,7 +380,7 @@ class Member:
         limited = [link for link in links if self.rights.of(link.record.peer_id) != EVERYTHING]
         return [self._context.dial(link.record.address) for link in limited]
 
-    def ways(self) -> list[Remote]:
+    def dial_active_peers(self) -> list[Remote]:
         """Return a new `Remote` for each active aeorsync peer; the caller closes them."""
         return [
             self._context.dial(link.record.address)

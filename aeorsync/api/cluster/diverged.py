@@ -93,7 +93,7 @@ async def _known_elsewhere(node: Node, versions: dict[TreePath, Version]) -> set
         for path, version in versions.items()
     }
     reply: SeenReply | None = None
-    for remote in node.member.ways():
+    for remote in node.member.dial_active_peers():
         if reply is None:
             with suppress(AeorError):
                 reply = await remote.seen(held)

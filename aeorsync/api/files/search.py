@@ -168,7 +168,7 @@ def _refuse_private(node: Node, folder: TreePath) -> None:
 async def _everywhere(call: Call, index: Search, asked: Asked) -> SearchReply:
     """Return what all nodes find, as one page."""
     node = call.node
-    ways = {way.address: way for way in node.member.ways()}
+    ways = {way.address: way for way in node.member.dial_active_peers()}
     peers = await links_of(node)
     body = NodeSearch(asked.words, asked.folder, asked.looks, asked.limit, asked.access.stated)
 
