@@ -132,7 +132,7 @@ async def run_push(
             push.cursor = page.cursor
             continue
         reply = await push.offer(page, known)
-        if push.is_vain(reply):
+        if push.is_unnecessary(reply):
             break
         if push.must_restart(reply):
             has_more = True
@@ -197,7 +197,7 @@ class _Push:
             reply = await remote.offer(header, frames, missing)
             context.check_peer(reply.node_id, reply.database)
             wanted = _names(reply.lacking)
-            if not wanted or self.is_vain(reply):
+            if not wanted or self.is_unnecessary(reply):
                 self._chunks = len(sent)
                 return reply
             if not sent:
@@ -229,12 +229,12 @@ class _Push:
 
     def acknowledged(self, reply: OfferReply) -> Taken | None:
         """Return the peer's acknowledgement after the last page; None if it sends none."""
-        if reply.standing is None or not self._records or self.is_vain(reply):
+        if reply.standing is None or not self._records or self.is_unnecessary(reply):
             return None
         cursor = None if self.report.is_partial else self.report.reached
         return Taken(cursor, reply.sync_paths, reply.excludes, reply.standing)
 
-    def is_vain(self, reply: OfferReply) -> bool:
+    def is_unnecessary(self, reply: OfferReply) -> bool:
         """Return whether the peer accepts nothing, or pulls itself and no user asked to push."""
         return not reply.takes or (reply.linked and not self._is_asked_for)
 
