@@ -444,7 +444,7 @@ class PushReceiver:
             problem_count=len(complete.problems),
         )
 
-    async def take_chunks(
+    async def receive_chunks(
         self, repository: Repository, frames: AsyncIterator[list[Frame]]
     ) -> OfferedChunksReply:
         """Check and store chunks while they arrive.

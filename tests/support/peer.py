@@ -166,7 +166,7 @@ class FakePeer(httpx.AsyncBaseTransport):
         reply: OfferReply | OfferedChunksReply
         try:
             if path.endswith("chunks"):
-                reply = await self.offers.take_chunks(self.repository, frames())
+                reply = await self.offers.receive_chunks(self.repository, frames())
             else:
                 offer = await read_offer(frames())
                 reply = await self.offers.take(self.repository, offer, self.stance)

@@ -56,7 +56,7 @@ async def take_offer(call: Call) -> Json[OfferReply]:
 async def take_chunks(call: Call) -> Json[OfferedChunksReply]:
     """Take chunks that an offer was answered with."""
     frames = _frames(call, _CHUNK_FRAME)
-    return json_response(await call.node.offers.take_chunks(call.node.repository, frames))
+    return json_response(await call.node.offers.receive_chunks(call.node.repository, frames))
 
 
 async def _frames(call: Call, max_frame: int) -> AsyncIterator[list[Frame]]:

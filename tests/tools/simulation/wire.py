@@ -203,7 +203,7 @@ class Wire:
         self.chunks_sent += len(Decoder().feed(b"".join(chunks)))
         first, last = encode(Kind.HEADER, pack(header)), encode(Kind.END, pack({}))
         body = b"".join((first, *chunks, last))
-        return await self._push(lambda: self._offers.take_chunks(self._server, _frames(body)))
+        return await self._push(lambda: self._offers.receive_chunks(self._server, _frames(body)))
 
     async def _push(self, answer: Callable[[], Awaitable[T]]) -> T:
         fault = self._meet_fault()
