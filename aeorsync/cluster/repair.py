@@ -99,7 +99,7 @@ async def run_repair(
     this node. Raises BadRequestError, and stores nothing invalid, if the peer sends data that is
     not part of its tree.
     """
-    work = _Repair(context, is_gentle=is_gentle, most=max_differences)
+    work = _Repair(context, is_gentle=is_gentle, max_differences=max_differences)
     report = await work.run()
     if report.is_ahead and asks_peer:
         # This node's repair is done, even if the peer cannot be asked now.
@@ -123,7 +123,7 @@ class _Repair:
 
     context: PeerContext
     is_gentle: bool
-    most: int | None = None
+    max_differences: int | None = None
     report: RepairReport = field(default_factory=RepairReport)
     lives: Descent = field(init=False)
     graves: Descent = field(init=False)
@@ -173,7 +173,7 @@ class _Repair:
         return is_whole
 
     def _is_too_much(self) -> bool:
-        return self.most is not None and self.report.compared > self.most
+        return self.max_differences is not None and self.report.compared > self.max_differences
 
     def _wanted(self) -> list[bytes]:
         names = self.lives.wanted(BATCH)
