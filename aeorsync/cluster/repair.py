@@ -138,7 +138,7 @@ class _Repair:
                 await self._regain(error)
                 continue
             passes += 1
-            if is_whole or self._is_too_much():
+            if is_whole or self._exceeds_limit():
                 return self.report
             if passes == PASSES:
                 self.report.pulled = self.report.pulled.refusing(Problem("/", _NOT_HELD))
@@ -153,7 +153,7 @@ class _Repair:
         self.report.is_ahead = False
         await bridge.run(self._begin)
         is_whole = True
-        while not self._is_too_much() and (names := self._wanted()):
+        while not self._exceeds_limit() and (names := self._wanted()):
             began = asyncio.get_running_loop().time()
             response = await self._ask(names)
             items = await bridge.run(self._compare, response)
@@ -163,7 +163,7 @@ class _Repair:
             if self.is_gentle:
                 spent = asyncio.get_running_loop().time() - began
                 await asyncio.sleep(min(spent, _MAX_PAUSE_S))
-        is_whole = is_whole and not self._is_too_much()
+        is_whole = is_whole and not self._exceeds_limit()
         head = self.context.repository.head
         report = self.report
         report.is_equal = (head.root, head.graves) == theirs
@@ -172,7 +172,7 @@ class _Repair:
         report.taken = theirs if is_whole and not self.report.pulled.is_partial else None
         return is_whole
 
-    def _is_too_much(self) -> bool:
+    def _exceeds_limit(self) -> bool:
         return self.max_differences is not None and self.report.compared > self.max_differences
 
     def _wanted(self) -> list[bytes]:
