@@ -147,7 +147,7 @@ class _Repair:
 
     async def _pass(self) -> bool:
         """Descend once from the peer's present roots; return whether all tree nodes were there."""
-        header = (await self._ask([])).header
+        header = (await self._request_nodes([])).header
         theirs = (parse_hash(header.root_hash), parse_hash(header.graves_hash))
         self.lives, self.graves = Descent(theirs[0]), Descent(theirs[1])
         self.report.is_ahead = False
@@ -155,7 +155,7 @@ class _Repair:
         is_whole = True
         while not self._exceeds_limit() and (names := self._wanted()):
             began = asyncio.get_running_loop().time()
-            response = await self._ask(names)
+            response = await self._request_nodes(names)
             items = await bridge.run(self._compare, response)
             is_whole = is_whole and not response.missing
             for at in range(0, len(items), _PAGE):
@@ -180,7 +180,7 @@ class _Repair:
         # A correct peer never has the same tree node in both trees. If it does, request it once.
         return list(dict.fromkeys([*names, *self.graves.wanted(BATCH - len(names))]))
 
-    async def _ask(self, names: list[bytes]) -> NodesAnswer:
+    async def _request_nodes(self, names: list[bytes]) -> NodesAnswer:
         response = await self.context.remote.nodes(names)
         self.context.check_peer(response.header.node_id, response.header.database)
         self.report.round_trips += 1
@@ -240,7 +240,7 @@ class _Repair:
 
     async def _regain(self, lost: _LostNodeError) -> None:
         """Fetch a missing node of this node's own tree from the peer, or raise CorruptError."""
-        response = await self._ask([lost.name])
+        response = await self._request_nodes([lost.name])
         body = response.bodies.get(lost.name)
         if body is None or self.report.regained >= _MAX_LOST:
             text = f"{lost.message}, and {self.context.link.address} does not hold it"
