@@ -199,7 +199,7 @@ class _Repair:
     def _begin(self) -> None:
         with self.context.repository.view() as view:
             for descent, tree in self._pairs(view):
-                self._sift(descent.begin(tree))
+                self._filter_differences(descent.begin(tree))
 
     def _compare(self, response: NodesAnswer) -> list[Item]:
         """Process the tree nodes of a response; return the peer's entries that differ."""
@@ -211,13 +211,13 @@ class _Repair:
                 for name, body in response.bodies.items():
                     if descent.wants(name):
                         try:
-                            found += self._sift(descent.take(name, body, tree))
+                            found += self._filter_differences(descent.take(name, body, tree))
                         except BadRequestError as error:
                             text = f"{self.context.link.address} sent invalid tree data: "
                             raise BadRequestError(text + error.message) from error
         return found
 
-    def _sift(self, differences: Iterator[Difference]) -> list[Item]:
+    def _filter_differences(self, differences: Iterator[Difference]) -> list[Item]:
         """Return the peer's entries among the differences that match the filters."""
         wanted = self.context.link.filter
         found: list[Item] = []
