@@ -159,7 +159,7 @@ class _Repair:
             items = await bridge.run(self._compare, response)
             is_whole = is_whole and not response.missing
             for at in range(0, len(items), _PAGE):
-                await self._heal(items[at : at + _PAGE])
+                await self._apply_entries(items[at : at + _PAGE])
             if self.is_gentle:
                 spent = asyncio.get_running_loop().time() - began
                 await asyncio.sleep(min(spent, _MAX_PAUSE_S))
@@ -231,7 +231,7 @@ class _Repair:
 
     # Applying the differences
 
-    async def _heal(self, items: list[Item]) -> None:
+    async def _apply_entries(self, items: list[Item]) -> None:
         repository = self.context.repository
         plan = await bridge.run(make_plan, repository, [pack(items)], self.context.link.filter)
         complete = await fetch(self.context, plan)
