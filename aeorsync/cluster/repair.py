@@ -135,7 +135,7 @@ class _Repair:
             try:
                 is_whole = await self._pass()
             except _LostNodeError as error:
-                await self._regain(error)
+                await self._refetch_node(error)
                 continue
             passes += 1
             if is_whole or self._exceeds_limit():
@@ -238,7 +238,7 @@ class _Repair:
         applied = await apply(self.context, complete.news)
         self.report.pulled = self.report.pulled.plus(complete, applied, plan.told)
 
-    async def _regain(self, lost: _LostNodeError) -> None:
+    async def _refetch_node(self, lost: _LostNodeError) -> None:
         """Fetch a missing node of this node's own tree from the peer, or raise CorruptError."""
         response = await self._request_nodes([lost.name])
         body = response.bodies.get(lost.name)
