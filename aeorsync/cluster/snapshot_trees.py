@@ -58,9 +58,9 @@ class SnapshotTrees:
             is_whole = root == self._seen or await self.complete()
             if is_whole:
                 self._seen = root
-            await (asyncio.sleep(PAUSE_S) if is_whole else self._rest())
+            await (asyncio.sleep(PAUSE_S) if is_whole else self._wait_before_retry())
 
-    async def _rest(self) -> None:
+    async def _wait_before_retry(self) -> None:
         """Wait before the next attempt, or until a peer becomes active if there was none.
 
         This saves a minute on a node that has just started and has no connections yet.
