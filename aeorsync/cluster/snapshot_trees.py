@@ -48,7 +48,7 @@ class SnapshotTrees:
         self._repository = repository
         self._source = source
         self._seen: bytes | None = None
-        self._is_blind = False
+        self._records_unreadable = False
         self._is_alone = False
 
     async def run(self) -> None:
@@ -86,10 +86,10 @@ class SnapshotTrees:
             wanted = await bridge.run(self._unknown)
         except AeorError as error:
             _log.warning("records cannot be read", reason=error.message)
-            self._is_blind = True
+            self._records_unreadable = True
             return False
-        if self._is_blind:
-            self._is_blind = False
+        if self._records_unreadable:
+            self._records_unreadable = False
             await bridge.await_result(self._repository.recheck_trees())
         is_whole = True
         self._is_alone = not self._source.peers()
