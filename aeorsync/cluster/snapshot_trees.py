@@ -83,7 +83,7 @@ class SnapshotTrees:
     async def complete(self) -> bool:
         """Complete every tree as far as the peers allow; return whether all are complete."""
         try:
-            wanted = await bridge.run(self._unknown)
+            wanted = await bridge.run(self._incomplete_roots)
         except AeorError as error:
             _log.warning("records cannot be read", reason=error.message)
             self._records_unreadable = True
@@ -103,7 +103,7 @@ class SnapshotTrees:
                 _log.info("tree is complete", tree=name, root=root.hex())
         return is_whole
 
-    def _unknown(self) -> dict[bytes, str]:
+    def _incomplete_roots(self) -> dict[bytes, str]:
         """Return the roots of trees that may be incomplete, with their names.
 
         Local records about trees that no snapshot or fork names any more are removed.
