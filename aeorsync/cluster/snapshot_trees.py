@@ -127,10 +127,10 @@ class SnapshotTrees:
             spent = asyncio.get_running_loop().time() - began
             await asyncio.sleep(min(spent, _MAX_PAUSE_S))
         if root != EMPTY:
-            await bridge.run(self._note_whole, root)
+            await bridge.run(self._mark_complete, root)
             await bridge.await_result(self._repository.recheck_trees())
 
-    def _note_whole(self, root: bytes) -> None:
+    def _mark_complete(self, root: bytes) -> None:
         COMPLETE.at(root.hex()).write(self._repository, value=True)
         LOST.at(root.hex()).remove(self._repository)
 
