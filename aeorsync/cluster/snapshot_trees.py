@@ -155,13 +155,13 @@ class SnapshotTrees:
             except AeorError as error:
                 _log.info("no nodes from a peer", peer=remote.address, reason=error.message)
                 break
-            await bridge.run(self._keep, answer.bodies)
+            await bridge.run(self._store_nodes, answer.bodies)
             missing = missing - answer.bodies.keys()
             if missing <= answer.missing:
                 break
         return missing
 
-    def _keep(self, bodies: dict[bytes, bytes]) -> None:
+    def _store_nodes(self, bodies: dict[bytes, bytes]) -> None:
         trees = self._repository.trees
         for name in bodies.keys() - trees.missing(bodies):
             trees.regain(name, bodies[name])  # the stored copy is damaged
