@@ -148,7 +148,7 @@ class Source:
         if not is_begun:
             self._begin(fresh)
             if len(ahead) > _WINDOW:
-                self._start(self._follow(ahead))
+                self._start(self._prefetch(ahead))
         # A reader that is faster than the transfer waits for several chunks, which costs less.
         awaited = [*names, *ahead[:_TOGETHER]] if is_begun else names
         coming = [self._coming[name] for name in awaited if name in self._coming]
@@ -157,7 +157,7 @@ class Source:
                 await asyncio.wait((future,))  # others may wait for it, too
         return all(future.result() for future in coming)
 
-    async def _follow(self, names: Sequence[bytes]) -> None:
+    async def _prefetch(self, names: Sequence[bytes]) -> None:
         """Prefetch chunks for as long as the reader continues and there is free space."""
         borrowed = self._repository.borrowed
         for at in range(_WINDOW, len(names), _WINDOW // 2):
