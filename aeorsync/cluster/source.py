@@ -143,7 +143,7 @@ class Source:
         The chunks in ``ahead`` will be needed next, and may already be present.
         """
         has_room = self._repository.borrowed.room > _ROOM
-        fresh = await self._fresh([*names, *ahead[:_WINDOW]] if has_room else names)
+        fresh = await self._unrequested([*names, *ahead[:_WINDOW]] if has_room else names)
         is_begun = not any(name in names for name in fresh)
         if not is_begun:
             self._begin(fresh)
@@ -171,9 +171,9 @@ class Source:
                 return
             if borrowed.room <= _ROOM or borrowed.lacking((middle,)):
                 return
-            self._begin(await self._fresh(names[at : at + _WINDOW // 2]))
+            self._begin(await self._unrequested(names[at : at + _WINDOW // 2]))
 
-    async def _fresh(self, names: Iterable[bytes]) -> dict[bytes, bool]:
+    async def _unrequested(self, names: Iterable[bytes]) -> dict[bytes, bool]:
         """Return the chunks that are missing locally and have not been requested yet.
 
         Each id maps to whether the chunk is to be stored after it arrives.
