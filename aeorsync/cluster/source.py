@@ -195,14 +195,14 @@ class Source:
             loop = asyncio.get_running_loop()
             waiting = {name: loop.create_future() for name in fresh}
             self._coming.update(waiting)
-            self._start(self._bring(waiting, {name for name, stays in fresh.items() if stays}))
+            self._start(self._fetch_from_peers(waiting, {name for name, stays in fresh.items() if stays}))
 
     def _start(self, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _bring(self, waiting: _Waiting, kept: Collection[bytes]) -> None:
+    async def _fetch_from_peers(self, waiting: _Waiting, kept: Collection[bytes]) -> None:
         """Request chunks from each node in turn, adding the next node when one stalls.
 
         Chunks that arrive are removed from ``waiting``. Those in ``kept`` are stored.
