@@ -218,7 +218,7 @@ class Source:
             while waiting:
                 remote = next(remotes, None)
                 if remote is not None:
-                    asked.add(asyncio.create_task(self._ask(remote, waiting, kept)))
+                    asked.add(asyncio.create_task(self._fetch_from(remote, waiting, kept)))
                     heard_at = now()
                 elif not asked or now() - heard_at > GIVE_UP_S:
                     return
@@ -233,7 +233,7 @@ class Source:
                 task.cancel()
             self._arrived([*waiting], waiting, came=False)  # they may be requested again
 
-    async def _ask(self, remote: Remote, waiting: _Waiting, kept: Collection[bytes]) -> None:
+    async def _fetch_from(self, remote: Remote, waiting: _Waiting, kept: Collection[bytes]) -> None:
         """Request all outstanding chunks from one node."""
         borrowed = self._repository.borrowed
 
