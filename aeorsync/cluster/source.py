@@ -71,7 +71,7 @@ class Source:
         """``peers`` returns the connections to the peers to query, nearest first."""
         self.peers = peers
         self._repository = repository
-        self._coming: _Waiting = {}
+        self._in_flight: _Waiting = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._last: Remote | None = None
 
@@ -151,7 +151,7 @@ class Source:
                 self._start(self._prefetch(ahead))
         # A reader that is faster than the transfer waits for several chunks, which costs less.
         awaited = [*names, *ahead[:_TOGETHER]] if is_begun else names
-        coming = [self._coming[name] for name in awaited if name in self._coming]
+        coming = [self._in_flight[name] for name in awaited if name in self._in_flight]
         for future in coming:
             if not future.done():
                 await asyncio.wait((future,))  # others may wait for it, too
@@ -164,8 +164,8 @@ class Source:
             middle = names[at - _WINDOW // 2]
             try:
                 async with asyncio.timeout(GIVE_UP_S):
-                    if middle in self._coming:
-                        await asyncio.wait((self._coming[middle],))
+                    if middle in self._in_flight:
+                        await asyncio.wait((self._in_flight[middle],))
                     await asyncio.shield(asyncio.wrap_future(borrowed.when_read(middle)))
             except TimeoutError:
                 return
@@ -178,9 +178,9 @@ class Source:
 
         Each id maps to whether the chunk is to be stored after it arrives.
         """
-        unasked = [name for name in dict.fromkeys(names) if name not in self._coming]
+        unasked = [name for name in dict.fromkeys(names) if name not in self._in_flight]
         lacking = await bridge.run(self._lacking, unasked)
-        return {name: stays for name, stays in lacking.items() if name not in self._coming}
+        return {name: stays for name, stays in lacking.items() if name not in self._in_flight}
 
     def _lacking(self, names: Iterable[bytes]) -> dict[bytes, bool]:
         repository = self._repository
@@ -194,7 +194,7 @@ class Source:
         if fresh:
             loop = asyncio.get_running_loop()
             waiting = {name: loop.create_future() for name in fresh}
-            self._coming.update(waiting)
+            self._in_flight.update(waiting)
             self._start(self._fetch_from_peers(waiting, {name for name, stays in fresh.items() if stays}))
 
     def _start(self, work: Coroutine[Any, Any, None]) -> None:
@@ -265,7 +265,7 @@ class Source:
         for name in names:
             future = waiting.pop(name, None)
             if future is not None:
-                self._coming.pop(name, None)
+                self._in_flight.pop(name, None)
                 if not future.done():
                     future.set_result(came)
 
