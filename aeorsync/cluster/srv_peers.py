@@ -64,7 +64,7 @@ class SrvPeers:
     async def run(self) -> None:
         """Look up the records at every interval."""
         while self._service is not None and self.state is not None:
-            self.state = state = await self._look(self._service, self.state)
+            self.state = state = await self._discover(self._service, self.state)
             if state.read_at is None:
                 await asyncio.sleep(min(FIRST_S, self._interval_s or FIRST_S))
             elif self._interval_s:
@@ -72,7 +72,7 @@ class SrvPeers:
             else:
                 return
 
-    async def _look(self, service: Service, before: SrvState) -> SrvState:
+    async def _discover(self, service: Service, before: SrvState) -> SrvState:
         """Read the records, and link to the nodes that have no link yet."""
         from aeorsync.remote.srv import hosts_of  # noqa: PLC0415  # slow to import
 
