@@ -68,7 +68,7 @@ class Guarantees:
         """Start with no acknowledgements, and register the callbacks that links use for them."""
         own = context.node_id
         self.terms = terms
-        self.positions = Positions(context.repository, self._is_there)
+        self.positions = Positions(context.repository, self._is_receiving)
         self.vote = OwnVote(
             context.repository, roster, self.positions, self._linked, self._greet_all
         )
@@ -84,7 +84,7 @@ class Guarantees:
         self._times = CommitTimes(context.wall, context.repository.head.seq)
         self._repository.listen(self._times.note)
 
-    def _is_there(self, node_id: int, is_listening: bool) -> bool:  # noqa: FBT001  # called by name
+    def _is_receiving(self, node_id: int, is_listening: bool) -> bool:  # noqa: FBT001  # called by name
         """Return whether a peer is currently receiving changes, by pull or by push."""
         links = list(self._links().values())
         link = next((one for one in links if one.record.node_id == node_id), None)
