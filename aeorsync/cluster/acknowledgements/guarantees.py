@@ -70,7 +70,7 @@ class Guarantees:
         self.terms = terms
         self.positions = Positions(context.repository, self._is_receiving)
         self.vote = OwnVote(
-            context.repository, roster, self.positions, self._linked, self._greet_all
+            context.repository, roster, self.positions, self._linked, self._wake_links
         )
         self.writers = Writers(
             self.positions, Voters(own, frozenset(), {}), self.voters, self._wake
@@ -101,7 +101,7 @@ class Guarantees:
     def _linked(self) -> set[int]:
         return {link.record.peer_id for link in self._links().values()}
 
-    def _greet_all(self) -> None:
+    def _wake_links(self) -> None:
         """Trigger a cycle with each peer, which reports this node's new voting status."""
         for link in self._links().values():
             link.wake()
