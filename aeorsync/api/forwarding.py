@@ -102,7 +102,7 @@ def repaired(node: Node, scope: Scope) -> Response | None:
 
 
 def _is_for_caretaker(node: Node, endpoint: Endpoint, scope: Scope) -> bool:
-    if id(endpoint) not in _ANYWHERE or node.member.guarantees.are_asked_for():
+    if id(endpoint) not in _ANYWHERE or node.member.guarantees.is_configured():
         return True
     if any(name in _TOGETHER for name, _ in scope["headers"]):
         return True
