@@ -116,7 +116,7 @@ async def read_consistency(call: Call) -> AsyncIterator[None]:
         yield
     except AeorError as error:  # "not found" is also a read result
         refusal = error
-    await guarantees.spread(path, timeout_s)
+    await guarantees.wait_for_majority(path, timeout_s)
     if refusal is not None:
         raise refusal
 

@@ -227,7 +227,7 @@ class Guarantees:
                 "local copy without X-Read"
             )
 
-    async def spread(self, path: TreePath | None, timeout_s: float) -> None:
+    async def wait_for_majority(self, path: TreePath | None, timeout_s: float) -> None:
         """Wait until a majority has the data that was just read on this node.
 
         Otherwise a later read on another node could still return an older version. ``path`` and

@@ -295,7 +295,7 @@ class Leaving:
             taken = await self._taken(head.seq)
             if not taken & others:
                 with suppress(QuorumError):  # that makes all say at once how far they are
-                    await self._guarantees.spread(None, _ASK_S)
+                    await self._guarantees.wait_for_majority(None, _ASK_S)
                 taken = await self._taken(head.seq)
         found: list[int] = []
         for node in sorted(others):

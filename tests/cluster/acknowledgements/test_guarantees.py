@@ -232,9 +232,9 @@ async def test_a_peer_with_other_filters_counts_for_later_readers_once_it_has_wh
     await cluster.tell(2)
     await cluster.tell(2, 1, paths=("/photos/**",))
     with pytest.raises(QuorumError):
-        await cluster.guarantees.spread(parse("/photos/a"), SOON)
+        await cluster.guarantees.wait_for_majority(parse("/photos/a"), SOON)
     await cluster.tell(2, paths=("/photos/**",))
-    await cluster.guarantees.spread(parse("/photos/a"), SOON)
+    await cluster.guarantees.wait_for_majority(parse("/photos/a"), SOON)
 
 
 async def test_what_a_peer_took_under_a_narrow_filter_of_ours_does_not_count_under_a_wider_one(

@@ -76,7 +76,7 @@ async def _read(run: Whole, node: Node, live: Live, path: str) -> None:
     for version in before:
         require(_holds(node, key, version), f"node {node.id} does not show {version.id}")
     entry = node.entry(key)
-    await guarantees.spread(parse(path), _PATIENCE_S)
+    await guarantees.wait_for_majority(parse(path), _PATIENCE_S)
     run.answered += [(key, version) for version in entry.versions] if entry else []
 
 
