@@ -258,7 +258,7 @@ class Guarantees:
             return None
         writers = [one for one in self.writers.waiting if one.seq]
         waiting = [one for one in writers if not position.covers(one.seq, one.age)]
-        voters, elsewhere = self.writers.voters, position.hears | {node_id}
+        voters, elsewhere = self.writers.voters, position.direct_sources | {node_id}
         lacking = [
             row.seq
             for row in self._repository.changes(position.seq, MAX_QUEUE)

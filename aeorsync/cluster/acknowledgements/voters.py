@@ -162,7 +162,7 @@ class Position(msgspec.Struct, frozen=True):
     members: Nodes  # the members that it knows
     is_stuck: bool = False  # whether the peer's last pull was incomplete
     mark: str = ""  # fingerprint of this node's filters for it (`PeerScope.mark`)
-    hears: Nodes = frozenset()  # the nodes that the peer pulls from directly
+    direct_sources: Nodes = frozenset()  # the nodes that the peer pulls from directly
 
     def covers(self, seq: int, age: int) -> bool:
         """Return whether the peer has the write with this sequence number.
@@ -225,7 +225,7 @@ class Positions:
             members=frozenset(taken.standing.members),
             is_stuck=taken.cursor is None,
             mark=mark,
-            hears=frozenset(taken.hears),
+            direct_sources=frozenset(taken.hears),
         )
 
     def _seq(self, text: str | None, mark: str) -> int | None:
@@ -249,7 +249,7 @@ class Positions:
         Returns False if no nodes are given, or if the peer has not reported a position.
         """
         position = self._known.get(node_id)
-        return position is not None and bool(others) and position.hears.issuperset(others)
+        return position is not None and bool(others) and position.direct_sources.issuperset(others)
 
     def told_filters(self) -> Mapping[int, Filters]:
         """Return the filters that peers have reported, by node id."""
