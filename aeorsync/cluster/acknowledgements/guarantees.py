@@ -194,7 +194,7 @@ class Guarantees:
         scope = self._rights.given(scope_of_links(node_id, records))
         if self.positions.is_ahead(taken, scope.mark):
             await self.vote.doubt()
-        self.positions.hear(node_id, run, taken, scope.mark)
+        self.positions.record_acknowledgement(node_id, run, taken, scope.mark)
         await self.vote.reconsider()
         if self.writers.is_awaited:
             await self.writers.release()

@@ -204,7 +204,7 @@ class Positions:
         finally:
             self._listening[node_id] -= 1
 
-    def hear(self, node_id: int, run: int, taken: Taken, mark: str) -> None:
+    def record_acknowledgement(self, node_id: int, run: int, taken: Taken, mark: str) -> None:
         """Record a peer's acknowledgement.
 
         ``mark`` is the fingerprint of this node's filters for the peer (`PeerScope.mark`).

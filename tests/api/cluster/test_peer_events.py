@@ -69,7 +69,7 @@ async def test_what_a_peer_takes_from_its_sender_is_told_with_the_next_sign_of_l
 ) -> None:
     node = there.here.node
     token = there.here.mint(scope=SYNC)
-    node.member.guarantees.positions.hear(6, 0, Taken(None, hears=[5]), "")
+    node.member.guarantees.positions.record_acknowledgement(6, 0, Taken(None, hears=[5]), "")
     source = memory_repository(node=5)
     path, seldom = "/sync/events?node_id=6", {"X-AeorSync-Pulse": "60"}
     async with (

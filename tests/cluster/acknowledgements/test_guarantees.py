@@ -245,9 +245,9 @@ async def test_what_a_peer_took_under_a_narrow_filter_of_ours_does_not_count_und
     positions, seq = cluster.guarantees.positions, ours.head.seq
     cursor = print_cursor(Cursor(ours.epoch, seq), "narrow")
     taken = Taken(cursor, None, None, Standing(votes=True, members=[1, 2, 3]))
-    positions.hear(2, 1, taken, "narrow")
+    positions.record_acknowledgement(2, 1, taken, "narrow")
     assert positions.holders(seq, positions.age, NO_GAPS) == {2}
-    positions.hear(2, 1, taken, "wide")
+    positions.record_acknowledgement(2, 1, taken, "wide")
     assert positions.holders(seq, positions.age, NO_GAPS) == frozenset()
 
 
@@ -293,9 +293,9 @@ async def test_a_peer_lags_since_the_change_it_lacks_or_at_least_since_this_node
     put(ours, "/before", b"1")
     guarantees = guarantees_alone(ours, clock := FakeClock())
     clock.now += 60_000
-    guarantees.positions.hear(2, 1, Taken(None), "")
+    guarantees.positions.record_acknowledgement(2, 1, Taken(None), "")
     lags = [guarantees.progress(2).lag_ms]
-    guarantees.positions.hear(2, 1, Taken(print_cursor(Cursor(ours.epoch, ours.head.seq))), "")
+    guarantees.positions.record_acknowledgement(2, 1, Taken(print_cursor(Cursor(ours.epoch, ours.head.seq))), "")
     put(ours, "/new folder/a", b"1")
     lags.append(guarantees.progress(2).lag_ms)
     assert [lag // 1000 for lag in lags] == [60, 0]
@@ -317,5 +317,5 @@ async def test_how_far_a_peer_is_behind_is_told(
     put(third.repository, "/third", b"1")
     pull(ours, third.repository)
     assert progress(2).queue_size > 0
-    cluster.guarantees.positions.hear(2, 1, Taken(None, hears=[3]), "")
+    cluster.guarantees.positions.record_acknowledgement(2, 1, Taken(None, hears=[3]), "")
     assert progress(2).queue_size == 0
