@@ -81,7 +81,7 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
             via: tuple[int, ...] = ()
             if not is_new and is_news(turn.batch, asker, given):
                 via = senders(turn.batch, asker)
-                is_new = not positions.hears(asker, via)
+                is_new = not positions.pulls_directly_from(asker, via)
                 relayed.update(via)
             if not is_new and relayed and (turn.pulse or turn.beat):
                 is_new, via = True, tuple(sorted(relayed))

@@ -243,7 +243,7 @@ class Positions:
         """Return the position of a peer; None if it has not reported one."""
         return self._known.get(node_id)
 
-    def hears(self, node_id: int, others: Collection[int]) -> bool:
+    def pulls_directly_from(self, node_id: int, others: Collection[int]) -> bool:
         """Return whether a peer pulls directly from all of the given nodes.
 
         Returns False if no nodes are given, or if the peer has not reported a position.
