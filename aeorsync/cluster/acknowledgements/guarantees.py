@@ -179,7 +179,7 @@ class Guarantees:
         return Voters(
             own,
             members,
-            filtered_nodes(members, records, self.positions.told_filters()),
+            filtered_nodes(members, records, self.positions.reported_filters()),
             is_joining=not await self.vote.is_given(),
             writable=PeerScope(*self._rights.of(own)),
             placement=placement if placement.is_limited else None,

@@ -251,7 +251,7 @@ class Positions:
         position = self._known.get(node_id)
         return position is not None and bool(others) and position.direct_sources.issuperset(others)
 
-    def told_filters(self) -> Mapping[int, Filters]:
+    def reported_filters(self) -> Mapping[int, Filters]:
         """Return the filters that peers have reported, by node id."""
         return {node: position.filters for node, position in self._known.items()}
 
