@@ -173,7 +173,7 @@ class Guarantees:
             await bridge.run(self._roles.all)
         others = {node for node, member in known.items() if member.is_removed}
         others |= {node for node, role in self._roles.all().items() if role.replica_only}
-        members = frozenset({own, *known, *self.positions.told_members()} - others)
+        members = frozenset({own, *known, *self.positions.reported_members()} - others)
         records = [link.record for link in self._links().values()]
         placement = self._repository.placement
         return Voters(

@@ -255,7 +255,7 @@ class Positions:
         """Return the filters that peers have reported, by node id."""
         return {node: position.filters for node, position in self._known.items()}
 
-    def told_members(self) -> Nodes:
+    def reported_members(self) -> Nodes:
         """Return all members that any peer knows."""
         return frozenset().union(*(position.members for position in self._known.values()))
 
