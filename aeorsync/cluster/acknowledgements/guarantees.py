@@ -180,7 +180,7 @@ class Guarantees:
             own,
             members,
             filtered_nodes(members, records, self.positions.reported_filters()),
-            is_joining=not await self.vote.is_given(),
+            is_joining=not await self.vote.is_voting(),
             writable=PeerScope(*self._rights.of(own)),
             placement=placement if placement.is_limited else None,
         )

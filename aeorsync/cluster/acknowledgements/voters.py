@@ -314,7 +314,7 @@ class OwnVote:
         self._taken: set[int] = set()
         self._lock = asyncio.Lock()
 
-    async def is_given(self) -> bool:
+    async def is_voting(self) -> bool:
         """Return whether this node votes."""
         if self._votes is None:
             said = await bridge.run(JOINING.read, self._repository)
@@ -324,11 +324,11 @@ class OwnVote:
     async def standing(self) -> Standing:
         """Return the voting status that this node reports to peers."""
         members = await self._roster.present()
-        return Standing(await self.is_given(), sorted(members))
+        return Standing(await self.is_voting(), sorted(members))
 
     async def doubt(self) -> None:
         """Stop voting, because a peer has seen changes of this node that it no longer has."""
-        if await self.is_given():
+        if await self.is_voting():
             _log.warning("this node is older than it was: it votes once it has caught up")
             await self.begin_joining()
 
@@ -350,7 +350,7 @@ class OwnVote:
 
     async def note_taken(self, node_id: int) -> None:
         """Record a complete pull from a peer."""
-        if not await self.is_given():
+        if not await self.is_voting():
             self._taken.add(node_id)
             await self.reconsider()
 
@@ -366,7 +366,7 @@ class OwnVote:
 
     async def reconsider(self) -> None:
         """Start voting if this node has pulled completely from enough voters."""
-        if await self.is_given():
+        if await self.is_voting():
             return
         async with self._lock:
             others = await self._others()

@@ -261,9 +261,9 @@ async def test_this_node_votes_when_it_has_everything_from_a_majority_of_the_oth
     vote = await cluster.joining(2, 3, 4)
     await vote.note_taken(2)
     await vote.note_taken(4)  # it has not said that it votes itself
-    assert not await vote.is_given()
+    assert not await vote.is_voting()
     await vote.note_taken(3)
-    assert await vote.is_given()
+    assert await vote.is_voting()
     assert ours.note("votes", "joining") is None
 
 
@@ -275,9 +275,9 @@ async def test_nodes_whose_only_voter_was_removed_vote_once_they_have_all_of_eac
     vote = await cluster.joining(2)
     await cluster.tell(2, votes=False)
     await vote.reconsider()
-    assert not await vote.is_given()
+    assert not await vote.is_voting()
     await vote.note_taken(2)
-    assert await vote.is_given() is (size == 2)  # node 3 may vote, though none leads there
+    assert await vote.is_voting() is (size == 2)  # node 3 may vote, though none leads there
 
 
 async def test_what_was_taken_in_part_is_not_acknowledged(cluster: Cluster) -> None:
