@@ -193,7 +193,7 @@ class Guarantees:
         records = [link.record for link in self._links().values()]
         scope = self._rights.given(scope_of_links(node_id, records))
         if self.positions.is_ahead(taken, scope.mark):
-            await self.vote.doubt()
+            await self.vote.suspend()
         self.positions.record_acknowledgement(node_id, run, taken, scope.mark)
         await self.vote.reconsider()
         if self.writers.is_awaited:

@@ -326,7 +326,7 @@ class OwnVote:
         members = await self._roster.present()
         return Standing(await self.is_voting(), sorted(members))
 
-    async def doubt(self) -> None:
+    async def suspend(self) -> None:
         """Stop voting, because a peer has seen changes of this node that it no longer has."""
         if await self.is_voting():
             _log.warning("this node is older than it was: it votes once it has caught up")
