@@ -341,14 +341,14 @@ class OwnVote:
     async def take(self, link: LinkRecord, report: Report) -> Taken:
         """Record a finished pull from the stored cursor; return the acknowledgement to send."""
         if not report.is_partial and link.start_time is None:
-            await self.note_taken(link.peer_id)
+            await self.record_complete_pull(link.peer_id)
         # All pages up to this cursor were recorded, so what they had is durable here.
         is_whole = not (report.is_partial or self._repository.placement.owes)
         cursor = report.reached if is_whole else None
         paths, excludes = link.said_filters or (link.sync_paths, link.exceptions)
         return Taken(cursor, paths, excludes, await self.standing())
 
-    async def note_taken(self, node_id: int) -> None:
+    async def record_complete_pull(self, node_id: int) -> None:
         """Record a complete pull from a peer."""
         if not await self.is_voting():
             self._taken.add(node_id)

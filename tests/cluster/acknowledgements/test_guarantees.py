@@ -259,10 +259,10 @@ async def test_this_node_votes_when_it_has_everything_from_a_majority_of_the_oth
 ) -> None:
     await cluster.begin(4, 2, 3)
     vote = await cluster.joining(2, 3, 4)
-    await vote.note_taken(2)
-    await vote.note_taken(4)  # it has not said that it votes itself
+    await vote.record_complete_pull(2)
+    await vote.record_complete_pull(4)  # it has not said that it votes itself
     assert not await vote.is_voting()
-    await vote.note_taken(3)
+    await vote.record_complete_pull(3)
     assert await vote.is_voting()
     assert ours.note("votes", "joining") is None
 
@@ -276,7 +276,7 @@ async def test_nodes_whose_only_voter_was_removed_vote_once_they_have_all_of_eac
     await cluster.tell(2, votes=False)
     await vote.reconsider()
     assert not await vote.is_voting()
-    await vote.note_taken(2)
+    await vote.record_complete_pull(2)
     assert await vote.is_voting() is (size == 2)  # node 3 may vote, though none leads there
 
 
