@@ -311,7 +311,7 @@ class OwnVote:
         self._tell = tell
         self._votes: bool | None = None
         self._has_crashed = False
-        self._taken: set[int] = set()
+        self._pulled_from: set[int] = set()
         self._lock = asyncio.Lock()
 
     async def is_voting(self) -> bool:
@@ -336,7 +336,7 @@ class OwnVote:
         """Record that this node is joining a cluster and does not vote yet; durable on return."""
         await bridge.run(JOINING.write, self._repository, b"1")
         self._votes = self._has_crashed = False
-        self._taken.clear()
+        self._pulled_from.clear()
 
     async def take(self, link: LinkRecord, report: Report) -> Taken:
         """Record a finished pull from the stored cursor; return the acknowledgement to send."""
@@ -351,7 +351,7 @@ class OwnVote:
     async def record_complete_pull(self, node_id: int) -> None:
         """Record a complete pull from a peer."""
         if not await self.is_voting():
-            self._taken.add(node_id)
+            self._pulled_from.add(node_id)
             await self.reconsider()
 
     async def _others(self) -> set[int]:
@@ -372,13 +372,13 @@ class OwnVote:
             others = await self._others()
             told = {node: self._positions.at(node) for node in others}
             joining = {node for node, one in told.items() if one is not None and not one.votes}
-            proven = self._taken & self._positions.voting() & others
+            proven = self._pulled_from & self._positions.voting() & others
             is_enough = not others or 2 * len(proven) > len(others - joining)
             # If all voters were removed, no majority can hold any other writes.
             known = await self._roster.present() - {self._roster.node_id}
-            is_enough = is_enough or known <= joining & self._taken
+            is_enough = is_enough or known <= joining & self._pulled_from
             if self._has_crashed and not self._positions.voting() & known:
-                is_enough = is_enough or 2 * len(self._taken & known) + 2 > len(known) + 1
+                is_enough = is_enough or 2 * len(self._pulled_from & known) + 2 > len(known) + 1
             if is_enough and not self._votes:
                 await bridge.run(JOINING.remove, self._repository)
                 self._votes = True
