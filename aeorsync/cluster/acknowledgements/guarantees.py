@@ -233,7 +233,7 @@ class Guarantees:
         Otherwise a later read on another node could still return an older version. ``path`` and
         the error are as in `catch_up`.
         """
-        await self.writers.spread(self._repository.head.seq, path, timeout_s)
+        await self.writers.wait_for_majority(self._repository.head.seq, path, timeout_s)
 
     async def pull_from(self, address: str) -> None:
         """Pull all changes from the peer at an address."""

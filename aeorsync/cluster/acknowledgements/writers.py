@@ -152,7 +152,7 @@ class Writers:
             writer.gaps |= self.voters.gaps_of_repeat(writer.path, writer.level)
         return await self._wait(writer, timeout_s, is_old=is_old)
 
-    async def spread(self, seq: int, path: TreePath | None, timeout_s: float) -> None:
+    async def wait_for_majority(self, seq: int, path: TreePath | None, timeout_s: float) -> None:
         """Wait until a majority holds all at and below a path up to ``seq``, or QuorumError."""
         age, self.voters = self._positions.age, await self._count()
         writer = WaitingWriter(self, age, "quorum", path)
