@@ -57,7 +57,7 @@ class WaitingWriter:
         if self._level_at is not None:
             self.level = reduce(strictest, map(self._level_at, keys), self.level)
         gaps = voters.gaps(keys)
-        self._writers.require(self.level, gaps)
+        self._writers.require_quorum(self.level, gaps)
         self.gaps |= gaps
         self.has_edited |= bool(keys)
         if len(self.gaps) > _MAX_GAPS:
@@ -69,7 +69,7 @@ class WaitingWriter:
 
 
 class Writers:
-    """All requests that wait for other nodes. Belongs to the event loop, except `require`."""
+    """All requests that wait for other nodes. Belongs to the event loop, except `require_quorum`."""
 
     def __init__(
         self,
@@ -117,7 +117,7 @@ class Writers:
         age, self.voters = self._positions.age, await self._count()
         if not is_done:
             is_known = path is not None or not self.voters.filtered
-            self.require(level, self.voters.gaps([to_key(path or ROOT)]) if is_known else set())
+            self.require_quorum(level, self.voters.gaps([to_key(path or ROOT)]) if is_known else set())
         writer = WaitingWriter(self, age, level, path, level_at)
         self._waiting[writer] = None
         return writer
@@ -126,7 +126,7 @@ class Writers:
         """End a request."""
         self._waiting.pop(writer, None)
 
-    def require(self, level: Level, gaps: set[Gaps]) -> None:
+    def require_quorum(self, level: Level, gaps: set[Gaps]) -> None:
         """Raise QuorumError if too few nodes can be reached. Any thread may call this."""
         voters = self.voters
         reachable = self._positions.reachable() | voters.here
