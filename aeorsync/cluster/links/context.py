@@ -45,6 +45,6 @@ class LinkContext:
     # callback and the next one, because they depend on the links.
     acknowledge: Callable[[LinkRecord, Report], Awaitable[Taken]] | None = None
     # Records a peer's acknowledgement of pushed changes.
-    hear: Callable[[int, Taken], Awaitable[None]] | None = None
+    record_acknowledgement: Callable[[int, Taken], Awaitable[None]] | None = None
     # Returns the nodes that this node pulls all changes from directly; set by `LinkRegistry`.
     heard: Callable[[], set[int]] = set

@@ -146,7 +146,7 @@ async def test_who_waits_for_a_push_is_answered_though_the_link_ends_right_after
 
     monkeypatch.setattr(loops, "run_push", push)
     async with pushing(ours, peer) as link:
-        link.context.hear = hear
+        link.context.record_acknowledgement = hear
         waiting = asyncio.create_task(link.pusher.pushed())
         await heard.wait()
     await until(waiting.done)
