@@ -135,7 +135,7 @@ class Link:
         self.news.set()
         self._hurry.set()
 
-    def hasten(self) -> None:
+    def retry_now(self) -> None:
         """Retry immediately and reset the backoff, because a user is waiting."""
         self._note_work()
         self.wake()
@@ -143,7 +143,7 @@ class Link:
     def force(self) -> None:
         """Activate the link as soon as the peer answers, even if the clocks do not agree."""
         self.is_forced = True
-        self.hasten()
+        self.retry_now()
 
     async def pulled(self) -> Report:
         """Wait for a whole pull cycle that begins after this call, and return its report.

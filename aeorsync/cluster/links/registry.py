@@ -327,7 +327,7 @@ class LinkRegistry:
         if RESTARTING.isdisjoint(changes):
             if changes:
                 await link.amend(**changes)
-            link.hasten()
+            link.retry_now()
             return link.peer_state()
         await self._stop(link)
         try:

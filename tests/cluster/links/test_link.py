@@ -369,7 +369,7 @@ async def test_only_a_person_or_a_good_cycle_makes_pauses_short_again(
             link.wake()
             await asyncio.sleep(0.001)
         assert pauses[:5] == [1, 2, 3, 4, 5]
-        link.hasten()
+        link.retry_now()
         await until(lambda: 1 in pauses[5:] and pauses[-1] > 1)
         peer.down = False
         await settled(link, peer)
