@@ -81,7 +81,7 @@ def status(link: Link) -> SyncStatus:
 async def settled(link: Link, peer: FakePeer) -> None:
     """Wait until it listens to the peer, and has no cycle left to run."""
     await until(lambda: link.is_active and peer.listeners)
-    await link.pulled()
+    await link.wait_for_pull()
 
 
 async def arrived(repository: Repository, path: str) -> None:

@@ -357,7 +357,7 @@ async def _look(link: Link) -> bool:
         return False
     try:
         async with asyncio.timeout(LOOK_S):
-            await link.pulled()
+            await link.wait_for_pull()
     except (TimeoutError, AeorError):
         return False
     return True

@@ -239,7 +239,7 @@ class Guarantees:
         """Pull all changes from the peer at an address."""
         links = self._links().values()
         link = next((one for one in links if one.record.address == address), None)
-        if link is None or (await link.pulled()).is_partial:
+        if link is None or (await link.wait_for_pull()).is_partial:
             raise UnavailableError(
                 f"the change was made at {address}, but has not reached this node yet"
             )
@@ -271,7 +271,7 @@ class Guarantees:
 async def _pull(link: Link) -> int | None:
     """Pull everything from a peer; return its node id, or None if that failed."""
     with suppress(AeorError):
-        report = await link.pulled()
+        report = await link.wait_for_pull()
         if not report.is_partial and link.record.start_time is None:
             return link.record.node_id
     return None

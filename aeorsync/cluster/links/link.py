@@ -145,7 +145,7 @@ class Link:
         self.is_forced = True
         self.retry_now()
 
-    async def pulled(self) -> Report:
+    async def wait_for_pull(self) -> Report:
         """Wait for a whole pull cycle that begins after this call, and return its report.
 
         AeorError if the cycle fails, or the connection is lost.

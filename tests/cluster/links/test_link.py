@@ -115,7 +115,7 @@ async def test_a_burst_of_news_is_few_cycles_one_at_a_time_and_the_first_waits_f
             link.wake()
             await asyncio.sleep(0.001)
         assert status(link).total_syncs - before <= 2 * (time.monotonic() - began) / 0.1 + 4
-        await asyncio.gather(*(link.pulled() for _ in range(5)))
+        await asyncio.gather(*(link.wait_for_pull() for _ in range(5)))
     assert max(at_once) == 1
 
 
@@ -124,14 +124,14 @@ async def test_who_waits_for_a_cycle_hears_how_it_went_and_that_is_written_down(
 ) -> None:
     put(peer.repository, "/a", b"one")
     async with linked(ours, peer) as link:
-        assert (await link.pulled()).changed == 1
+        assert (await link.wait_for_pull()).changed == 1
         put(peer.repository, "/b", b"two")
         # Two who wait are served by one cycle, which began after both asked.
-        reports = await asyncio.gather(link.pulled(), link.pulled())
+        reports = await asyncio.gather(link.wait_for_pull(), link.wait_for_pull())
         assert [report.changed for report in reports] == [1, 1]
         peer.status["/sync/diff"] = SORRY
         with pytest.raises(UnavailableError, match="sorry"):
-            await link.pulled()
+            await link.wait_for_pull()
     newest, *_, oldest = link.context.stats.history.rows()
     assert (oldest.status, oldest.files, oldest.peer) == ("success", 1, 2)
     assert (newest.status, "sorry" in newest.error) == ("failed", True)
@@ -143,10 +143,10 @@ async def test_who_waits_hears_when_the_peer_cannot_be_reached_or_the_link_is_st
     peer.down = True
     async with linked(ours, peer) as link:
         with pytest.raises(UnavailableError, match="refused"):
-            await link.pulled()
+            await link.wait_for_pull()
         peer.down, peer.hang = False, {"/sync/diff"}
         await until(lambda: peer.asked("/sync/diff"))
-        waiting = asyncio.create_task(link.pulled())
+        waiting = asyncio.create_task(link.wait_for_pull())
         await asyncio.sleep(0)
     with pytest.raises(AeorError):
         await waiting
@@ -163,7 +163,7 @@ async def test_nothing_is_pulled_in_the_direction_push_and_who_waits_is_told(
         await until(lambda: link.is_active and peer.listeners)
         peer.tell()
         with pytest.raises(ConflictError, match="direction push"):
-            await link.pulled()
+            await link.wait_for_pull()
         await asyncio.sleep(0.03)
         assert peer.asked("/sync/diff") == []
         await link.amend(direction=Direction.BOTH, bandwidth_limit=7, excludes=("/x/**",))
@@ -234,12 +234,12 @@ async def test_a_partial_cycle_is_told_and_does_not_hold_up_what_comes_after(
         assert (link.is_active, link.peer_state().last_sync_at) == (True, None)
         # Whoever asks for a cycle gets one from the recorded cursor.
         peer.items = lambda items: items
-        report = await link.pulled()
+        report = await link.wait_for_pull()
         assert (report.told, report.problem_count, status(link).last_error) == (2, 0, None)
         assert link.peer_state().last_sync_at is not None
         # Our own writes are asked for, too, until one whole cycle has taken everything.
         assert {body.get("node_id") for body in peer.said("/sync/diff")} == {None}
-        await link.pulled()
+        await link.wait_for_pull()
         assert peer.said("/sync/diff")[-1]["node_id"] == 1
 
 
@@ -290,7 +290,7 @@ async def test_a_node_put_back_from_an_older_copy_gets_back_what_it_wrote_since(
 ) -> None:
     put(peer.repository, "/a", b"one")
     async with linked(ours, peer) as link:
-        await link.pulled()
+        await link.wait_for_pull()
     with closing(memory_repository(node=1)) as later:
         put(later, "/written-since", b"two")
         await run_cycle(context(peer.repository, FakePeer(later)))

@@ -175,7 +175,7 @@ async def test_heartbeats_compare_the_clocks_again_and_three_failures_send_the_l
         peer.status["/sync/clock"] = BUSY
         for _ in range(2):
             await beat(peer)
-        await link.pulled()
+        await link.wait_for_pull()
         assert (link.is_active, status(link).total_failures) == (True, 0)
         await beat(peer)
         await until(lambda: not link.is_active)
@@ -226,7 +226,7 @@ async def test_a_clock_that_goes_as_expected_is_compared_less_often(
         peer.requests.clear()
         for _ in range(beats):
             peer.tell("heartbeat", Heartbeat(ClockTold(0, peer.clock_ms(), 2)))
-            await link.pulled()
+            await link.wait_for_pull()
         return peer.count("/sync/clock")
 
     peer.stance = PushPolicy()
@@ -259,7 +259,7 @@ async def test_the_cycles_of_a_burst_share_a_request_and_those_without_changes_m
         began = time.monotonic()
         for name in ("/a", "/b"):
             put(peer.repository, name, b"1")
-            await link.pulled()
+            await link.wait_for_pull()
         is_burst = time.monotonic() - began < 0.5  # unless the machine is very busy
         await until(lambda: peer.asked("/sync/cycles"))
     told = [(one["direction"], one["files"]) for one in peer.said("/sync/cycles")[0]["cycles"]]
@@ -273,7 +273,7 @@ async def test_a_peer_that_does_not_want_to_know_is_told_once(
     async with linked(ours, peer) as link:
         for number in range(3):
             put(peer.repository, f"/{number}", b"1")
-            await link.pulled()
+            await link.wait_for_pull()
             await until(lambda: peer.asked("/sync/cycles"))
         assert (peer.count("/sync/cycles"), status(link).total_failures) == (1, 0)
 
