@@ -154,7 +154,7 @@ class Link:
         self.news.set()
         return await waiter
 
-    async def amend(self, **changes: object) -> None:
+    async def update_record(self, **changes: object) -> None:
         """Change fields of the record; durable on return. On an error nothing is changed."""
         async with self._record_lock:
             record = msgspec.structs.replace(self.record, **changes)
@@ -178,7 +178,7 @@ class Link:
         if (*given, keeps_back) != before:
             Filter.parse(*given)
             paths, excludes = given
-            await self.amend(given_paths=paths, given_excludes=excludes, keeps_back=keeps_back)
+            await self.update_record(given_paths=paths, given_excludes=excludes, keeps_back=keeps_back)
 
     def pause(self) -> None:
         """Mark this link, which must not be connected, as paused."""
@@ -208,7 +208,7 @@ class Link:
         """Record the id of the responding node, unless `LinkRegistry.claim` rejects it."""
         if node_id != self.record.node_id or node_id == self.context.node_id:
             await self._claim(self, node_id)
-            await self.amend(node_id=node_id)
+            await self.update_record(node_id=node_id)
 
     def judge(self, reason: str | None) -> bool:
         """Activate the link, or put it back into its honeymoon; return whether data may flow.

@@ -326,12 +326,12 @@ class LinkRegistry:
         changes = news(link.record, changes)
         if RESTARTING.isdisjoint(changes):
             if changes:
-                await link.amend(**changes)
+                await link.update_record(**changes)
             link.retry_now()
             return link.peer_state()
         await self._stop(link)
         try:
-            await link.amend(**changes)
+            await link.update_record(**changes)
             link.resume() if link.record.enabled else link.pause()
         finally:
             self._run(link)

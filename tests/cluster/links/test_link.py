@@ -166,7 +166,7 @@ async def test_nothing_is_pulled_in_the_direction_push_and_who_waits_is_told(
             await link.wait_for_pull()
         await asyncio.sleep(0.03)
         assert peer.asked("/sync/diff") == []
-        await link.amend(direction=Direction.BOTH, bandwidth_limit=7, excludes=("/x/**",))
+        await link.update_record(direction=Direction.BOTH, bandwidth_limit=7, excludes=("/x/**",))
         assert LinkBook(ours).links() == [link.record]
         await arrived(ours, "/a")
 
@@ -190,10 +190,10 @@ async def test_a_limit_slows_chunks_down_and_probes_not_at_all(
     put(peer.repository, "/a", noise(150_000))
     async with linked(ours, peer) as link:
         began = time.monotonic()
-        await link.amend(bandwidth_limit=200)
+        await link.update_record(bandwidth_limit=200)
         await arrived(ours, "/a")
         assert 0.3 < time.monotonic() - began < 10
-        await link.amend(bandwidth_limit=1)
+        await link.update_record(bandwidth_limit=1)
         put(peer.repository, "/b", noise(150_000, 2))  # minutes, at this rate
         link.wake()
         await until(lambda: peer.count("/sync/chunks") == 2)
@@ -250,7 +250,7 @@ async def test_another_filter_begins_anew_also_after_a_partial_cycle(
     peer.items = lambda items: [*items, BAD]
     async with linked(ours, peer) as link:
         await settled(link, peer)
-        await link.amend(sync_paths=("/a",))
+        await link.update_record(sync_paths=("/a",))
         peer.requests.clear()
         peer.tell()
         await until(lambda: peer.asked("/sync/diff"))
