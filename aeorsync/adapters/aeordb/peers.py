@@ -162,7 +162,7 @@ class AeordbPeers:
         link.versionless = peer = await greet(remote)
         refuse_shared(link.context.repository.store)
         if peer.node_id is not None:
-            await link.meet(peer.node_id)
+            await link.record_node_id(peer.node_id)
         link.step(LinkEvent.CONNECTED, "looking how it is")
         return AeordbSession(link, peer, self._book)
 

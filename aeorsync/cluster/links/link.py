@@ -204,7 +204,7 @@ class Link:
         if self.status.state is not was:
             self._tell_change()
 
-    async def meet(self, node_id: int) -> None:
+    async def record_node_id(self, node_id: int) -> None:
         """Record the id of the responding node, unless `LinkRegistry.claim` rejects it."""
         if node_id != self.record.node_id or node_id == self.context.node_id:
             await self._claim(self, node_id)

@@ -235,7 +235,7 @@ class NodeSession:
     async def _meet(self, reply: ClockReply) -> None:
         if not (is_id(reply.node_id) and is_id(reply.database)):
             raise BadRequestError("the peer responded with an impossible node id or database")
-        await self._link.meet(reply.node_id)
+        await self._link.record_node_id(reply.node_id)
         self._link.presence.hear(ANSWER_S)
         self._database = reply.database
         self._link.step(LinkEvent.CONNECTED, "comparing clocks")
