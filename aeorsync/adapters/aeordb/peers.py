@@ -111,7 +111,7 @@ class AeordbSession:
         await self._link.pull(self._pull, self._judge)
 
     async def _judge(self) -> None:
-        if not self._link.judge(await self.unsettled()):
+        if not self._link.apply_clock_check(await self.unsettled()):
             raise ClockOffError("its clock is off")
 
     async def _pull(self, _: str | None) -> Report:

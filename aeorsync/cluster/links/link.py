@@ -210,7 +210,7 @@ class Link:
             await self._claim(self, node_id)
             await self.update_record(node_id=node_id)
 
-    def judge(self, reason: str | None) -> bool:
+    def apply_clock_check(self, reason: str | None) -> bool:
         """Activate the link, or put it back into its honeymoon; return whether data may flow.
 
         ``reason`` says why data should not flow, and is None if it may. A forced link is activated

@@ -127,7 +127,7 @@ async def _connect(link: Link, versionless: VersionlessPeers) -> None:
     try:
         while True:
             try:
-                while not link.judge(await session.unsettled()):
+                while not link.apply_clock_check(await session.unsettled()):
                     await link.rest(HONEYMOON_S)
             except NotFoundError:
                 # Only a versionless peer lacks the clock probe route.
@@ -262,7 +262,7 @@ class NodeSession:
             else:
                 missed = 0
                 reason = self._note_clock()
-            if not self._link.judge(reason):
+            if not self._link.apply_clock_check(reason):
                 self._clock = PeerClock(self._context.wall)
                 raise ClockOffError(reason or "")
 
