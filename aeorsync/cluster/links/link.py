@@ -225,7 +225,7 @@ class Link:
             self.step(LinkEvent.CLOCK_OFF, reason)
         return self.is_active
 
-    def lose(self, error: AeorError, *, is_ours: bool = False) -> None:
+    def handle_disconnect(self, error: AeorError, *, is_ours: bool = False) -> None:
         """Record that the connection is lost, and raise the error in all waiting callers.
 
         If this node closed the connection (``is_ours``), the status shows no failure.

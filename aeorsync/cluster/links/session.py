@@ -108,12 +108,12 @@ async def keep_connected(link: Link, find: Find, versionless: VersionlessPeers) 
                     await link.update_record(**link.record.moved(address))
             await _connect(link, versionless)
         except AeorError as error:
-            link.lose(error)
+            link.handle_disconnect(error)
             if link.context.shut_out is not None:
                 await link.context.shut_out.hear(link.record.peer_id, error)
         except BaseException as error:
             is_ours = isinstance(error, asyncio.CancelledError)
-            link.lose(UnavailableError("this node closed the peer connection"), is_ours=is_ours)
+            link.handle_disconnect(UnavailableError("this node closed the peer connection"), is_ours=is_ours)
             raise
         await link.rest(backoff(link.failures, BACK_OFF_S, BACK_OFF_CAP_S, link.context.jitter()))
 
