@@ -243,7 +243,7 @@ class Link:
         if isinstance(error, CorruptError):
             self.repairs.doubt()
 
-    async def rest(self, seconds: float) -> None:
+    async def wait_before_retry(self, seconds: float) -> None:
         """Wait for so many seconds; `wake` ends the pause early, but not before `FLOOR_S`."""
         await asyncio.sleep(floor := min(FLOOR_S, seconds))
         with suppress(TimeoutError):

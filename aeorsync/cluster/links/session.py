@@ -115,7 +115,7 @@ async def keep_connected(link: Link, find: Find, versionless: VersionlessPeers) 
             is_ours = isinstance(error, asyncio.CancelledError)
             link.handle_disconnect(UnavailableError("this node closed the peer connection"), is_ours=is_ours)
             raise
-        await link.rest(backoff(link.failures, BACK_OFF_S, BACK_OFF_CAP_S, link.context.jitter()))
+        await link.wait_before_retry(backoff(link.failures, BACK_OFF_S, BACK_OFF_CAP_S, link.context.jitter()))
 
 
 async def _connect(link: Link, versionless: VersionlessPeers) -> None:
@@ -128,7 +128,7 @@ async def _connect(link: Link, versionless: VersionlessPeers) -> None:
         while True:
             try:
                 while not link.apply_clock_check(await session.unsettled()):
-                    await link.rest(HONEYMOON_S)
+                    await link.wait_before_retry(HONEYMOON_S)
             except NotFoundError:
                 # Only a versionless peer lacks the clock probe route.
                 session = await versionless.connect(link, remote)
