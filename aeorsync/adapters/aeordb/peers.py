@@ -107,7 +107,7 @@ class AeordbSession:
             ClockOffError: The peer's clock is off, or the peer reports that it is unhealthy.
             AeorError: Anything else that ends the connection.
         """
-        self._link.news.set()
+        self._link.changes_reported.set()
         await self._link.pull(self._pull, self._judge)
 
     async def _judge(self) -> None:

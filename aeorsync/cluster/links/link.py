@@ -75,7 +75,7 @@ class Link:
         self.failures = 0  # connections lost in a row since the last successful cycle
         self.is_forced = False
         self.may_be_https = False  # whether the peer seems to speak HTTPS at its ``http`` address
-        self.news = asyncio.Event()
+        self.changes_reported = asyncio.Event()
         # Cleared when the connection is lost, set when a cycle succeeds.
         self.worked = asyncio.Event()
         self.worked.set()
@@ -132,7 +132,7 @@ class Link:
         The next pause is as long as it would have been anyway: otherwise two nodes that both fail
         would keep waking each other, and neither would ever back off.
         """
-        self.news.set()
+        self.changes_reported.set()
         self._hurry.set()
 
     def retry_now(self) -> None:
@@ -151,7 +151,7 @@ class Link:
         AeorError if the cycle fails, or the connection is lost.
         """
         waiter = self._waiters.add()
-        self.news.set()
+        self.changes_reported.set()
         return await waiter
 
     async def update_record(self, **changes: object) -> None:
@@ -296,7 +296,7 @@ class Link:
                 waiters.fail(error)
                 raise
             waiters.tell(report)
-            if self.news.is_set() and not self._waiters:
+            if self.changes_reported.is_set() and not self._waiters:
                 await asyncio.sleep(DEBOUNCE_S)
 
     async def _occasion(self, timer: "FullPullTimer") -> bool:
@@ -305,11 +305,11 @@ class Link:
         After a user has cancelled a cycle, change notifications do not start another one.
         """
         while True:
-            await timer.wait(self.news)
+            await timer.wait(self.changes_reported)
             # Check this even after a notification. Otherwise skipped files would never be
             # requested again from a peer that changes constantly.
             is_due = timer.due_in_s() <= 0
-            self.news.clear()
+            self.changes_reported.clear()
             if is_due or self._waiters or not self._is_stopped:
                 return is_due
 

@@ -298,7 +298,7 @@ class NodeSession:
                 self._note_news()
 
     def _note_news(self) -> None:
-        self._link.news.set()
+        self._link.changes_reported.set()
         self._link.status.note_news()
 
     async def _relay(self) -> None:

@@ -350,6 +350,6 @@ async def test_a_connection_that_has_ended_has_no_news(third: FakePeer, network:
         third.tell(data=UNKNOWN)
         await asyncio.sleep(0.02)
         await member.change_peer(3, PeerTerms(enabled=False))
-        link.news.clear()
+        link.changes_reported.clear()
         await asyncio.sleep(0.2)
-        assert not link.news.is_set()
+        assert not link.changes_reported.is_set()
