@@ -267,7 +267,7 @@ class Link:
             watches_space=auto_sync,
         )
         while True:
-            is_due = await self._occasion(timer)
+            is_due = await self._wait_for_trigger(timer)
             waiters = self._waiters.take()
             if not self.record.pulls:
                 timer.put_off()
@@ -299,7 +299,7 @@ class Link:
             if self.changes_reported.is_set() and not self._waiters:
                 await asyncio.sleep(DEBOUNCE_S)
 
-    async def _occasion(self, timer: "FullPullTimer") -> bool:
+    async def _wait_for_trigger(self, timer: "FullPullTimer") -> bool:
         """Wait until a cycle has to run; return whether the sync interval has elapsed.
 
         After a user has cancelled a cycle, change notifications do not start another one.
