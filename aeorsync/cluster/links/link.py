@@ -137,7 +137,7 @@ class Link:
 
     def retry_now(self) -> None:
         """Retry immediately and reset the backoff, because a user is waiting."""
-        self._note_work()
+        self._reset_backoff()
         self.wake()
 
     def force(self) -> None:
@@ -278,7 +278,7 @@ class Link:
                 timer.put_off()
                 with suppress(StoppedError):
                     await pull_records()
-                self._note_work()
+                self._reset_backoff()
                 await asyncio.sleep(DEBOUNCE_S)
                 continue
             try:
@@ -323,7 +323,7 @@ class Link:
             self._is_stopped = True
             self.status.note_failure(error.message)
             raise
-        self._note_work()
+        self._reset_backoff()
         self.status.note_room(self.record, report.awaited, is_whole=ahead is None)
         is_behind = ahead is not None or report.is_partial
         # If the filters changed during this cycle, the next one begins at the recorded cursor.
@@ -335,7 +335,7 @@ class Link:
         await self.note_given(report.given, kept_back=report.kept_back)
         return report
 
-    def _note_work(self) -> None:
+    def _reset_backoff(self) -> None:
         self.failures = 0
         self.worked.set()
 
