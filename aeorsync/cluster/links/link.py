@@ -202,7 +202,7 @@ class Link:
         was = self.status.state
         self.status.step(self.record, event, reason)
         if self.status.state is not was:
-            self._tell_change()
+            self._publish_change()
 
     async def record_node_id(self, node_id: int) -> None:
         """Record the id of the responding node, unless `LinkRegistry.claim` rejects it."""
@@ -347,9 +347,9 @@ class Link:
             node=self.record.peer_id,
             presence=self.presence.state.value,
         )
-        self._tell_change()
+        self._publish_change()
 
-    def _tell_change(self) -> None:
+    def _publish_change(self) -> None:
         """Publish an event for a change in the link's state or the peer's presence."""
         state, presence = self.status.state.value, self.presence.state.value
         self.context.stats.tell("peers_changed", PeerChanged(self.record.peer_id, state, presence))
