@@ -270,12 +270,12 @@ class Link:
             is_due = await self._wait_for_trigger(timer)
             waiters = self._waiters.take()
             if not self.record.pulls:
-                timer.put_off()
+                timer.postpone()
                 waiters.fail(ConflictError("this peer connection only pushes; nothing was pulled"))
                 self.worked.set()
                 continue
             if not (auto_sync or waiters):
-                timer.put_off()
+                timer.postpone()
                 with suppress(StoppedError):
                     await pull_records()
                 self._reset_backoff()
@@ -290,7 +290,7 @@ class Link:
                     self.repairs.doubt()
             except StoppedError as error:
                 waiters.fail(error)
-                timer.put_off()
+                timer.postpone()
                 continue
             except BaseException as error:
                 waiters.fail(error)
@@ -396,7 +396,7 @@ class FullPullTimer:
             if awaited and await bridge.run(self._repository.store.room.spare) >= awaited:
                 self._last_at, self._patience = -self._interval_s(), 1
 
-    def put_off(self) -> None:
+    def postpone(self) -> None:
         """Wait a whole interval from now."""
         self._last_at = self._clock()
 
@@ -407,7 +407,7 @@ class FullPullTimer:
         and the peer sent everything since the cursor. The cursor has then probably skipped a
         change.
         """
-        self.put_off()
+        self.postpone()
         self._patience = min(2 * self._patience, _PATIENCE) if report.awaited else 1
         if report.is_partial or record.is_filtered or not report.is_comparable:
             self._roots = None
