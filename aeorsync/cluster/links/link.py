@@ -376,7 +376,7 @@ class FullPullTimer:
         self._seeks_room = watches_space
         self._repository = repository
         self._status = status
-        self._patience = 1
+        self._intervals = 1
         self._interval_s = interval_s
         self._clock = asyncio.get_running_loop().time
         self._last_at = self._clock()
@@ -384,7 +384,7 @@ class FullPullTimer:
 
     def due_in_s(self) -> float:
         """Return the seconds until the next full pull; negative when it is overdue."""
-        return self._last_at + self._patience * self._interval_s() - self._clock()
+        return self._last_at + self._intervals * self._interval_s() - self._clock()
 
     async def wait(self, news: asyncio.Event) -> None:
         """Wait until the peer reports changes, a full pull is due, or a skipped file fits."""
@@ -394,7 +394,7 @@ class FullPullTimer:
                 async with asyncio.timeout(min(rest, LOOK_S) if awaited else rest):
                     await news.wait()
             if awaited and await bridge.run(self._repository.store.room.spare) >= awaited:
-                self._last_at, self._patience = -self._interval_s(), 1
+                self._last_at, self._intervals = -self._interval_s(), 1
 
     def postpone(self) -> None:
         """Wait a whole interval from now."""
@@ -408,7 +408,7 @@ class FullPullTimer:
         change.
         """
         self.postpone()
-        self._patience = min(2 * self._patience, _PATIENCE) if report.awaited else 1
+        self._intervals = min(2 * self._intervals, _PATIENCE) if report.awaited else 1
         if report.is_partial or record.is_filtered or not report.is_comparable:
             self._roots = None
             return False
