@@ -373,7 +373,7 @@ class FullPullTimer:
         watches_space: bool = True,
     ) -> None:
         """With ``watches_space``, a full pull is due as soon as a skipped file fits on disk."""
-        self._seeks_room = watches_space
+        self._watches_space = watches_space
         self._repository = repository
         self._status = status
         self._intervals = 1
@@ -389,7 +389,7 @@ class FullPullTimer:
     async def wait(self, news: asyncio.Event) -> None:
         """Wait until the peer reports changes, a full pull is due, or a skipped file fits."""
         while not news.is_set() and (rest := self.due_in_s()) > 0:
-            awaited = self._status.awaited if self._seeks_room else 0
+            awaited = self._status.awaited if self._watches_space else 0
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(rest, LOOK_S) if awaited else rest):
                     await news.wait()
