@@ -113,7 +113,7 @@ async def _cycle(link: Link, *, is_push: bool) -> PeerResult:
         return PeerResult(node_id=node_id, ok=False, error=text)
     try:
         async with asyncio.timeout(TRIGGER_S):
-            report = await (link.pusher.pushed() if is_push else link.wait_for_pull())
+            report = await (link.pusher.wait_for_push() if is_push else link.wait_for_pull())
     except TimeoutError:
         return PeerResult(node_id=node_id, ok=False, error=f"timed out after {TRIGGER_S:g} s")
     except AeorError as error:

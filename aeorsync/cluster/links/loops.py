@@ -95,7 +95,7 @@ class PushLoop:
         self._news = asyncio.Event()
         self._waiters = Waiters[Report]("cycle")
 
-    async def pushed(self) -> Report:
+    async def wait_for_push(self) -> Report:
         """Wait for a whole push cycle that begins after this call, and return its report.
 
         AeorError if the cycle fails, or the connection is lost.

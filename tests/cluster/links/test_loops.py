@@ -127,7 +127,7 @@ async def test_a_link_that_only_pulls_never_pushes(ours: Repository, peer: FakeP
         put(ours, "/ours", b"x")
         await pulled(ours, peer, "/theirs")
         with pytest.raises(ConflictError):
-            await link.pusher.pushed()
+            await link.pusher.wait_for_push()
         await asyncio.sleep(0.1)
         assert peer.asked("/sync/offer") == []
 
@@ -147,7 +147,7 @@ async def test_who_waits_for_a_push_is_answered_though_the_link_ends_right_after
     monkeypatch.setattr(loops, "run_push", push)
     async with pushing(ours, peer) as link:
         link.context.record_acknowledgement = hear
-        waiting = asyncio.create_task(link.pusher.pushed())
+        waiting = asyncio.create_task(link.pusher.wait_for_push())
         await heard.wait()
     await until(waiting.done)
     assert waiting.result() == pushed
@@ -159,13 +159,13 @@ async def test_who_waits_for_a_push_gets_a_whole_one_or_the_reason(
     peer.stance = PushPolicy(is_linked=True)
     async with pushing(ours, peer) as link:
         put(ours, "/a", b"x")
-        report = await link.pusher.pushed()
+        report = await link.pusher.wait_for_push()
         assert (report.changed, files(theirs)) == (1, {"/a": b"x"})
         peer.status["/sync/offer"] = FULL
         with pytest.raises(UnavailableError, match="disk is full"):
-            await link.pusher.pushed()
+            await link.pusher.wait_for_push()
         peer.hang.add("/sync/offer")
-        waiting = asyncio.create_task(link.pusher.pushed())
+        waiting = asyncio.create_task(link.pusher.wait_for_push())
         await asyncio.sleep(0.02)
         await peer.hang_up()
         with pytest.raises(UnavailableError):
@@ -213,7 +213,7 @@ async def test_what_the_peer_refuses_is_offered_again_only_when_it_is_due(
         assert sum(b"refused" in request.body for request in peer.asked("/sync/offer")) == 1
         assert "/refused" in link.peer_state().push_error
         monkeypatch.undo()
-        await link.pusher.pushed()
+        await link.pusher.wait_for_push()
         assert (files(theirs), link.peer_state().push_error) == (files(ours), None)
 
 
