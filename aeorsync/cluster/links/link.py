@@ -238,7 +238,7 @@ class Link:
         if not is_ours:
             self.status.note_failure(error.message)
         self._waiters.take().fail(error)
-        self.pusher.lose(error)
+        self.pusher.fail_waiters(error)
         self.repairs.fail(error)
         if isinstance(error, CorruptError):
             self.repairs.doubt()

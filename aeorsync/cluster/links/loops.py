@@ -121,7 +121,7 @@ class PushLoop:
         if not self._failures:
             self._due_at = self._pulls_until
 
-    def lose(self, error: BaseException) -> None:
+    def fail_waiters(self, error: BaseException) -> None:
         """Fail the callers of `wait_for_push`, because the connection is lost."""
         self._waiters.take().fail(error)
 
