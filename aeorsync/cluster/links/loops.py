@@ -84,7 +84,7 @@ class PushLoop:
         # Why the last push failed or was incomplete; None when nothing is wrong.
         self.error: str | None = None
         self._context = context
-        self._rests = True
+        self._is_idle = True
         self._is_pushing = False
         self._pulls_until = 0.0
         self._offers_echo = True
@@ -107,7 +107,7 @@ class PushLoop:
     @property
     def is_needed(self) -> bool:
         """Whether the peer accepts pushes and does not pull by itself."""
-        return not self._rests
+        return not self._is_idle
 
     @property
     def is_pulled_from(self) -> bool:
@@ -127,7 +127,7 @@ class PushLoop:
 
     async def run(self, begin: Begin) -> None:
         """Push for as long as the connection lasts."""
-        self._rests, self._is_pushing, self._ahead = True, False, None
+        self._is_idle, self._is_pushing, self._ahead = True, False, None
         # The peer may have been restored from a backup that is older than its last receipt. One
         # complete push per connection therefore also offers the changes that came from the peer.
         self._offers_echo = True
@@ -141,7 +141,7 @@ class PushLoop:
 
     async def _hear(self, heard: Listener[Committed], begin: Begin) -> None:
         async for batch in heard:
-            if self._rests and not self._is_pushing:
+            if self._is_idle and not self._is_pushing:
                 continue  # the next scheduled push includes these changes
             link = begin().link
             if is_news(batch, link.peer_id, scope_of_all([link])):
@@ -159,7 +159,7 @@ class PushLoop:
             may_push = self._context.defaults.auto_sync and begin().link.pushes
             if not (self._waiters or may_push):
                 self._due_at = loop.time() + self._context.sync_interval_s
-            elif is_due or self._waiters or not self._rests:
+            elif is_due or self._waiters or not self._is_idle:
                 self._is_pushing = True
                 await self._turn(begin(), is_due=is_due)
                 self._is_pushing = False
@@ -180,7 +180,7 @@ class PushLoop:
                 asks_knowledge=now >= self._tells_at,
             )
             push = partial(run_push, peer, ahead, is_asked_for=bool(waiters))
-            is_enquiry = self._rests and not waiters
+            is_enquiry = self._is_idle and not waiters
             pushed = await self._context.stats.watch(
                 peer.link,
                 "push",
@@ -210,8 +210,8 @@ class PushLoop:
 
     def _note(self, peer: PeerContext, pushed: Pushed, *, is_whole: bool) -> None:
         self._failures = 0
-        self._rests = pushed.is_linked or not pushed.takes
-        if is_whole and not (self._rests or pushed.is_partial):
+        self._is_idle = pushed.is_linked or not pushed.takes
+        if is_whole and not (self._is_idle or pushed.is_partial):
             self._offers_echo = False
         if is_whole and peer.asks_knowledge:
             self._tells_at = asyncio.get_running_loop().time() + self._context.knowledge_s
@@ -222,7 +222,7 @@ class PushLoop:
         self._ahead = (peer.link, pushed.reached) if has_mark and pushed.reached else None
         if pushed.complaint is not None or is_whole:
             self.error = pushed.complaint
-        if is_whole and not self._rests and self.error is None:
+        if is_whole and not self._is_idle and self.error is None:
             self.pushed_at = self._context.wall.now_ms()
         if pushed.changed or pushed.is_partial:
             _log.info(
@@ -235,7 +235,7 @@ class PushLoop:
 
     def _note_failure(self, peer: PeerContext, error: AeorError) -> None:
         self._failures += 1
-        self._rests = True
+        self._is_idle = True
         wait = backoff(self._failures, BACK_OFF_S, BACK_OFF_CAP_S, self._context.jitter())
         if isinstance(error, StoppedError):
             self._failures, wait = 0, self._context.sync_interval_s
