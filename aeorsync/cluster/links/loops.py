@@ -90,7 +90,7 @@ class PushLoop:
         self._offers_echo = True
         self._failures = 0
         self._due_at = 0.0
-        self._tells_at = 0.0
+        self._knowledge_due_at = 0.0
         self._ahead: tuple[LinkRecord, str] | None = None
         self._news = asyncio.Event()
         self._waiters = Waiters[Report]("cycle")
@@ -131,8 +131,8 @@ class PushLoop:
         # The peer may have been restored from a backup that is older than its last receipt. One
         # complete push per connection therefore also offers the changes that came from the peer.
         self._offers_echo = True
-        self._tells_at = asyncio.get_running_loop().time()
-        self._due_at = self._tells_at + GRACE_S
+        self._knowledge_due_at = asyncio.get_running_loop().time()
+        self._due_at = self._knowledge_due_at + GRACE_S
         if self._context.commits is None:
             await self._turns(begin)
             return
@@ -177,7 +177,7 @@ class PushLoop:
             peer = msgspec.structs.replace(
                 peer,
                 asker=None if self._offers_echo else peer.asker,
-                asks_knowledge=now >= self._tells_at,
+                asks_knowledge=now >= self._knowledge_due_at,
             )
             push = partial(run_push, peer, ahead, is_asked_for=bool(waiters))
             is_enquiry = self._is_idle and not waiters
@@ -214,7 +214,7 @@ class PushLoop:
         if is_whole and not (self._is_idle or pushed.is_partial):
             self._offers_echo = False
         if is_whole and peer.asks_knowledge:
-            self._tells_at = asyncio.get_running_loop().time() + self._context.knowledge_s
+            self._knowledge_due_at = asyncio.get_running_loop().time() + self._context.knowledge_s
         if is_whole:
             self._due_at = asyncio.get_running_loop().time() + self._context.sync_interval_s
         is_behind = not is_whole or pushed.is_partial
