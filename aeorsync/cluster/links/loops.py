@@ -137,9 +137,9 @@ class PushLoop:
             await self._turns(begin)
             return
         with self._context.commits.listen(limit=_MAX_WAITING) as heard:
-            await task_group(self._hear(heard, begin), self._turns(begin))
+            await task_group(self._watch_commits(heard, begin), self._turns(begin))
 
-    async def _hear(self, heard: Listener[Committed], begin: Begin) -> None:
+    async def _watch_commits(self, heard: Listener[Committed], begin: Begin) -> None:
         async for batch in heard:
             if self._is_idle and not self._is_pushing:
                 continue  # the next scheduled push includes these changes
