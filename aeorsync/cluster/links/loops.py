@@ -134,10 +134,10 @@ class PushLoop:
         self._knowledge_due_at = asyncio.get_running_loop().time()
         self._due_at = self._knowledge_due_at + GRACE_S
         if self._context.commits is None:
-            await self._turns(begin)
+            await self._schedule_pushes(begin)
             return
         with self._context.commits.listen(limit=_MAX_WAITING) as heard:
-            await task_group(self._watch_commits(heard, begin), self._turns(begin))
+            await task_group(self._watch_commits(heard, begin), self._schedule_pushes(begin))
 
     async def _watch_commits(self, heard: Listener[Committed], begin: Begin) -> None:
         async for batch in heard:
@@ -147,7 +147,7 @@ class PushLoop:
             if is_news(batch, link.peer_id, scope_of_all([link])):
                 self._news.set()
 
-    async def _turns(self, begin: Begin) -> None:
+    async def _schedule_pushes(self, begin: Begin) -> None:
         loop = asyncio.get_running_loop()
         while True:
             with suppress(TimeoutError):
