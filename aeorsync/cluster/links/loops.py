@@ -161,10 +161,10 @@ class PushLoop:
                 self._due_at = loop.time() + self._context.sync_interval_s
             elif is_due or self._waiters or not self._is_idle:
                 self._is_pushing = True
-                await self._turn(begin(), is_due=is_due)
+                await self._push_once(begin(), is_due=is_due)
                 self._is_pushing = False
 
-    async def _turn(self, peer: PeerContext, *, is_due: bool) -> None:
+    async def _push_once(self, peer: PeerContext, *, is_due: bool) -> None:
         waiters = self._waiters.take()
         try:
             if not peer.link.pushes:
