@@ -196,7 +196,7 @@ class PushLoop:
             waiters.fail(error)
             raise
         else:
-            self._note(peer, pushed, is_whole=ahead is None)
+            self._record_result(peer, pushed, is_whole=ahead is None)
             try:
                 if pushed.taken is not None and self._context.record_acknowledgement is not None:
                     await self._context.record_acknowledgement(peer.link.peer_id, pushed.taken)
@@ -208,7 +208,7 @@ class PushLoop:
         link, cursor = self._ahead or (None, None)
         return cursor if link is peer.link else None
 
-    def _note(self, peer: PeerContext, pushed: Pushed, *, is_whole: bool) -> None:
+    def _record_result(self, peer: PeerContext, pushed: Pushed, *, is_whole: bool) -> None:
         self._failures = 0
         self._is_idle = pushed.is_linked or not pushed.takes
         if is_whole and not (self._is_idle or pushed.is_partial):
