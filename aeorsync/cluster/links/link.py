@@ -241,7 +241,7 @@ class Link:
         self.pusher.fail_waiters(error)
         self.repairs.fail(error)
         if isinstance(error, CorruptError):
-            self.repairs.doubt()
+            self.repairs.report_mismatch()
 
     async def wait_before_retry(self, seconds: float) -> None:
         """Wait for so many seconds; `wake` ends the pause early, but not before `FLOOR_S`."""
@@ -287,7 +287,7 @@ class Link:
                 ahead = None if is_due or waiters else self._ahead
                 report = await self._run(cycle, ahead)
                 if ahead is None and timer.note_pull(self.record, report, is_due=is_due):
-                    self.repairs.doubt()
+                    self.repairs.report_mismatch()
             except StoppedError as error:
                 waiters.fail(error)
                 timer.postpone()

@@ -260,7 +260,7 @@ class RepairLoop:
         self._began: float | None = None
         self._ran_at: float | None = None
 
-    def doubt(self) -> None:
+    def report_mismatch(self) -> None:
         """Request a repair because the trees differ although they should be equal."""
         self._is_doubted = True
         self._wish.set()

@@ -273,7 +273,7 @@ async def test_repairs_that_settle_nothing_come_ever_less_often(
     async with beside(connections()):
         while peer.count("/sync/nodes") < 5:
             if not fails:
-                repairs.doubt()
+                repairs.report_mismatch()
                 repairs.ask()
             await asyncio.sleep(0.002)
     assert time.monotonic() - began > 0.14  # 10, 20, 40 and 80 ms, at the least
@@ -290,7 +290,7 @@ async def test_repairs_of_a_healthy_link_do_not_put_off_the_one_that_is_needed(
         monkeypatch.setattr(loops, "ROUTINE_S", 3600)
         await repairs.repaired()
         put(peer.repository, "/a", b"one")
-        repairs.doubt()
+        repairs.report_mismatch()
         await arrived(ours, "/a")
 
 
