@@ -151,7 +151,7 @@ async def _repair(link: Link) -> RepairResult:
     node_id = link.record.peer_id
     try:
         async with asyncio.timeout(REPAIR_S):
-            report = await link.repairs.repaired()
+            report = await link.repairs.wait_for_repair()
     except TimeoutError:
         text = f"timed out after {REPAIR_S:g} s; the repair continues in the background"
         return RepairResult(node_id=node_id, ok=False, error=text)

@@ -270,7 +270,7 @@ class RepairLoop:
         self._peer_asks = True
         self._wish.set()
 
-    async def repaired(self) -> RepairReport:
+    async def wait_for_repair(self) -> RepairReport:
         """Wait for a whole repair that begins after this call, and return its report.
 
         AeorError if the repair fails, or the connection is lost.

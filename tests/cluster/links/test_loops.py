@@ -237,7 +237,7 @@ async def test_a_liar_is_named_on_the_link(ours: Repository, peer: FakePeer) -> 
         put(ours, "/b", b"b")
         peer.node = lambda body: body + b"\0"
         with pytest.raises(AeorError, match="nobody asked for"):
-            await link.repairs.repaired()
+            await link.repairs.wait_for_repair()
         await until(lambda: status(link).last_error)
         assert "nobody asked for" in status(link).last_error
 
@@ -248,7 +248,7 @@ async def test_who_waits_for_a_repair_hears_when_the_link_is_lost(
     peer.hang.add("/sync/nodes")
     async with linked(ours, peer) as link:
         await until(lambda: link.is_active)
-        waiting = asyncio.create_task(link.repairs.repaired())
+        waiting = asyncio.create_task(link.repairs.wait_for_repair())
         await until(lambda: peer.asked("/sync/nodes"))
         await peer.hang_up()
         with pytest.raises(UnavailableError):
@@ -288,7 +288,7 @@ async def test_repairs_of_a_healthy_link_do_not_put_off_the_one_that_is_needed(
     async with beside(repairs.run(lambda: context(ours, peer))):
         await until(lambda: peer.count("/sync/nodes") > 25)
         monkeypatch.setattr(loops, "ROUTINE_S", 3600)
-        await repairs.repaired()
+        await repairs.wait_for_repair()
         put(peer.repository, "/a", b"one")
         repairs.report_mismatch()
         await arrived(ours, "/a")
@@ -304,7 +304,7 @@ async def test_trees_are_compared_now_and_then_but_behind_a_filter_only_on_reque
     async with beside(repairs.run(lambda: context(ours, peer, sync_paths=("/in/**",)))):
         await asyncio.sleep(0.05)
         assert peer.asked("/sync/nodes") == []
-        await repairs.repaired()
+        await repairs.wait_for_repair()
         assert files(ours) == {"/in/a": b"one"}
     async with beside(RepairLoop(lambda _: None).run(lambda: context(ours, peer))):
         await arrived(ours, "/out/b")
