@@ -252,7 +252,7 @@ class RepairLoop:
         self._auto_sync = auto_sync
         self._note_failure = note_failure
         self.report: RepairReport | None = None  # of the last repair
-        self._wish = asyncio.Event()
+        self._requested = asyncio.Event()
         self._is_doubted = False
         self._peer_asks = False
         self._waiters = Waiters[RepairReport]("repair")
@@ -263,12 +263,12 @@ class RepairLoop:
     def report_mismatch(self) -> None:
         """Request a repair because the trees differ although they should be equal."""
         self._is_doubted = True
-        self._wish.set()
+        self._requested.set()
 
     def ask(self) -> None:
         """Request a repair because the peer asked for one."""
         self._peer_asks = True
-        self._wish.set()
+        self._requested.set()
 
     async def wait_for_repair(self) -> RepairReport:
         """Wait for a whole repair that begins after this call, and return its report.
@@ -276,7 +276,7 @@ class RepairLoop:
         AeorError if the repair fails, or the connection is lost.
         """
         waiter = self._waiters.add()
-        self._wish.set()
+        self._requested.set()
         return await waiter
 
     def fail(self, error: BaseException) -> None:
@@ -339,10 +339,10 @@ class RepairLoop:
 
     async def _until_due(self, began: float) -> None:
         while (seconds := self._due_in_s(began)) > 0:
-            self._wish.clear()
+            self._requested.clear()
             with suppress(TimeoutError):
                 async with asyncio.timeout(seconds):
-                    await self._wish.wait()
+                    await self._requested.wait()
 
     def _due_in_s(self, began: float) -> float:
         if self._waiters:
