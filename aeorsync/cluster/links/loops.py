@@ -256,7 +256,7 @@ class RepairLoop:
         self._is_doubted = False
         self._peer_asks = False
         self._waiters = Waiters[RepairReport]("repair")
-        self._vain = 0
+        self._ineffective_runs = 0
         self._began: float | None = None
         self._ran_at: float | None = None
 
@@ -317,14 +317,14 @@ class RepairLoop:
             self._peer_asks |= request.peer_asks
             if isinstance(error, AeorError) and not isinstance(error, UnavailableError):
                 # The error ends the connection, and would probably end the next one, too.
-                self._vain += 1
+                self._ineffective_runs += 1
             request.waiters.fail(error)
             raise
         finally:
             self._ran_at = asyncio.get_running_loop().time()
         self.report = report
         was_ineffective = (request.is_doubted or request.peer_asks) and not report.pulled.changed
-        self._vain = self._vain + 1 if was_ineffective else 0
+        self._ineffective_runs = self._ineffective_runs + 1 if was_ineffective else 0
         if report.pulled.changed or report.regained:
             _log.info(
                 "trees repaired",
@@ -356,7 +356,7 @@ class RepairLoop:
         if is_first and pause < ROUTINE_S:
             return 0
         since = began if self._ran_at is None else self._ran_at
-        pause = min(pause * 2.0 ** min(self._vain, 64), ROUTINE_S)
+        pause = min(pause * 2.0 ** min(self._ineffective_runs, 64), ROUTINE_S)
         return since + pause - asyncio.get_running_loop().time()
 
 
