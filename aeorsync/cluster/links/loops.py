@@ -253,7 +253,7 @@ class RepairLoop:
         self._note_failure = note_failure
         self.report: RepairReport | None = None  # of the last repair
         self._requested = asyncio.Event()
-        self._is_doubted = False
+        self._has_mismatch = False
         self._peer_asks = False
         self._waiters = Waiters[RepairReport]("repair")
         self._ineffective_runs = 0
@@ -262,7 +262,7 @@ class RepairLoop:
 
     def report_mismatch(self) -> None:
         """Request a repair because the trees differ although they should be equal."""
-        self._is_doubted = True
+        self._has_mismatch = True
         self._requested.set()
 
     def ask(self) -> None:
@@ -300,8 +300,8 @@ class RepairLoop:
                 await self._serve(request, current)
 
     def _take(self) -> "_Request":
-        request = _Request(self._is_doubted, self._peer_asks, self._waiters.take())
-        self._is_doubted = self._peer_asks = False
+        request = _Request(self._has_mismatch, self._peer_asks, self._waiters.take())
+        self._has_mismatch = self._peer_asks = False
         return request
 
     async def _serve(self, request: "_Request", peer: PeerContext) -> None:
@@ -313,7 +313,7 @@ class RepairLoop:
         try:
             report = await mend(peer, is_gentle=is_gentle, asks_peer=asks_peer)
         except BaseException as error:
-            self._is_doubted |= request.is_doubted
+            self._has_mismatch |= request.is_doubted
             self._peer_asks |= request.peer_asks
             if isinstance(error, AeorError) and not isinstance(error, UnavailableError):
                 # The error ends the connection, and would probably end the next one, too.
@@ -348,7 +348,7 @@ class RepairLoop:
         if self._waiters:
             return 0
         pause = ROUTINE_S
-        if self._is_doubted:
+        if self._has_mismatch:
             pause = DOUBT_PAUSE_S
         if self._peer_asks:
             pause = ASKED_PAUSE_S
