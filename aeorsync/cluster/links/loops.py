@@ -291,7 +291,7 @@ class RepairLoop:
             await self._until_due(self._began)
             self._ran_at = asyncio.get_running_loop().time()
             request, current = self._take(), begin()
-            if not (self._auto_sync or request.waiters or request.is_doubted):
+            if not (self._auto_sync or request.waiters or request.has_mismatch):
                 continue
             if not current.link.pulls:
                 text = "this peer connection only pushes; nothing was repaired"
@@ -313,7 +313,7 @@ class RepairLoop:
         try:
             report = await mend(peer, is_gentle=is_gentle, asks_peer=asks_peer)
         except BaseException as error:
-            self._has_mismatch |= request.is_doubted
+            self._has_mismatch |= request.has_mismatch
             self._peer_asks |= request.peer_asks
             if isinstance(error, AeorError) and not isinstance(error, UnavailableError):
                 # The error ends the connection, and would probably end the next one, too.
@@ -323,7 +323,7 @@ class RepairLoop:
         finally:
             self._ran_at = asyncio.get_running_loop().time()
         self.report = report
-        was_ineffective = (request.is_doubted or request.peer_asks) and not report.pulled.changed
+        was_ineffective = (request.has_mismatch or request.peer_asks) and not report.pulled.changed
         self._ineffective_runs = self._ineffective_runs + 1 if was_ineffective else 0
         if report.pulled.changed or report.regained:
             _log.info(
@@ -407,14 +407,14 @@ class Waiters(Generic[R]):
 class _Request:
     """The reasons for one repair."""
 
-    is_doubted: bool
+    has_mismatch: bool
     peer_asks: bool
     waiters: Waiters[RepairReport]
 
     @property
     def is_routine(self) -> bool:
         """Whether the interval is the only reason."""
-        return not (self.is_doubted or self.peer_asks or self.waiters)
+        return not (self.has_mismatch or self.peer_asks or self.waiters)
 
 
 async def mend(peer: PeerContext, *, is_gentle: bool, asks_peer: bool) -> RepairReport:
