@@ -82,7 +82,7 @@ class Mesh:
     async def run(self) -> None:
         """Keep the links consistent with the membership; runs until cancelled."""
         while True:
-            self._shut_out()
+            self._disconnect_revoked()
             linked = (link.record.node_id for link in self._links.all.values())
             await self._roster.restore_left([node for node in linked if node is not None])
             await self._outlive()
@@ -100,7 +100,7 @@ class Mesh:
             self._greeted.add(node_id)
             self._roster.look_again()
 
-    def _shut_out(self) -> None:
+    def _disconnect_revoked(self) -> None:
         """Wake the links to nodes with revoked certificates, so that these links disconnect."""
         revoked = set(self._roster.revocations.all())
         for serial in revoked - self._revoked:
