@@ -85,7 +85,7 @@ class Mesh:
             self._disconnect_revoked()
             linked = (link.record.node_id for link in self._links.all.values())
             await self._roster.restore_left([node for node in linked if node is not None])
-            await self._outlive()
+            await self._replace_leaving_peers()
             for node_id in await self._roster.removed():
                 while await self._links.forget(node_id) is not None:
                     pass
@@ -108,7 +108,7 @@ class Mesh:
                 link.wake()
         self._revoked = revoked
 
-    async def _outlive(self) -> None:
+    async def _replace_leaving_peers(self) -> None:
         """Link to a remaining node if the topology is explicit and all peers are leaving."""
         own, present = self._roster.facts.own, await self._roster.present()
         if own is None or own.topology is not Topology.EXPLICIT or not self._links.all:
