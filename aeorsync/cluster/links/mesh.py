@@ -89,7 +89,7 @@ class Mesh:
             for node_id in await self._roster.removed():
                 while await self._links.forget(node_id) is not None:
                     pass
-            pause = await self._turn() if self._roster.facts.own else None
+            pause = await self._reconcile() if self._roster.facts.own else None
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause):
                     await self._roster.changed()
@@ -129,7 +129,7 @@ class Mesh:
 
     # Reconciling the links
 
-    async def _turn(self) -> float:
+    async def _reconcile(self) -> float:
         """Add and remove links where possible; return the seconds until the next check."""
         members = await self._roster.members()
         own, me = self._roster.facts.own, members.get(self._context.node_id)
