@@ -135,7 +135,7 @@ class Mesh:
         own, me = self._roster.facts.own, members.get(self._context.node_id)
         if own is None or me is None or me.is_removed:
             return IDLE_S
-        await self._say(own, members)
+        await self._publish_topology(own, members)
         facts = await bridge.run(self._roster.facts.all)
         own = facts[self._context.node_id]
         part = set() if own.topology is Topology.EXPLICIT else await self._roster.part()
@@ -153,7 +153,7 @@ class Mesh:
         )
         return await self._seek(wanted, greeted, len(members))
 
-    async def _say(self, own: NodeFacts, members: Iterable[int]) -> None:
+    async def _publish_topology(self, own: NodeFacts, members: Iterable[int]) -> None:
         """Publish this node's manually added links, and whether its first sync is done."""
         # Removing a link does not lift its limit: the other end may still name the link as plain.
         linked, limited = set(own.linked), set(own.limited)
