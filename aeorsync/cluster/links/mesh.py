@@ -168,7 +168,7 @@ class Mesh:
             if not link.record.meshed:
                 linked.add(node_id)
         topology = own.topology
-        if topology is Topology.JOINING and not self._is_taking_first_files():
+        if topology is Topology.JOINING and not self._is_in_first_sync():
             topology = Topology.MESH
         self._roster.facts.amend(
             linked=tuple(sorted(linked)), limited=tuple(sorted(limited)), topology=topology
@@ -176,7 +176,7 @@ class Mesh:
         if not self._roster.facts.is_told:
             await bridge.run(self._roster.facts.tell)
 
-    def _is_taking_first_files(self) -> bool:
+    def _is_in_first_sync(self) -> bool:
         """Whether this node's first complete sync is still pending and may finish soon."""
         links = [link for link in self._links.all.values() if link.record.enabled]
         if not self._context.defaults.auto_sync or any(map(_has_synced, links)):
