@@ -346,7 +346,7 @@ class Member:
 
     def push_policy(self, node_id: int) -> PushPolicy:
         """Return whether this node accepts pushes from a peer, and with which filters."""
-        link = self.links.known(node_id)
+        link = self.links.by_node_id(node_id)
         if link is None:
             paths, excludes = self.rights.of(node_id)
             return PushPolicy(sync_paths=paths, excludes=excludes)

@@ -100,7 +100,7 @@ class SrvPeers:
         if node_id in {None, member.node_id}:
             return node_id
         member.links.discovery.hear(node_id, address)
-        if member.links.known(node_id) is None and await member.roster.linkable([node_id]):
+        if member.links.by_node_id(node_id) is None and await member.roster.linkable([node_id]):
             try:
                 await member.add_peer(address, node_id=node_id)
             except AeorError as error:

@@ -133,7 +133,7 @@ async def test_a_wake_up_call_reaches_the_peer_and_those_who_may_be_it(
     monkeypatch.setattr(session, "BACK_OFF_S", 1000)
     monkeypatch.setattr(link_module, "FLOOR_S", 0.001)
     async with network.member(B) as member:
-        await settled(member.links.known(2), peer)
+        await settled(member.links.by_node_id(2), peer)
         put(peer.repository, "/a", b"one")
         member.wake(99)
         await asyncio.sleep(0.01)
@@ -260,8 +260,8 @@ async def test_a_trigger_pulls_from_every_active_peer_and_tells_how_it_went(
     ours: Repository, peer: FakePeer, third: FakePeer, network: Network
 ) -> None:
     async with network.member(B, C) as member:
-        await settled(member.links.known(2), peer)
-        await settled(member.links.known(3), third)
+        await settled(member.links.by_node_id(2), peer)
+        await settled(member.links.by_node_id(3), third)
         await member.add_peer(AWAY)
         put(peer.repository, "/a", b"one")
         third.status["/sync/diff"] = SORRY

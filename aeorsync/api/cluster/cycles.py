@@ -84,7 +84,7 @@ async def hear(call: Call) -> Json[CyclesNoted]:
     request, peer = await call.body(CyclesTold), caller_id(call.request.scope)
     if peer is None:
         raise BadRequestError(f"{FROM_HEADER} must name the node that ran the cycles")
-    link = call.node.member.links.known(peer)
+    link = call.node.member.links.by_node_id(peer)
     address = "" if link is None else link.record.address
     if request.cycles:
         await bridge.run(call.node.sync_stats.hear, peer, address, request.cycles)

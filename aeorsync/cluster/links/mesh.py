@@ -96,7 +96,7 @@ class Mesh:
 
     def greet(self, node_id: int) -> None:
         """Record that a node has a link to this node, and so is probably reachable."""
-        if self._links.known(node_id) is None:
+        if self._links.by_node_id(node_id) is None:
             self._greeted.add(node_id)
             self._roster.look_again()
 
@@ -104,7 +104,7 @@ class Mesh:
         """Wake the links to nodes with revoked certificates, so that these links disconnect."""
         revoked = set(self._roster.revocations.all())
         for serial in revoked - self._revoked:
-            if link := self._links.known(Serial.of(serial).node_id):
+            if link := self._links.by_node_id(Serial.of(serial).node_id):
                 link.wake()
         self._revoked = revoked
 
@@ -149,7 +149,7 @@ class Mesh:
         wanted = await self._roster.linkable(
             node_id
             for node_id in members.keys() & facts.keys()
-            if facts[node_id].topology is Topology.MESH and self._links.known(node_id) is None
+            if facts[node_id].topology is Topology.MESH and self._links.by_node_id(node_id) is None
         )
         return await self._link_due_members(wanted, greeted, len(members))
 
@@ -192,7 +192,7 @@ class Mesh:
     async def _drop(self, node_ids: Iterable[int]) -> None:
         """Remove the links to some nodes, if the mesh made them."""
         for node_id in node_ids:
-            link, facts = self._links.known(node_id), self._roster.facts
+            link, facts = self._links.by_node_id(node_id), self._roster.facts
             if link is not None and link.record.meshed and facts.own is not None:
                 _log.info("not in this mesh any more", node=node_id)
                 # Any limit came from the other end, which publishes it for as long as it applies.

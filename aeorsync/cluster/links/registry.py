@@ -110,7 +110,7 @@ class LinkRegistry:
         """Start no more links; the owner of the supervisor stops the running ones."""
         self._supervisor = None
 
-    def known(self, node_id: int) -> Link | None:
+    def by_node_id(self, node_id: int) -> Link | None:
         """Return the link whose recorded node id this is; None without one."""
         return next((x for x in self.all.values() if x.record.node_id == node_id), None)
 
@@ -127,12 +127,12 @@ class LinkRegistry:
 
     def note_call(self, node_id: int) -> None:
         """Record a request from a node, which shows that it is online even if unreachable."""
-        if link := self.known(node_id):
+        if link := self.by_node_id(node_id):
             link.presence.note_call()
 
     def note_pull(self, node_id: int) -> None:
         """Record that a node pulls from this one by itself, so that nothing has to be pushed."""
-        if link := self.known(node_id):
+        if link := self.by_node_id(node_id):
             link.pusher.note_pull()
 
     def given(self, node_id: int | None) -> PeerScope:
@@ -142,7 +142,7 @@ class LinkRegistry:
 
     async def note_given(self, header: OfferHeader) -> None:
         """Store the filters that a pushing node applies to what it sends."""
-        if link := self.known(header.node_id):
+        if link := self.by_node_id(header.node_id):
             await link.note_given(header.link_filters, kept_back=header.kept_back)
 
     def find(self, node_id: int) -> Link | None:
@@ -152,7 +152,7 @@ class LinkRegistry:
         """
         # A real node id takes precedence over a placeholder id.
         placeholder = (x for x in self.all.values() if x.record.goes_by(node_id))
-        return self.known(node_id) or next(placeholder, None)
+        return self.by_node_id(node_id) or next(placeholder, None)
 
     def found(self, node_id: int) -> Link:
         """Return the result of `find`; raise NotFoundError if there is no such link."""
@@ -227,7 +227,7 @@ class LinkRegistry:
 
     async def _may_be(self, link: Link, node_id: int) -> bool:
         """Return whether a link may lead to another node than the recorded one."""
-        if node_id == self._context.node_id or self.known(node_id) not in {None, link}:
+        if node_id == self._context.node_id or self.by_node_id(node_id) not in {None, link}:
             return False
         # A versionless peer that lost its data returns with a new id. It is no member of the
         # cluster, so its address is all that identifies it.
@@ -249,7 +249,7 @@ class LinkRegistry:
         """Return a message that names the node that responds at an address."""
         if node_id == self._context.node_id:
             return f"{address} leads to this node itself"
-        link = self.known(node_id)
+        link = self.by_node_id(node_id)
         who = "" if link is None or not link.record.label else f" ({link.record.label})"
         return f"node {node_id}{who} answers at {address} now"
 
@@ -276,7 +276,7 @@ class LinkRegistry:
             settings: dict[str, object] = {}
             for link in unanswered:
                 settings |= link.record.said()
-            known = self.known(node_id)
+            known = self.by_node_id(node_id)
             if known is not None:
                 if unanswered or not known.is_active:
                     settings |= _moved(known.record, address)
@@ -303,7 +303,7 @@ class LinkRegistry:
     def _meant(self, address: str, node_id: int) -> Link | None:
         """Return the link to a node, else one with its address that no node has answered yet."""
         at = self._at(address)
-        return self.known(node_id) or (at if at and at.record.node_id is None else None)
+        return self.by_node_id(node_id) or (at if at and at.record.node_id is None else None)
 
     # One link
 

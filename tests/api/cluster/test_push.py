@@ -166,7 +166,7 @@ def test_what_this_node_does_not_take_is_passed_over(node: Browser, stance: Push
     reply = offer(node, ONE).json()
     assert (reply["takes"], reply["lacking"], reply["applied"]) == (stance.takes, [], 0)
     assert files(node.repository) == {}
-    assert member.links.known().status.note_offer.called == stance.takes
+    assert member.links.by_node_id().status.note_offer.called == stance.takes
 
 
 def test_what_is_no_offer_or_no_chunks_or_comes_from_the_node_itself_is_refused(

@@ -153,7 +153,7 @@ async def test_the_rest_of_a_star_meets_again_unless_somebody_has_divided_it(
             PartedNodes(ours).add(2, Remover.HERE)
         Members(ours).remove(3)
         async with network.member(facts=NodeFacts("me")) as member:
-            await until(lambda: member.links.known(3) is None)
+            await until(lambda: member.links.by_node_id(3) is None)
             assert [one.node_id for one in member.peers()] == ([2] if between == "nothing" else [])
 
 
@@ -185,6 +185,6 @@ async def test_a_link_of_the_mesh_comes_back_when_the_other_end_lifts_its_filter
         await has_links(member, {2: False, 3: True})
         await member.links.found(3).update_record(given_excludes=("/x",))
         say(ours, 3, addresses=(C,), linked=(1,), limited=(1,))
-        await until(lambda: member.links.known(3) is None)
+        await until(lambda: member.links.by_node_id(3) is None)
         say(ours, 3, addresses=(C,), linked=(1,))
         await has_links(member, {2: False, 3: True})

@@ -289,7 +289,7 @@ async def meshed(network: Network, patience_s: float) -> AsyncIterator[Member]:
         patch.setattr(session, "RELAY_S", patience_s)
         async with network.member(B, C) as member:
             for peer in network.peers.values():
-                await settled(member.links.known(peer.node_id), peer)
+                await settled(member.links.by_node_id(peer.node_id), peer)
                 peer.requests.clear()
             yield member
 
@@ -346,7 +346,7 @@ async def test_what_comes_from_a_node_that_is_not_heard_is_pulled_at_once(
 
 async def test_a_connection_that_has_ended_has_no_news(third: FakePeer, network: Network) -> None:
     async with meshed(network, 0.1) as member:
-        link = member.links.known(3)
+        link = member.links.by_node_id(3)
         third.tell(data=UNKNOWN)
         await asyncio.sleep(0.02)
         await member.change_peer(3, PeerTerms(enabled=False))
