@@ -144,7 +144,7 @@ def scope_of_caller(call: Call) -> PeerScope:
     """Return which paths the calling node is given; all paths for a caller that is no node."""
     if not (call.caller.is_peer and call.is_from_node):
         return ALL
-    return call.node.member.links.given(caller_id(call.request.scope))
+    return call.node.member.links.scope_for(caller_id(call.request.scope))
 
 
 async def require_not_away(call: Call) -> None:

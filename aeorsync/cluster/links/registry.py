@@ -135,7 +135,7 @@ class LinkRegistry:
         if link := self.by_node_id(node_id):
             link.pusher.note_pull()
 
-    def given(self, node_id: int | None) -> PeerScope:
+    def scope_for(self, node_id: int | None) -> PeerScope:
         """Return the paths that a node may receive; ``node_id`` is None if it sent no id."""
         links = [link.record for link in self.all.values()]
         return self._context.rights.given(scope_of_links(node_id, links))
