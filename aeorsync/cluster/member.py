@@ -279,7 +279,7 @@ class Member:
         """
         parse_terms(terms, self._context.wall.now_ms())
         if isinstance(terms.direction, str):
-            remote = self._context.dial(self.links.found(node_id).record.address)
+            remote = self._context.dial(self.links.require(node_id).record.address)
             try:
                 await tell_direction(remote, self.node_id, terms.direction)
             finally:
@@ -307,7 +307,7 @@ class Member:
 
         The mesh does not recreate the link until a user adds it again.
         """
-        peer_id = self.links.found(node_id).record.peer_id
+        peer_id = self.links.require(node_id).record.peer_id
         await bridge.run(self.roster.parted.add, peer_id, Remover.HERE)
         record = await self.links.forget(node_id)
         if record is None:

@@ -235,7 +235,7 @@ class Joiner:
         links = self.member.links
         before = {link.record.id: link.record for link in links.all.values()}
         await self.member.add_peer(address, terms, node_id)
-        stored = links.found(node_id).record
+        stored = links.require(node_id).record
         try:
             yield
         except AeorError as error:

@@ -154,7 +154,7 @@ class LinkRegistry:
         placeholder = (x for x in self.all.values() if x.record.goes_by(node_id))
         return self.by_node_id(node_id) or next(placeholder, None)
 
-    def found(self, node_id: int) -> Link:
+    def require(self, node_id: int) -> Link:
         """Return the result of `find`; raise NotFoundError if there is no such link."""
         link = self.find(node_id)
         if link is None:
@@ -163,7 +163,7 @@ class LinkRegistry:
 
     def meant(self, node_id: int | None) -> list[Link]:
         """Return the link to one peer, as `require` does, or all links for None."""
-        return list(self.all.values()) if node_id is None else [self.found(node_id)]
+        return list(self.all.values()) if node_id is None else [self.require(node_id)]
 
     async def add(
         self, address: str, changes: dict[str, object], node_id: int | None
@@ -195,7 +195,7 @@ class LinkRegistry:
         if that node is not valid for this link.
         """
         async with self._lock:
-            link = self.found(node_id)
+            link = self.require(node_id)
             if responder_id not in {None, link.record.node_id}:
                 if not await self._may_be(link, responder_id):
                     text = self._answers(responder_id, changes["address"])

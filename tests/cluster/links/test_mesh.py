@@ -183,7 +183,7 @@ async def test_a_link_of_the_mesh_comes_back_when_the_other_end_lifts_its_filter
     third.hang = {"/sync/diff"}
     async with network.member(B, facts=ME) as member:
         await has_links(member, {2: False, 3: True})
-        await member.links.found(3).update_record(given_excludes=("/x",))
+        await member.links.require(3).update_record(given_excludes=("/x",))
         say(ours, 3, addresses=(C,), linked=(1,), limited=(1,))
         await until(lambda: member.links.by_node_id(3) is None)
         say(ours, 3, addresses=(C,), linked=(1,))
