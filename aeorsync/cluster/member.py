@@ -334,12 +334,12 @@ class Member:
         With ``node_id``, only the link to that peer is used. ``force_activate`` first activates
         inactive links, even if their clocks disagree.
         """
-        links = self.links.meant(node_id)
+        links = self.links.select(node_id)
         return await run_cycles(links, force_activate=force_activate, is_push=is_push)
 
     def stop_cycles(self, node_id: int | None = None) -> list[CycleStopped]:
         """Cancel the running cycles with one peer or all peers; applied changes are kept."""
-        peers = [link.record.peer_id for link in self.links.meant(node_id)]
+        peers = [link.record.peer_id for link in self.links.select(node_id)]
         return [
             CycleStopped(peer, way) for peer in peers for way in self._context.stats.stop(peer)
         ]
@@ -372,7 +372,7 @@ class Member:
 
     async def repair(self, node_id: int | None = None) -> Repaired:
         """Compare trees with every active peer, or with one, now, and wait for the results."""
-        return await repair_all(self.links.meant(node_id))
+        return await repair_all(self.links.select(node_id))
 
     def dial_restricted_peers(self) -> list[Remote]:
         """Return a new `Remote` for each active peer with restricted write access."""

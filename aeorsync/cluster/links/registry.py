@@ -161,7 +161,7 @@ class LinkRegistry:
             raise NotFoundError(f"there is no peer {node_id}")
         return link
 
-    def meant(self, node_id: int | None) -> list[Link]:
+    def select(self, node_id: int | None) -> list[Link]:
         """Return the link to one peer, as `require` does, or all links for None."""
         return list(self.all.values()) if node_id is None else [self.require(node_id)]
 
