@@ -197,7 +197,7 @@ class LinkRegistry:
         async with self._lock:
             link = self.require(node_id)
             if responder_id not in {None, link.record.node_id}:
-                if not await self._may_be(link, responder_id):
+                if not await self._accepts_node(link, responder_id):
                     text = self._answers(responder_id, changes["address"])
                     raise ConflictError(f"{text}; nothing was changed")
                 changes = {**changes, "node_id": responder_id}
@@ -220,12 +220,12 @@ class LinkRegistry:
 
         After a ConflictError, the task `_follow` moves the links to their nodes' new addresses.
         """
-        if not await self._may_be(link, node_id):
+        if not await self._accepts_node(link, node_id):
             self._met[link.record.address] = node_id
             self._has_met.set()
             raise ConflictError(self._answers(node_id, link.record.address))
 
-    async def _may_be(self, link: Link, node_id: int) -> bool:
+    async def _accepts_node(self, link: Link, node_id: int) -> bool:
         """Return whether a link may lead to another node than the recorded one."""
         if node_id == self._context.node_id or self.by_node_id(node_id) not in {None, link}:
             return False
