@@ -198,7 +198,7 @@ class LinkRegistry:
             link = self.require(node_id)
             if responder_id not in {None, link.record.node_id}:
                 if not await self._accepts_node(link, responder_id):
-                    text = self._answers(responder_id, changes["address"])
+                    text = self._describe_responder(responder_id, changes["address"])
                     raise ConflictError(f"{text}; nothing was changed")
                 changes = {**changes, "node_id": responder_id}
             if isinstance(address := changes.get("address"), str):
@@ -223,7 +223,7 @@ class LinkRegistry:
         if not await self._accepts_node(link, node_id):
             self._met[link.record.address] = node_id
             self._has_met.set()
-            raise ConflictError(self._answers(node_id, link.record.address))
+            raise ConflictError(self._describe_responder(node_id, link.record.address))
 
     async def _accepts_node(self, link: Link, node_id: int) -> bool:
         """Return whether a link may lead to another node than the recorded one."""
@@ -245,7 +245,7 @@ class LinkRegistry:
             vacant.insert(0, encrypted(record.address))
         return await self.discovery.find(record, vacant)
 
-    def _answers(self, node_id: int, address: object) -> str:
+    def _describe_responder(self, node_id: int, address: object) -> str:
         """Return a message that names the node that responds at an address."""
         if node_id == self._context.node_id:
             return f"{address} leads to this node itself"
