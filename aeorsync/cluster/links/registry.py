@@ -284,10 +284,10 @@ class LinkRegistry:
             elif node_id in await self._roster.linkable(await self._roster.present()):
                 await self._add(address, settings, node_id)
             for link in here:
-                if link in unanswered or (link is not known and self._is_given_up(link)):
+                if link in unanswered or (link is not known and self._is_abandoned(link)):
                     await self._remove(link)
 
-    def _is_given_up(self, link: Link) -> bool:
+    def _is_abandoned(self, link: Link) -> bool:
         """Return whether a link whose address another node took may be removed."""
         since = link.status.behind_since
         is_plain = not link.record.said().keys() - {"label"}
