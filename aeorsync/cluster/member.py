@@ -362,7 +362,7 @@ class Member:
         changes. ``address`` is the peer's advertised address.
         """
         if address is not None:
-            self.links.discovery.hear(node_id, address)
+            self.links.discovery.remember_address(node_id, address)
         self.mesh.greet(node_id)
         for link in self.links.all.values():
             if link.record.node_id in {None, node_id}:

@@ -99,7 +99,7 @@ class SrvPeers:
         node_id = await member.identify(address)
         if node_id in {None, member.node_id}:
             return node_id
-        member.links.discovery.hear(node_id, address)
+        member.links.discovery.remember_address(node_id, address)
         if member.links.by_node_id(node_id) is None and await member.roster.linkable([node_id]):
             try:
                 await member.add_peer(address, node_id=node_id)

@@ -343,7 +343,7 @@ class LinkRegistry:
         await self._versionless.forget(link.record.id)
         del self.all[link.record.id]
         if link.record.node_id is not None:  # in case the link is added again
-            self.discovery.hear(link.record.node_id, link.record.address)
+            self.discovery.remember_address(link.record.node_id, link.record.address)
         _log.info("link removed", peer=link.record.address, node=link.record.peer_id)
 
     def _make(self, record: LinkRecord) -> Link:
@@ -402,7 +402,7 @@ class PeerDiscovery:
         self._helpers = helpers
         self._heard: dict[int, str] = {}
 
-    def hear(self, node_id: int, address: str) -> None:
+    def remember_address(self, node_id: int, address: str) -> None:
         """Remember an observed or advertised address of a node."""
         self._heard.pop(node_id, None)
         self._heard[node_id] = address
@@ -447,7 +447,7 @@ class PeerDiscovery:
         there = list(zip(addresses, answers, strict=True))
         for address, answer in there:
             if answer is not None:
-                self.hear(answer, address)  # that node may be missing as well
+                self.remember_address(answer, address)  # that node may be missing as well
         return next((address for address, answer in there if answer == node_id), None)
 
     async def _ask_peers(self, node_id: int) -> list[str]:
