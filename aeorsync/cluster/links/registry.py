@@ -416,12 +416,12 @@ class PeerDiscovery:
         """
         if link.node_id is None:
             return None
-        known = [link.address, *await self._told(link.node_id), *link.others]
+        known = [link.address, *await self._advertised_addresses(link.node_id), *link.others]
         return await self._search(link.node_id, known, vacant)
 
     async def locate(self, node_id: int) -> str | None:
         """Return an address at which a member without a link answers; None if none is found."""
-        return await self._search(node_id, await self._told(node_id), [])
+        return await self._search(node_id, await self._advertised_addresses(node_id), [])
 
     async def _search(self, node_id: int, known: list[str], vacant: list[str]) -> str | None:
         """Try the addresses that are known here, then those that peers know; see `find`."""
@@ -433,7 +433,7 @@ class PeerDiscovery:
             found = await self._ask(node_id, [one for one in more if one not in known])
         return found
 
-    async def _told(self, node_id: int) -> list[str]:
+    async def _advertised_addresses(self, node_id: int) -> list[str]:
         """Return the advertised addresses of a node."""
         heard = self._heard.get(node_id)
         said = None
