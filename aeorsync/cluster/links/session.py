@@ -192,14 +192,14 @@ class NodeSession:
                 self._calibrate(),
                 self._greet(),
                 link.pusher.run(self._giving),
-                link.repairs.run(self._taking),
+                link.repairs.run(self._pull_context),
                 self._notes.run(self._remote),
                 rewrite_once(context.repository, context.wall, is_forced=link.is_forced),
             )
         finally:
             link.presence.lose()
 
-    def _taking(self) -> PeerContext:
+    def _pull_context(self) -> PeerContext:
         """Return the context for a new pull cycle."""
         context = self._context
         return PeerContext(
@@ -216,7 +216,7 @@ class NodeSession:
     def _giving(self) -> PeerContext:
         """Return the context for a new push cycle."""
         link = self._context.rights.giving(self._link.record)
-        return msgspec.structs.replace(self._taking(), link=link)
+        return msgspec.structs.replace(self._pull_context(), link=link)
 
     # Node id and clock
 
@@ -345,7 +345,7 @@ class NodeSession:
         asks_knowledge = ahead is None and now >= self._asks_at
         self._remote.encoding = self._link.compression
         peer = msgspec.structs.replace(
-            self._taking(),
+            self._pull_context(),
             # This database may have been restored from a backup, and lack changes that this node
             # once wrote itself. So until one cycle has taken everything, those are requested, too.
             asker=None if self._wants_echo else context.node_id,
@@ -370,7 +370,7 @@ class NodeSession:
 
         A revocation on another node therefore takes effect here even while automatic sync is off.
         """
-        context, peer = self._context, self._taking()
+        context, peer = self._context, self._pull_context()
         if context.roster is not None:
             await context.roster.admit(peer.link.peer_id)
         cursor = self._records_at or await recorded_cursor(peer)
