@@ -191,7 +191,7 @@ class NodeSession:
                 link.pull(self._pull, self._pull_records),
                 self._calibrate(),
                 self._greet(),
-                link.pusher.run(self._giving),
+                link.pusher.run(self._push_context),
                 link.repairs.run(self._pull_context),
                 self._notes.run(self._remote),
                 rewrite_once(context.repository, context.wall, is_forced=link.is_forced),
@@ -213,7 +213,7 @@ class NodeSession:
             tell=self._notes.add,
         )
 
-    def _giving(self) -> PeerContext:
+    def _push_context(self) -> PeerContext:
         """Return the context for a new push cycle."""
         link = self._context.rights.giving(self._link.record)
         return msgspec.structs.replace(self._pull_context(), link=link)
