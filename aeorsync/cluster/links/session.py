@@ -222,17 +222,17 @@ class NodeSession:
 
     async def _compare_clocks(self) -> str | None:
         """Send `BURST` clock probes; return why data may not flow, or None if it may."""
-        await self._meet(await self._clock.probe(self._remote))
+        await self._check_identity(await self._clock.probe(self._remote))
         for _ in range(BURST - 1):
             try:
                 reply = await self._clock.probe(self._remote)
             except UnavailableError as error:
                 self._link.step(LinkEvent.PROBE_FAILED, error.message)
                 return f"a clock probe failed: {error.message}"
-            await self._meet(reply)
+            await self._check_identity(reply)
         return self._note_clock()
 
-    async def _meet(self, reply: ClockReply) -> None:
+    async def _check_identity(self, reply: ClockReply) -> None:
         if not (is_id(reply.node_id) and is_id(reply.database)):
             raise BadRequestError("the peer responded with an impossible node id or database")
         await self._link.record_node_id(reply.node_id)
