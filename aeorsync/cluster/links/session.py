@@ -272,9 +272,9 @@ class NodeSession:
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout(EVENTS_S):
-                    await self._hear_events()
+                    await self._read_events()
 
-    async def _hear_events(self) -> None:
+    async def _read_events(self) -> None:
         context, link = self._context, self._link
         heartbeat_s = context.defaults.detector.heartbeat_s
         async with aclosing(
