@@ -295,9 +295,9 @@ class NodeSession:
                         continue
                 # The first event of a stream also triggers a pull, because changes made before the
                 # stream opened were not reported.
-                self._note_news()
+                self._trigger_pull()
 
-    def _note_news(self) -> None:
+    def _trigger_pull(self) -> None:
         self._link.changes_reported.set()
         self._link.status.note_news()
 
@@ -318,7 +318,7 @@ class NodeSession:
                 await asyncio.sleep(RELAY_LOOK_S)
             self._has_relayed.clear()
             if not has_all:
-                self._note_news()
+                self._trigger_pull()
 
     def _has_all(self, told: RootMoved) -> bool:
         """Return whether this node's trees equal those that the peer reported."""
