@@ -282,7 +282,7 @@ class NodeSession:
         ) as events:
             async for event in events:
                 if isinstance(event, Heartbeat):
-                    rests = self._clock.rests(event.clock.construct_time)
+                    rests = self._clock.can_skip_probe(event.clock.construct_time)
                     if not (rests and link.pusher.is_pulled_from):
                         self._beat.set()
                     continue
@@ -407,7 +407,7 @@ class PeerClock:
         """Offset, round trip and jitter, estimated from all comparisons."""
         return estimate(self._samples)
 
-    def rests(self, reported_ms: int) -> bool:
+    def can_skip_probe(self, reported_ms: int) -> bool:
         """Check the time in a heartbeat; return whether the next probe can be skipped."""
         self._beats += 1
         ahead_ms = reported_ms - self._wall.now_ms()
