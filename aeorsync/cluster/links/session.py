@@ -440,7 +440,7 @@ class CycleNotes:
 
     def __init__(self) -> None:
         self._waiting: deque[CycleTold] = deque(maxlen=MAX_CYCLES)
-        self._taken: Taken | None = None
+        self._pending_ack: Taken | None = None
         self._told: Taken | None = None
         self._is_awaited = True  # the peer may have just started, with no known positions
         self._has_some = asyncio.Event()
@@ -463,7 +463,7 @@ class CycleNotes:
     def take(self, taken: Taken, *, is_awaited: bool) -> None:
         """Queue an acknowledgement, unless the same one was already sent."""
         if taken != self._told:
-            self._taken = taken
+            self._pending_ack = taken
             self._has_some.set()
             if is_awaited:
                 self._is_urgent.set()
@@ -475,9 +475,9 @@ class CycleNotes:
             with suppress(TimeoutError):
                 async with asyncio.timeout(NOTES_PAUSE_S):
                     await self._is_urgent.wait()
-            taken, body = self._taken, CyclesTold(list(self._waiting), self._taken)
+            taken, body = self._pending_ack, CyclesTold(list(self._waiting), self._pending_ack)
             self._waiting.clear()
-            self._taken = None
+            self._pending_ack = None
             self._has_some.clear()
             self._is_urgent.clear()
             try:
@@ -488,9 +488,9 @@ class CycleNotes:
                 return
             except AeorError as error:
                 _log.info("cycles not told", peer=remote.address, why=error.message)
-                if taken is not None and self._taken is None:
+                if taken is not None and self._pending_ack is None:
                     # Retry: a client may be waiting, and the next cycle may be far off.
-                    self._taken = taken
+                    self._pending_ack = taken
                     self._has_some.set()
             else:
                 self._told = taken or self._told
