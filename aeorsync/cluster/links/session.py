@@ -441,7 +441,7 @@ class CycleNotes:
     def __init__(self) -> None:
         self._waiting: deque[CycleTold] = deque(maxlen=MAX_CYCLES)
         self._pending_ack: Taken | None = None
-        self._told: Taken | None = None
+        self._sent_ack: Taken | None = None
         self._is_awaited = True  # the peer may have just started, with no known positions
         self._has_some = asyncio.Event()
         self._is_urgent = asyncio.Event()
@@ -462,7 +462,7 @@ class CycleNotes:
 
     def take(self, taken: Taken, *, is_awaited: bool) -> None:
         """Queue an acknowledgement, unless the same one was already sent."""
-        if taken != self._told:
+        if taken != self._sent_ack:
             self._pending_ack = taken
             self._has_some.set()
             if is_awaited:
@@ -493,7 +493,7 @@ class CycleNotes:
                     self._pending_ack = taken
                     self._has_some.set()
             else:
-                self._told = taken or self._told
+                self._sent_ack = taken or self._sent_ack
 
 
 async def rewrite_once(repository: Repository, wall: WallClock, *, is_forced: bool) -> None:
