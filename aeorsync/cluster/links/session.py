@@ -98,7 +98,7 @@ _log = get_logger(__name__)
 async def keep_connected(link: Link, find: Find, versionless: VersionlessPeers) -> None:
     """Connect a link, and again whenever the connection is lost; runs until cancelled."""
     mark = await bridge.run(LinkBook(link.context.repository).cursor, link.record)
-    link.status.recall(mark.synced_at if mark else None)
+    link.status.restore_last_sync(mark.synced_at if mark else None)
     while True:
         link.note_attempt()
         try:

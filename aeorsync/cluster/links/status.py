@@ -97,7 +97,7 @@ class LinkStatus:
         is_plain = state is LinkState.ACTIVE and not self.is_forced
         self._reason = None if is_plain else reason
 
-    def recall(self, synced_at: int | None) -> None:
+    def restore_last_sync(self, synced_at: int | None) -> None:
         """Restore the time of the last sync from before this process started; None if never."""
         if self.synced_at is None and synced_at is not None:
             self.synced_at = synced_at
