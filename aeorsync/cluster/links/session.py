@@ -299,7 +299,7 @@ class NodeSession:
 
     def _trigger_pull(self) -> None:
         self._link.changes_reported.set()
-        self._link.status.note_news()
+        self._link.status.record_remote_change()
 
     async def _relay(self) -> None:
         """Pull relayed changes from the peer, unless they arrive directly from their origin.

@@ -103,7 +103,7 @@ class LinkStatus:
             self.synced_at = synced_at
             self.behind_since = min(self.behind_since or synced_at, synced_at)
 
-    def note_news(self) -> None:
+    def record_remote_change(self) -> None:
         """Record that the peer reported changes."""
         self._news_at = self._news_at or self._wall.now_ms()
         self.behind_since = self.behind_since or self._news_at

@@ -47,7 +47,7 @@ def test_a_peer_that_pushes_keeps_us_in_step_until_it_falls_silent() -> None:
 
 def test_earlier_pushes_hide_neither_the_lag_of_an_active_link_nor_that_it_broke() -> None:
     status = active()
-    status.note_news()
+    status.record_remote_change()
     assert status.tell(RECORD).behind_since is not None
     status.note_attempt()
     status.note_success()
@@ -61,9 +61,9 @@ def test_earlier_pushes_hide_neither_the_lag_of_an_active_link_nor_that_it_broke
 def test_news_that_comes_during_a_cycle_is_not_forgotten_when_it_ends() -> None:
     status = active()
     status.note_attempt()
-    status.note_news()
+    status.record_remote_change()
     came = status.behind_since
-    status.note_news()
+    status.record_remote_change()
     status.note_success()
     assert status.behind_since >= came
     status.note_attempt()
