@@ -324,7 +324,7 @@ class Link:
             self.status.note_failure(error.message)
             raise
         self._reset_backoff()
-        self.status.note_room(self.record, report.awaited, is_whole=ahead is None)
+        self.status.record_space_needed(self.record, report.awaited, is_whole=ahead is None)
         is_behind = ahead is not None or report.is_partial
         # If the filters changed during this cycle, the next one begins at the recorded cursor.
         self._ahead = report.reached if is_behind and record is self.record else None

@@ -112,7 +112,7 @@ class LinkStatus:
         """Record that this node applied a complete push from the peer, even an empty one."""
         self.offered_at = self._wall.now_ms()
 
-    def note_room(self, record: LinkRecord, awaited: int, *, is_whole: bool) -> None:
+    def record_space_needed(self, record: LinkRecord, awaited: int, *, is_whole: bool) -> None:
         """Record the disk space needed for the files that a cycle skipped on a full disk.
 
         Unless the cycle began at the recorded cursor (``is_whole``), the files that earlier cycles
