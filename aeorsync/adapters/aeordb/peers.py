@@ -97,7 +97,7 @@ class AeordbSession:
         reason = await self._peer.unsettled(self._link.context.wall)
         link = self._link
         link.status.clock = self._peer.clock
-        link.presence.hear(max(ANSWER_S, SILENT_PULLS * link.context.sync_interval_s))
+        link.presence.record_heartbeat(max(ANSWER_S, SILENT_PULLS * link.context.sync_interval_s))
         return reason
 
     async def exchange(self) -> None:

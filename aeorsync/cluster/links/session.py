@@ -236,7 +236,7 @@ class NodeSession:
         if not (is_id(reply.node_id) and is_id(reply.database)):
             raise BadRequestError("the peer responded with an impossible node id or database")
         await self._link.record_node_id(reply.node_id)
-        self._link.presence.hear(ANSWER_S)
+        self._link.presence.record_heartbeat(ANSWER_S)
         self._database = reply.database
         self._link.step(LinkEvent.CONNECTED, "comparing clocks")
 
@@ -278,7 +278,7 @@ class NodeSession:
         context, link = self._context, self._link
         heartbeat_s = context.defaults.detector.heartbeat_s
         async with aclosing(
-            self._remote.events(context.node_id, heartbeat_s, link.presence.hear)
+            self._remote.events(context.node_id, heartbeat_s, link.presence.record_heartbeat)
         ) as events:
             async for event in events:
                 if isinstance(event, Heartbeat):

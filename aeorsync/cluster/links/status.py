@@ -231,7 +231,7 @@ class PeerPresence:
         heard = self._detector.heard_at
         return None if heard is None else max(0.0, self._now() - heard)
 
-    def hear(self, due_s: float) -> None:
+    def record_heartbeat(self, due_s: float) -> None:
         """Record a heartbeat; the next one is due in ``due_s``."""
         self._detector.heard(self._now(), due_s)
         self._note()

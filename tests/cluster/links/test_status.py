@@ -118,7 +118,7 @@ class Watched:
         """Hear the peer every second."""
         for _ in range(seconds):
             await asyncio.sleep(1)
-            self.presence.hear(1)
+            self.presence.record_heartbeat(1)
 
 
 def run(loop: Loop, work: Coroutine[Any, Any, None]) -> None:
