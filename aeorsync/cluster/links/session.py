@@ -197,7 +197,7 @@ class NodeSession:
                 rewrite_once(context.repository, context.wall, is_forced=link.is_forced),
             )
         finally:
-            link.presence.lose()
+            link.presence.record_disconnect()
 
     def _pull_context(self) -> PeerContext:
         """Return the context for a new pull cycle."""

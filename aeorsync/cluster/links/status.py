@@ -236,7 +236,7 @@ class PeerPresence:
         self._detector.heard(self._now(), due_s)
         self._note()
 
-    def lose(self) -> None:
+    def record_disconnect(self) -> None:
         """Record the loss of the connection on which the next heartbeat was expected."""
         self._detector.lost(self._now())
 

@@ -155,7 +155,7 @@ def test_a_peer_that_cannot_be_reached_is_there_while_it_calls() -> None:
         await link.hear(20)
         link.presence.note_call()
         await asyncio.sleep(0.1)
-        link.presence.lose()
+        link.presence.record_disconnect()
         link.is_active = False
         await asyncio.sleep(7)
         for _ in range(5):
