@@ -141,7 +141,7 @@ class FeedRange(msgspec.Struct, frozen=True):
     via: int  # node id of the peer that sent the last change; 0 if it was made on this node
 
 
-def spans(rows: Iterable[Change]) -> list[FeedRange]:
+def group_spans(rows: Iterable[Change]) -> list[FeedRange]:
     """Return one span for each path, in the order of their first rows."""
     found: dict[bytes, tuple[Change, set[int], Change]] = {}
     for row in rows:
@@ -261,7 +261,7 @@ def _follow(
             "the change feed was truncated while it was being read; retry the request"
         )
     end = rows[-1].seq if rows else cursor.seq
-    found = spans(rows)
+    found = group_spans(rows)
     kept_back = any(reader_filter.hides_path(span.key) for span in found)
     for at, span in enumerate(found):
         is_echo = reader_filter.asker != 0 and span.via == reader_filter.asker

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.cluster import feed
-from aeorsync.cluster.feed import FeedRange, ReaderFilter, gone, read_page, spans
+from aeorsync.cluster.feed import FeedRange, ReaderFilter, gone, read_page, group_spans
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.versions import Kind
@@ -21,7 +21,7 @@ FILE, FOLDER, LINK, NONE = Kind.FILE, Kind.DIRECTORY, Kind.SYMLINK, 0
 def span_of(*kinds: int) -> FeedRange:
     """The span of a path that was these kinds, one after the other."""
     rows = [Change(seq, b"a", was, now) for seq, (was, now) in enumerate(pairwise(kinds), 1)]
-    return spans(rows)[0]
+    return group_spans(rows)[0]
 
 
 @pytest.mark.parametrize(
@@ -62,7 +62,7 @@ def test_spans_cover_every_row_in_the_order_of_their_first(
     for seq, (key, now) in enumerate(history, 1):
         rows.append(Change(seq, key, here.get(key, NONE), now, via=seq))
         here[key] = now
-    found = spans(rows)
+    found = group_spans(rows)
     assert {span.key for span in found} == set(here)
     assert [span.first for span in found] == sorted(span.first for span in found)
     for span in found:
