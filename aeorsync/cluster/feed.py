@@ -154,7 +154,7 @@ def group_spans(rows: Iterable[Change]) -> list[FeedRange]:
     ]
 
 
-def gone(span: FeedRange, now: int, *, exact: bool) -> set[int]:
+def deleted_kinds(span: FeedRange, now: int, *, exact: bool) -> set[int]:
     """Return the entry kinds to report as deleted; ``now`` is the current kind."""
     had = {span.was} if exact else span.kinds
     return set(had - {0, now})

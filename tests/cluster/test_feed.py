@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.cluster import feed
-from aeorsync.cluster.feed import FeedRange, ReaderFilter, gone, read_page, group_spans
+from aeorsync.cluster.feed import FeedRange, ReaderFilter, deleted_kinds, read_page, group_spans
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.versions import Kind
@@ -42,8 +42,8 @@ def test_a_reader_is_told_of_the_end_of_what_it_may_have(
     kinds: tuple[int, ...], exact: set[int], paged: set[int]
 ) -> None:
     span = span_of(*kinds)
-    assert gone(span, kinds[-1], exact=True) == exact
-    assert gone(span, kinds[-1], exact=False) == paged
+    assert deleted_kinds(span, kinds[-1], exact=True) == exact
+    assert deleted_kinds(span, kinds[-1], exact=False) == paged
 
 
 histories = st.lists(

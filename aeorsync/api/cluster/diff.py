@@ -35,7 +35,7 @@ from aeorsync.cluster.feed import (
     Step,
     chunks_in_scope,
     entry_frames,
-    gone,
+    deleted_kinds,
     is_done,
     is_usable,
     read_page,
@@ -455,7 +455,7 @@ class DiffPage:
         was = 0
         if step.span is not None:
             was = step.span.was
-            for kind in gone(step.span, now, exact=self._exact):
+            for kind in deleted_kinds(step.span, now, exact=self._exact):
                 self._weigh(path)
                 self._gone_of(kind).append(PathOnly(path))
         if entry is not None and sight is not None and now:
