@@ -283,7 +283,7 @@ def senders(batch: Batch[Committed], asker: int) -> tuple[int, ...]:
     return () if batch.lagged or 0 in found else tuple(sorted(found - {asker}))
 
 
-def is_news(batch: Batch[Committed], asker: int, given: PeerScope = ALL) -> bool:
+def has_relevant_changes(batch: Batch[Committed], asker: int, given: PeerScope = ALL) -> bool:
     """Return whether a batch has a change that a node may receive and did not send itself."""
     return batch.lagged or any(
         (change.via != asker or not asker) and is_wanted(given.filter, change.key)

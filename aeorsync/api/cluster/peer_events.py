@@ -25,7 +25,7 @@ from aeorsync.api.web.sse import (
     keepalive_interval,
     reserve_stream,
 )
-from aeorsync.cluster.feed import is_news, senders
+from aeorsync.cluster.feed import has_relevant_changes, senders
 from aeorsync.wire.brief import BriefHello
 from aeorsync.wire.peers import Hello, RootMoved
 
@@ -79,7 +79,7 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
             before, given = given, scope_of_caller(call)
             asked, is_new = writers.asked, writers.asked != asked or given != before
             via: tuple[int, ...] = ()
-            if not is_new and is_news(turn.batch, asker, given):
+            if not is_new and has_relevant_changes(turn.batch, asker, given):
                 via = senders(turn.batch, asker)
                 is_new = not positions.pulls_directly_from(asker, via)
                 relayed.update(via)

@@ -38,7 +38,7 @@ from typing import Final, Generic, TypeVar
 
 import msgspec
 
-from aeorsync.cluster.feed import is_news
+from aeorsync.cluster.feed import has_relevant_changes
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.cluster.peers.scope import scope_of_all
@@ -144,7 +144,7 @@ class PushLoop:
             if self._is_idle and not self._is_pushing:
                 continue  # the next scheduled push includes these changes
             link = begin().link
-            if is_news(batch, link.peer_id, scope_of_all([link])):
+            if has_relevant_changes(batch, link.peer_id, scope_of_all([link])):
                 self._news.set()
 
     async def _schedule_pushes(self, begin: Begin) -> None:

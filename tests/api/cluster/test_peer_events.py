@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 
 from aeorsync.api.web import sse
-from aeorsync.cluster.feed import is_news
+from aeorsync.cluster.feed import has_relevant_changes
 from aeorsync.core.auth.tokens import SYNC
 from aeorsync.runtime.concurrency.bus import Batch
 from aeorsync.storage.commit.writer import Committed
@@ -38,8 +38,8 @@ def committed(*via: int) -> Committed:
 def test_what_came_from_the_asker_is_no_news_to_it(
     commits: list[Committed], asker: int, *, news: bool
 ) -> None:
-    assert is_news(Batch(commits, lagged=False), asker) is news
-    assert is_news(Batch(commits, lagged=True), asker)
+    assert has_relevant_changes(Batch(commits, lagged=False), asker) is news
+    assert has_relevant_changes(Batch(commits, lagged=True), asker)
 
 
 async def test_a_peer_hears_where_we_stand_and_when_we_move_but_not_its_echo(
