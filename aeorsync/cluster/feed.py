@@ -226,7 +226,7 @@ def _list(view: View, cursor: Cursor, reader_filter: ReaderFilter) -> Iterator[S
         if phase != cursor.phase:
             cursor = msgspec.structs.replace(cursor, phase=phase, key=b"")
         read = view.walk if phase is Phase.LIVE else view.tombstones
-        for key, data in _within(partial(read, system=True), reader_filter.prefixes(), cursor.key):
+        for key, data in _read_prefixes(partial(read, system=True), reader_filter.prefixes(), cursor.key):
             here = msgspec.structs.replace(cursor, key=key)
             kept_back = kept_back or reader_filter.hides_path(key)
             if reader_filter.passes(key):
@@ -238,7 +238,7 @@ def _list(view: View, cursor: Cursor, reader_filter: ReaderFilter) -> Iterator[S
     yield Step(Cursor(cursor.epoch, cursor.seq), kept_back=kept_back)
 
 
-def _within(
+def _read_prefixes(
     read: Callable[..., Iterator[tuple[bytes, bytes]]], prefixes: Iterable[bytes], after: bytes
 ) -> Iterator[tuple[bytes, bytes]]:
     """Yield the entries after a key that match one of the sorted prefixes; skip all others."""
