@@ -212,7 +212,7 @@ def walk(
     # A position that is valid now is valid in this epoch, whatever epoch the cursor is from.
     cursor = msgspec.structs.replace(cursor, epoch=repository.epoch)
     if cursor.phase == Phase.FEED:
-        steps = _follow(repository, view, cursor, reader_filter)
+        steps = _read_feed(repository, view, cursor, reader_filter)
     else:
         steps = _list(view, cursor, reader_filter)
     return filterfalse(reader_filter.names_hidden_path, steps)
@@ -251,7 +251,7 @@ def _read_prefixes(
             yield key, data
 
 
-def _follow(
+def _read_feed(
     repository: Repository, view: View, cursor: Cursor, reader_filter: ReaderFilter
 ) -> Iterator[Step]:
     last = view.head.seq
