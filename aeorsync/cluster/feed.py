@@ -25,7 +25,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.inline import MOST_INLINE
+from aeorsync.cluster.inline import INLINE_FILE_LIMIT
 from aeorsync.cluster.peers.scope import ALL, PeerScope
 from aeorsync.core.auth.access import EVERYTHING, Access, Op
 from aeorsync.core.globs import Filter
@@ -339,7 +339,7 @@ def read_page(
             if step.key is not None and step.data is not None:
                 items.append((step.key, step.data))
                 size += len(step.key) + len(step.data)
-                if step.span is not None and not step.span.via and len(fresh) < MOST_INLINE:
+                if step.span is not None and not step.span.via and len(fresh) < INLINE_FILE_LIMIT:
                     fresh += _contents(step)
             if len(items) >= PAGE_ITEMS or size >= PAGE_BYTES:
                 break

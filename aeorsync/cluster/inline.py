@@ -20,9 +20,9 @@ from aeorsync.wire import framing
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import KIB
 
-MOST_INLINE: Final = 16
+INLINE_FILE_LIMIT: Final = 16
 """Approximate number of inline files per page; beyond that, an extra request costs little."""
-_FEW: Final = 4 * MOST_INLINE
+_FEW: Final = 4 * INLINE_FILE_LIMIT
 """Maximum number of small files per page to look up in the store, unless all were inline."""
 LARGEST_INLINE: Final = 4 * KIB
 """Maximum size of an inline file in bytes, of the same order of magnitude as its entry."""

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from aeorsync.api.cluster import diff
 from aeorsync.cluster.feed import ReaderFilter
-from aeorsync.cluster.inline import LARGEST_INLINE, MOST_INLINE, inline_frames, store_inline
+from aeorsync.cluster.inline import LARGEST_INLINE, INLINE_FILE_LIMIT, inline_frames, store_inline
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.replication.cursors import Cursor
 from aeorsync.storage.repository import Repository
@@ -99,7 +99,7 @@ def test_of_small_files_that_are_here_nothing_is_left_to_do(
 def test_all_that_came_along_is_proven_however_many_there_are(
     ours: Repository, theirs: Repository
 ) -> None:
-    contents = [theirs.store_small(b"%d" % number) for number in range(8 * MOST_INLINE)]
+    contents = [theirs.store_small(b"%d" % number) for number in range(8 * INLINE_FILE_LIMIT)]
     assert store_inline(
         ours, contents, chunks_in(b"".join(inline_frames(theirs, contents)))
     ).is_all
@@ -125,6 +125,6 @@ def test_what_is_large_and_what_is_many_stays_behind(theirs: Repository) -> None
     assert along(theirs, "", seq) == []
     put(theirs, "/largest", noise(LARGEST_INLINE, 2))
     assert len(along(theirs, "", seq)) == 1
-    for number in range(2 * MOST_INLINE):
+    for number in range(2 * INLINE_FILE_LIMIT):
         put(theirs, f"/many{number}", b"%d" % number)
-    assert len(along(theirs, "", seq)) < 2 * MOST_INLINE
+    assert len(along(theirs, "", seq)) < 2 * INLINE_FILE_LIMIT
