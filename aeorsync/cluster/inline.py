@@ -22,7 +22,7 @@ from aeorsync.wire.limits import KIB
 
 INLINE_FILE_LIMIT: Final = 16
 """Approximate number of inline files per page; beyond that, an extra request costs little."""
-_FEW: Final = 4 * INLINE_FILE_LIMIT
+_MAX_LOOKUPS: Final = 4 * INLINE_FILE_LIMIT
 """Maximum number of small files per page to look up in the store, unless all were inline."""
 LARGEST_INLINE: Final = 4 * KIB
 """Maximum size of an inline file in bytes, of the same order of magnitude as its entry."""
@@ -64,7 +64,7 @@ def store_inline(
     names = {chunk.id for chunk in chunks}
     inline = [content for content in contents if content.refs[:HASH_SIZE] in names]
     are_small = all(map(is_small, contents))
-    may_be_all = are_small and (len(contents) <= _FEW or len(inline) == len(contents))
+    may_be_all = are_small and (len(contents) <= _MAX_LOOKUPS or len(inline) == len(contents))
     if not may_be_all:
         contents = inline  # the others are looked up before they are requested
     if not contents:
