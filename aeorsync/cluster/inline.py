@@ -79,12 +79,12 @@ def store_inline(
     is_all = (
         may_be_all
         and plain.keys() >= lacking.keys()
-        and all(content in held or _is_proven(repository, content, plain) for content in contents)
+        and all(content in held or _is_verified(repository, content, plain) for content in contents)
     )
     return InlineFiles(len(came), sum(len(chunk.stored) for chunk in came.values()), is_all)
 
 
-def _is_proven(
+def _is_verified(
     repository: Repository, content: Content, came: Mapping[bytes, bytes | memoryview]
 ) -> bool:
     """Return whether a small file's chunk, received or stored, matches its content hash."""
