@@ -38,7 +38,7 @@ from aeorsync.cluster.members.join import Dial, dial
 from aeorsync.cluster.members.roster import Roster, ShutOut
 from aeorsync.cluster.members.tombstones import MAX_INTERVAL_S, Tombstones
 from aeorsync.cluster.members.upkeep import thin_regularly
-from aeorsync.cluster.on_demand import Repaired, TriggerReport, repair_all, run_cycles
+from aeorsync.cluster.on_demand import RepairSummary, TriggerReport, repair_all, run_cycles
 from aeorsync.cluster.peers.records import (
     LinkDefaults,
     LinkRecord,
@@ -370,7 +370,7 @@ class Member:
                 if repair:
                     link.repairs.ask()
 
-    async def repair(self, node_id: int | None = None) -> Repaired:
+    async def repair(self, node_id: int | None = None) -> RepairSummary:
         """Compare trees with every active peer, or with one, now, and wait for the results."""
         return await repair_all(self.links.select(node_id))
 

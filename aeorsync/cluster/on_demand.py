@@ -129,19 +129,19 @@ async def _cycle(link: Link, *, is_push: bool) -> PeerResult:
 
 
 @dataclass(frozen=True, slots=True)
-class Repaired:
+class RepairSummary:
     """The results of repairs over several links."""
 
     results: list[RepairResult]
     skipped: list[PeerAside]  # inactive links, and those to versionless peers
 
 
-async def repair_all(links: Sequence[Link]) -> Repaired:
+async def repair_all(links: Sequence[Link]) -> RepairSummary:
     """Compare trees over all active links at the same time."""
     asked = active_nodes(links)
     results = await asyncio.gather(*(_repair(link) for link in asked))
     aside = [link.peer_state() for link in links if link not in asked]
-    return Repaired(
+    return RepairSummary(
         list(results),
         [PeerAside(state.node_id, state.state, state.reason or "not active") for state in aside],
     )
