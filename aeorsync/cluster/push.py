@@ -97,7 +97,7 @@ _MAX_PATH: Final = 1000
 _MAX_TEXT: Final = 500
 
 
-class Pushed(Report, frozen=True):
+class PushReport(Report, frozen=True):
     """The result of a push cycle, including whether the peer needs pushes."""
 
     is_linked: bool = False  # whether the peer pulls from this node by itself
@@ -108,7 +108,7 @@ class Pushed(Report, frozen=True):
 
 async def run_push(
     context: PeerContext, ahead: str | None = None, *, is_asked_for: bool = False
-) -> Pushed:
+) -> PushReport:
     """Send every change that the peer lacks.
 
     ``ahead`` is the cursor that an earlier, partial cycle reached. This cycle then resumes from it
@@ -165,7 +165,7 @@ class _Push:
             asker=0 if context.asker is None else context.link.peer_id,
             includes_tombstones=True,
         )
-        self.report = Pushed()
+        self.report = PushReport()
         self._context = context
         self._is_asked_for = is_asked_for
         self._receipt = None if mark is None else mark.receipt
@@ -254,7 +254,7 @@ class _Push:
             )
             raise UnavailableError(text)
         self.cursor, self._receipt, self._taken, self._records = None, None, None, True
-        self.report = Pushed()
+        self.report = PushReport()
         return True
 
     async def note(self, page: Page, reply: OfferReply) -> None:

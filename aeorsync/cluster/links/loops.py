@@ -44,7 +44,7 @@ from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.cluster.peers.scope import scope_of_all
 from aeorsync.cluster.peers.sync_stats import StoppedError
 from aeorsync.cluster.pull.cycle import PeerContext, Report, run_cycle
-from aeorsync.cluster.push import Pushed, run_push
+from aeorsync.cluster.push import PushReport, run_push
 from aeorsync.cluster.repair import RepairReport, run_repair
 from aeorsync.errors import AeorError, ConflictError, NotFoundError, UnavailableError
 from aeorsync.runtime.concurrency.bus import Listener
@@ -208,7 +208,7 @@ class PushLoop:
         link, cursor = self._ahead or (None, None)
         return cursor if link is peer.link else None
 
-    def _record_result(self, peer: PeerContext, pushed: Pushed, *, is_whole: bool) -> None:
+    def _record_result(self, peer: PeerContext, pushed: PushReport, *, is_whole: bool) -> None:
         self._failures = 0
         self._is_idle = pushed.is_linked or not pushed.takes
         if is_whole and not (self._is_idle or pushed.is_partial):

@@ -13,7 +13,7 @@ from aeorsync.cluster.links import loops
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.loops import RepairLoop
 from aeorsync.cluster.peers.records import Direction
-from aeorsync.cluster.push import Pushed, PushPolicy
+from aeorsync.cluster.push import PushReport, PushPolicy
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, UnavailableError
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed
@@ -135,10 +135,10 @@ async def test_a_link_that_only_pulls_never_pushes(ours: Repository, peer: FakeP
 async def test_who_waits_for_a_push_is_answered_though_the_link_ends_right_after_it(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    pushed, heard = Pushed(taken=Taken(None)), asyncio.Event()
+    pushed, heard = PushReport(taken=Taken(None)), asyncio.Event()
 
-    async def push(*_: object, is_asked_for: bool) -> Pushed:
-        return pushed if is_asked_for else Pushed()
+    async def push(*_: object, is_asked_for: bool) -> PushReport:
+        return pushed if is_asked_for else PushReport()
 
     async def hear(*_: object) -> None:
         heard.set()
