@@ -90,7 +90,7 @@ _READ_IDS: Final = 16
 _MAX_RESTARTS: Final = 2
 _MAX_RECEIPT: Final = 16_384
 
-TAKE_BYTES: Final = 2 * MIB
+STORE_BATCH_BYTES: Final = 2 * MIB
 """Minimum number of chunk bytes per write to the store, except for the last write."""
 _TOLD_PROBLEMS: Final = 20
 _MAX_PATH: Final = 1000
@@ -461,7 +461,7 @@ class PushReceiver:
                     intake.add(parse_chunk(frame.payload))
                 elif frame.kind is not Kind.END:
                     raise BadRequestError("unexpected frame type in a chunk upload")
-            if intake is not None and intake.size >= TAKE_BYTES:
+            if intake is not None and intake.size >= STORE_BATCH_BYTES:
                 await intake.store()
         if intake is None:
             raise BadRequestError("the chunks have no header")
