@@ -92,7 +92,7 @@ _MAX_RECEIPT: Final = 16_384
 
 STORE_BATCH_BYTES: Final = 2 * MIB
 """Minimum number of chunk bytes per write to the store, except for the last write."""
-_TOLD_PROBLEMS: Final = 20
+_MAX_REPORTED_PROBLEMS: Final = 20
 _MAX_PATH: Final = 1000
 _MAX_TEXT: Final = 500
 
@@ -439,7 +439,7 @@ class PushReceiver:
             conflicts=applied.conflicts,
             problems=[
                 OfferProblem(problem.path[:_MAX_PATH], problem.text[:_MAX_TEXT])
-                for problem in complete.problems[:_TOLD_PROBLEMS]
+                for problem in complete.problems[:_MAX_REPORTED_PROBLEMS]
             ],
             problem_count=len(complete.problems),
         )
