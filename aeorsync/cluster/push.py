@@ -451,12 +451,12 @@ class PushReceiver:
 
         StaleError for a chunk that was not requested. After any error, chunks stored before stay.
         """
-        intake: _Intake | None = None
+        intake: _ChunkBuffer | None = None
         async for batch in frames:
             for frame in batch:
                 if intake is None:
                     sender = parse_header([frame]).node_id
-                    intake = _Intake(repository, self._expected.get(sender, frozenset()))
+                    intake = _ChunkBuffer(repository, self._expected.get(sender, frozenset()))
                 elif frame.kind is Kind.CHUNK:
                     intake.add(parse_chunk(frame.payload))
                 elif frame.kind is not Kind.END:
@@ -512,7 +512,7 @@ def is_known(repository: Repository, receipt: str | None) -> bool:
 
 
 @dataclass(slots=True)
-class _Intake:
+class _ChunkBuffer:
     """Collects the chunks of one request. Belongs to one task."""
 
     repository: Repository
