@@ -196,7 +196,7 @@ class _Push:
         while True:
             reply = await remote.offer(header, frames, missing)
             context.check_peer(reply.node_id, reply.database)
-            wanted = _names(reply.lacking)
+            wanted = _parse_chunk_ids(reply.lacking)
             if not wanted or self.is_unnecessary(reply):
                 self._chunks = len(sent)
                 return reply
@@ -342,14 +342,14 @@ def _files(page: Page) -> dict[Content, bytes]:
 
 def _damaged(repository: Repository, reply: OfferedChunksReply) -> list[bytes]:
     """Return the chunks that a peer rejected, and read each to detect local corruption."""
-    names = _names(reply.refused)
+    names = _parse_chunk_ids(reply.refused)
     for name in names:
         with suppress(CorruptError):
             repository.plain_chunk(name)
     return names
 
 
-def _names(texts: Sequence[str]) -> list[bytes]:
+def _parse_chunk_ids(texts: Sequence[str]) -> list[bytes]:
     """Parse the chunk ids that a peer sent."""
     if len(texts) > limits.MAX_LACKING:
         raise BadRequestError(f"a peer requested more than {limits.MAX_LACKING} chunks at a time")
