@@ -243,7 +243,7 @@ class _Push:
 
         A restart is needed when the peer has lost data or changed its filters.
         """
-        has_changed = self._receipt is not None and _taken(reply) != self._taken
+        has_changed = self._receipt is not None and _accepted_filters(reply) != self._taken
         if reply.known and not has_changed:
             return False
         self._restarts += 1
@@ -280,7 +280,7 @@ class _Push:
         self._bytes = 0
         has_moved = page.cursor != self.cursor
         self.cursor = page.cursor
-        self._receipt, self._taken = reply.receipt, _taken(reply)
+        self._receipt, self._taken = reply.receipt, _accepted_filters(reply)
         if self._records and has_moved and not self.report.is_partial:
             await bridge.run(_record, self._context, reply, page.cursor)
 
@@ -356,7 +356,7 @@ def _parse_chunk_ids(texts: Sequence[str]) -> list[bytes]:
     return list(dict.fromkeys(map(parse_hash, texts)))
 
 
-def _taken(reply: OfferReply) -> Filters:
+def _accepted_filters(reply: OfferReply) -> Filters:
     return reply.sync_paths, reply.excludes
 
 
@@ -366,7 +366,7 @@ def _record(context: PeerContext, reply: OfferReply, cursor: Cursor) -> None:
         node_id=context.link.peer_id,
         database=context.database,
         offered=(context.link.sync_paths, context.link.exceptions),
-        taken=_taken(reply),
+        taken=_accepted_filters(reply),
         cursor=print_cursor(cursor),
         receipt=reply.receipt,
         pushed_at=context.now_ms,
