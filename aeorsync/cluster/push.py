@@ -412,7 +412,7 @@ class PushReceiver:
             database=repository.database_id,
             linked=policy.is_linked,
             takes=policy.takes,
-            known=is_known(repository, offer.header.receipt),
+            known=is_valid_receipt(repository, offer.header.receipt),
             sync_paths=policy.sync_paths,
             excludes=policy.excludes,
         )
@@ -503,7 +503,7 @@ def parse_header(frames: Sequence[Frame]) -> OfferHeader:
         raise BadRequestError(f"the header is malformed: {error}") from error
 
 
-def is_known(repository: Repository, receipt: str | None) -> bool:
+def is_valid_receipt(repository: Repository, receipt: str | None) -> bool:
     """Return whether this database still has everything it had when it issued a receipt."""
     if receipt is None:
         return True
