@@ -53,7 +53,7 @@ PASSES: Final = 5
 _PAGE: Final = 4_000
 _MAX_LOST: Final = 1_000
 _MAX_PAUSE_S: Final = 1.0
-_BREATH_S: Final = 0.05
+_RETRY_PAUSE_S: Final = 0.05
 _NOT_HELD: Final = (
     "the peer does not hold the tree that it reported: it writes faster than this node can "
     "read, or its tree is damaged; the differences found were repaired, and the rest will be "
@@ -143,7 +143,7 @@ class _Repair:
             if passes == PASSES:
                 self.report.pulled = self.report.pulled.refusing(Problem("/", _NOT_HELD))
                 return self.report
-            await asyncio.sleep(_BREATH_S * passes)
+            await asyncio.sleep(_RETRY_PAUSE_S * passes)
 
     async def _pass(self) -> bool:
         """Descend once from the peer's present roots; return whether all tree nodes were there."""
