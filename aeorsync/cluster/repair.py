@@ -62,7 +62,7 @@ _NOT_HELD: Final = (
 Roots = tuple[bytes, bytes]
 """Hashes of a tree of live entries and of its tree of tombstones."""
 
-_FEW: Final = 1_000
+_SMALL_LISTING: Final = 1_000
 """Number of entries below which a full listing is always cheap."""
 
 
@@ -265,11 +265,11 @@ async def run_first_cycle(context: PeerContext) -> Report:
     many differences, the listing is cheaper.
     """
     count = await bridge.run(_count, context.repository)
-    if count < _FEW and not context.link.meshed:
+    if count < _SMALL_LISTING and not context.link.meshed:
         return await run_cycle(context)
     try:
         repair = await run_repair(
-            context, is_gentle=False, asks_peer=False, max_differences=max(count // 10, _FEW)
+            context, is_gentle=False, asks_peer=False, max_differences=max(count // 10, _SMALL_LISTING)
         )
     except NotFoundError:  # the peer has a filter for this node, and so shows no tree
         return await run_cycle(context)
