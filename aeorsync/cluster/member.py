@@ -54,7 +54,7 @@ from aeorsync.cluster.placement.keeper import Keeper
 from aeorsync.cluster.placement.leaving import Leaving
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.cluster.snapshot_trees import SnapshotTrees
-from aeorsync.cluster.source import Source
+from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.paths import TreePath
 from aeorsync.core.policies import has_writer
@@ -147,10 +147,10 @@ class Member:
 
         self.guarantees = Guarantees(self._context, self.roster, links, self.roles, terms)
         # Fetches chunks that a client reads and that are not stored locally.
-        self.source = Source(repository, self.connections)
+        self.source = ContentFetcher(repository, self.connections)
         self.holdings = Holdings(repository, links, wall)
         self.keeper = Keeper(self.holdings, self.source, defaults.replace_after_s)
-        whole = Source(repository, partial(self.connections, is_whole=True))
+        whole = ContentFetcher(repository, partial(self.connections, is_whole=True))
         # Fetches missing trees of snapshots, and base trees of forks, from the peers.
         self.past = SnapshotTrees(repository, whole)
         self.leaving = Leaving(self._context, self.holdings, self.guarantees, self.past)

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from aeorsync.cluster.feed import contents_of
-from aeorsync.cluster.source import Source
+from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.paths import ROOT, parse_key
 from aeorsync.core.tree.diff import Descent
 from aeorsync.core.tree.nodes import EMPTY
@@ -43,7 +43,7 @@ _log = get_logger(__name__)
 class SnapshotTrees:
     """Completes the trees that must stay readable. Belongs to one event loop."""
 
-    def __init__(self, repository: Repository, source: Source) -> None:
+    def __init__(self, repository: Repository, source: ContentFetcher) -> None:
         """The peers of ``source`` are asked for trees, too."""
         self._repository = repository
         self._source = source

@@ -64,7 +64,7 @@ _Waiting = dict[bytes, asyncio.Future[bool]]
 _log = get_logger(__name__)
 
 
-class Source:
+class ContentFetcher:
     """Fetches chunks and files from peers. Belongs to one event loop."""
 
     def __init__(self, repository: Repository, peers: Callable[[], Sequence[Remote]]) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.cluster import snapshot_trees
 from aeorsync.cluster.snapshot_trees import SnapshotTrees
-from aeorsync.cluster.source import Source
+from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.hashing import node_id
 from aeorsync.core.paths import join
 from aeorsync.core.tree.nodes import Node, encode_node
@@ -76,7 +76,7 @@ def is_whole(repository: Repository, root: bytes) -> bool:
 
 def completes(ours: Repository, *peers: FakePeer) -> bool:
     remotes = [peer.remote(f"http://peer{number}") for number, peer in enumerate(peers)]
-    return run(SnapshotTrees(ours, Source(ours, lambda: remotes)).complete())
+    return run(SnapshotTrees(ours, ContentFetcher(ours, lambda: remotes)).complete())
 
 
 def cut_off(peer: FakePeer, answers: int) -> FakePeer:
@@ -154,7 +154,7 @@ async def test_it_is_done_in_the_background_once_somebody_can_help(
     # Who could ask nobody does not sit out the pause that follows a failure.
     monkeypatch.setattr(snapshot_trees, "RETRY_S", 0.005 if is_linked else 600)
     remotes, peer.down = [peer.remote()] if is_linked else [], True
-    async with beside(SnapshotTrees(ours, Source(ours, lambda: remotes)).run()):
+    async with beside(SnapshotTrees(ours, ContentFetcher(ours, lambda: remotes)).run()):
         await asyncio.sleep(0.05)
         remotes, peer.down = [peer.remote()], False
         await until(lambda: ours.notes("past trees"))

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from aeorsync.cluster import source as source_module
-from aeorsync.cluster.source import Source
+from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import UnavailableError
 from aeorsync.storage.content.files import LostChunkError
@@ -35,9 +35,9 @@ def damaged(repository: Repository) -> Repository:
     return repository
 
 
-def source(ours: Repository, *peers: FakePeer) -> Source:
+def source(ours: Repository, *peers: FakePeer) -> ContentFetcher:
     remotes = [peer.remote() for peer in peers]
-    return Source(ours, lambda: remotes)
+    return ContentFetcher(ours, lambda: remotes)
 
 
 # Damaged or lost here
@@ -76,7 +76,7 @@ async def test_a_link_that_ends_while_another_peer_is_asked_for_files_is_passed_
     content = put(theirs, "/a", b"precious").content
     remotes = [one.remote() for one in (third, peer, FakePeer(theirs))]
     await remotes[1].close()
-    left, _ = await Source(ours, lambda: remotes).files([content])
+    left, _ = await ContentFetcher(ours, lambda: remotes).files([content])
     assert (left, peer.requests) == ([], [])
 
 
@@ -106,7 +106,7 @@ async def test_what_was_found_damaged_also_comes_over_a_line_that_is_too_slow_fo
         await take([Chunk(NAME, Codec.RAW, 8, b"precious")])
 
     slow = SimpleNamespace(address="http://slow", chunks=slowly)
-    async with beside(Source(damaged(ours), lambda: [slow]).run()):
+    async with beside(ContentFetcher(damaged(ours), lambda: [slow]).run()):
         await until(lambda: not ours.missing([NAME]))
     assert files(ours) == {"/a": b"precious"}
 
@@ -150,10 +150,10 @@ class Lender:
 
 
 @asynccontextmanager
-async def borrowing(ours: Repository, lenders: list[Lender]) -> AsyncIterator[Source]:
+async def borrowing(ours: Repository, lenders: list[Lender]) -> AsyncIterator[ContentFetcher]:
     """For a node on which not all files belong."""
     ours.placement = Keeps()
-    borrower = Source(ours, lambda: lenders)
+    borrower = ContentFetcher(ours, lambda: lenders)
     yield borrower
     await borrower.close()
 

@@ -20,7 +20,7 @@ import msgspec
 from aeorsync.cluster.placement.holdings import PAST_FOR, Holdings
 from aeorsync.cluster.placement.survey import Found, is_here, lacking_past, survey
 from aeorsync.cluster.pull.fetch import groups
-from aeorsync.cluster.source import Source
+from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.versions import Content
@@ -91,7 +91,7 @@ NO_MOVES: Final = Moves()
 class Keeper:
     """Brings content to this node. Belongs to one event loop."""
 
-    def __init__(self, holdings: Holdings, source: Source, replace_after_s: float) -> None:
+    def __init__(self, holdings: Holdings, source: ContentFetcher, replace_after_s: float) -> None:
         """After ``replace_after_s``, others take over the copies of a missing node."""
         self._repository, self._placement = holdings.repository, holdings.repository.placement
         self._links = holdings.links
@@ -243,7 +243,7 @@ class PastKeeper:
     What this node let go to make room does not come back (`storage.maintenance.eviction`).
     """
 
-    def __init__(self, repository: Repository, source: Source) -> None:
+    def __init__(self, repository: Repository, source: ContentFetcher) -> None:
         self._repository, self._placement = repository, repository.placement
         self._source = source
         self._digest = self._tried = ""

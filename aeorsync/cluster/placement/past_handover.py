@@ -15,7 +15,7 @@ import msgspec
 from aeorsync.cluster.placement.holdings import MAX_ASKED, Holdings, find_contents
 from aeorsync.cluster.placement.survey import Spare, past_files
 from aeorsync.cluster.pull.fetch import batches
-from aeorsync.cluster.source import Source
+from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.hashing import parse_hash
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.versions import Content
@@ -107,7 +107,7 @@ def _unreachable(node: int) -> UnavailableError:
 
 
 async def fetch_past(
-    repository: Repository, source: Source, files: Sequence[HeldFile]
+    repository: Repository, source: ContentFetcher, files: Sequence[HeldFile]
 ) -> FetchPastReply:
     """Fetch those of some versions that this node lists, for a node that is leaving."""
     contents = await bridge.run(_listed_contents, repository, files)

@@ -10,7 +10,7 @@ from aeorsync.cluster.placement import keeper as fetching
 from aeorsync.cluster.placement.holdings import Holdings
 from aeorsync.cluster.placement.keeper import Keeper
 from aeorsync.cluster.placement.survey import lacking_past
-from aeorsync.cluster.source import Source
+from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Content
@@ -117,7 +117,7 @@ async def test_a_file_that_comes_without_its_bytes_while_a_node_looks_stays_owed
 ) -> None:
     placement, set_note, writer = ours.placement, ours.set_note, ours._writer
     ours.policies.change(FOLDER, {"copies": 1}).result(30)
-    keeper = Keeper(Holdings(ours, dict, FakeClock()), Source(ours, list), 600)
+    keeper = Keeper(Holdings(ours, dict, FakeClock()), ContentFetcher(ours, list), 600)
     file = FileState(memory_repository().store_small(b"a film"), "")
     is_noted, has_looked, written = Event(), Event(), list[Future[object]]()
 
@@ -213,10 +213,10 @@ async def test_what_one_look_does_not_find_the_next_one_does(
 async def test_a_node_that_leaves_hands_over_old_versions_and_deleted_files(
     it: Story, monkeypatch: pytest.MonkeyPatch, *, breaks: bool
 ) -> None:
-    tried, files = set[Source](), Source.files
+    tried, files = set[ContentFetcher](), ContentFetcher.files
 
     async def broken_once(
-        self: Source, contents: list[Content], *, is_own: bool = False
+        self: ContentFetcher, contents: list[Content], *, is_own: bool = False
     ) -> tuple[list[Content], str | None]:
         if is_own and self not in tried:
             tried.add(self)
@@ -229,7 +229,7 @@ async def test_a_node_that_leaves_hands_over_old_versions_and_deleted_files(
     await it.run.collect(it.writer)
     first, second = it.keepers
     if breaks:
-        monkeypatch.setattr(Source, "files", broken_once)
+        monkeypatch.setattr(ContentFetcher, "files", broken_once)
     for leaver in (first, second):
         tried.clear()
         await leaver.leaving.begin()

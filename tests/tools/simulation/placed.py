@@ -28,7 +28,7 @@ from aeorsync.cluster.placement.leaving import Leaving
 from aeorsync.cluster.placement.past_handover import fetch_past
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.cluster.snapshot_trees import SnapshotTrees
-from aeorsync.cluster.source import Source
+from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.chunks import manifest
 from aeorsync.core.chunks.manifest import ReferenceList
 from aeorsync.core.hashing import chunk_id, content_hash
@@ -80,7 +80,7 @@ class PlacedNode(Node):
     holdings: Holdings = field(init=False)
     keeper: Keeper = field(init=False)
     leaving: Leaving = field(init=False)
-    source: Source = field(init=False)
+    source: ContentFetcher = field(init=False)
     collector: Collector = field(init=False)
 
     def open(self) -> None:
@@ -89,7 +89,7 @@ class PlacedNode(Node):
         repository = self.repository
         self.placement = repository.placement
         self.holdings = Holdings(repository, self.links, self.clock)
-        self.source = Source(repository, self.ways)
+        self.source = ContentFetcher(repository, self.ways)
         self.keeper = Keeper(self.holdings, self.source, REPLACE_S)
         self.leaving = make_leaving(self)
         self.collector = Collector(repository, self.clock)
