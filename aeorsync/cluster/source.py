@@ -6,7 +6,7 @@
                                              and never stored (`storage.content.borrowed`)
 
 The nearest node is asked first, or the one that sent the last chunks. A node that does not have
-them says so at once; one that is silent for `SILENT_S` is not waited for: the next is asked beside
+them says so at once; one that is silent for `STALL_S` is not waited for: the next is asked beside
 it. No node that is asked asks others. Otherwise two that both lack a chunk would ask each other
 for ever.
 
@@ -43,7 +43,7 @@ from aeorsync.wire.deltas import Delta
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import MIB
 
-SILENT_S: Final = 1.0
+STALL_S: Final = 1.0
 """Seconds without a chunk after which another node is queried in parallel."""
 GIVE_UP_S: Final = 10.0
 """Seconds without a chunk after which the fetch fails, once all nodes were queried."""
@@ -290,11 +290,11 @@ async def _request(
 async def _until_stuck(
     asked: "set[asyncio.Task[None]]", waiting: Sized
 ) -> "set[asyncio.Task[None]]":
-    """Wait until a task has ended, or nothing has arrived for `SILENT_S`; return the others."""
+    """Wait until a task has ended, or nothing has arrived for `STALL_S`; return the others."""
     while asked:
         before = len(waiting)
         done, asked = await asyncio.wait(
-            asked, timeout=SILENT_S, return_when=asyncio.FIRST_COMPLETED
+            asked, timeout=STALL_S, return_when=asyncio.FIRST_COMPLETED
         )
         if done or len(waiting) == before:
             break

@@ -59,7 +59,7 @@ async def test_the_first_peer_that_holds_a_chunk_and_does_not_lie_gives_it(
 def test_a_reader_does_not_wait_for_a_silent_peer_and_not_for_ever(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(source_module, "SILENT_S", 0.01)
+    monkeypatch.setattr(source_module, "STALL_S", 0.01)
     monkeypatch.setattr(source_module, "GIVE_UP_S", 0.05)
     damaged(ours)
     peer.hang.add("/sync/chunks")
