@@ -45,7 +45,7 @@ from aeorsync.wire.limits import MIB
 
 STALL_S: Final = 1.0
 """Seconds without a chunk after which another node is queried in parallel."""
-GIVE_UP_S: Final = 10.0
+TIMEOUT_S: Final = 10.0
 """Seconds without a chunk after which the fetch fails, once all nodes were queried."""
 PAUSE_S: Final = 15.0
 """Pause between attempts to fetch damaged chunks."""
@@ -163,7 +163,7 @@ class ContentFetcher:
         for at in range(_WINDOW, len(names), _WINDOW // 2):
             middle = names[at - _WINDOW // 2]
             try:
-                async with asyncio.timeout(GIVE_UP_S):
+                async with asyncio.timeout(TIMEOUT_S):
                     if middle in self._in_flight:
                         await asyncio.wait((self._in_flight[middle],))
                     await asyncio.shield(asyncio.wrap_future(borrowed.when_read(middle)))
@@ -220,7 +220,7 @@ class ContentFetcher:
                 if remote is not None:
                     asked.add(asyncio.create_task(self._fetch_from(remote, waiting, kept)))
                     heard_at = now()
-                elif not asked or now() - heard_at > GIVE_UP_S:
+                elif not asked or now() - heard_at > TIMEOUT_S:
                     return
                 before = len(waiting)
                 asked = await _until_stuck(asked, waiting)

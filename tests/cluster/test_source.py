@@ -60,12 +60,12 @@ def test_a_reader_does_not_wait_for_a_silent_peer_and_not_for_ever(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(source_module, "STALL_S", 0.01)
-    monkeypatch.setattr(source_module, "GIVE_UP_S", 0.05)
+    monkeypatch.setattr(source_module, "TIMEOUT_S", 0.05)
     damaged(ours)
     peer.hang.add("/sync/chunks")
     assert not run(source(ours, peer).bring([NAME]))
     assert not run(source(ours).bring([NAME]))
-    monkeypatch.setattr(source_module, "GIVE_UP_S", 20)
+    monkeypatch.setattr(source_module, "TIMEOUT_S", 20)
     put(theirs, "/a", b"precious")
     assert run(source(ours, peer, FakePeer(theirs)).bring([NAME]))
 
