@@ -57,7 +57,7 @@ _WINDOW: Final = 256
 """Maximum chunks in flight or waiting to be read; half as many are requested at a time."""
 _TOGETHER: Final = 64
 """Number of in-flight chunks that a reader waits for at a time."""
-_ROOM: Final = 32 * MIB
+_MIN_PREFETCH_SPACE: Final = 32 * MIB
 """Free space for borrowed chunks below which prefetching stops."""
 _Waiting = dict[bytes, asyncio.Future[bool]]
 """Chunks in flight; each future's result is whether its chunk arrived."""
@@ -142,7 +142,7 @@ class ContentFetcher:
 
         The chunks in ``ahead`` will be needed next, and may already be present.
         """
-        has_room = self._repository.borrowed.room > _ROOM
+        has_room = self._repository.borrowed.room > _MIN_PREFETCH_SPACE
         fresh = await self._unrequested([*names, *ahead[:_WINDOW]] if has_room else names)
         is_begun = not any(name in names for name in fresh)
         if not is_begun:
@@ -169,7 +169,7 @@ class ContentFetcher:
                     await asyncio.shield(asyncio.wrap_future(borrowed.when_read(middle)))
             except TimeoutError:
                 return
-            if borrowed.room <= _ROOM or borrowed.lacking((middle,)):
+            if borrowed.room <= _MIN_PREFETCH_SPACE or borrowed.lacking((middle,)):
                 return
             self._begin(await self._unrequested(names[at : at + _WINDOW // 2]))
 
