@@ -55,7 +55,7 @@ BATCH: Final = 200
 """Damaged chunks that are fetched at a time."""
 _WINDOW: Final = 256
 """Maximum chunks in flight or waiting to be read; half as many are requested at a time."""
-_TOGETHER: Final = 64
+_WAIT_BATCH: Final = 64
 """Number of in-flight chunks that a reader waits for at a time."""
 _MIN_PREFETCH_SPACE: Final = 32 * MIB
 """Free space for borrowed chunks below which prefetching stops."""
@@ -150,7 +150,7 @@ class ContentFetcher:
             if len(ahead) > _WINDOW:
                 self._start(self._prefetch(ahead))
         # A reader that is faster than the transfer waits for several chunks, which costs less.
-        awaited = [*names, *ahead[:_TOGETHER]] if is_begun else names
+        awaited = [*names, *ahead[:_WAIT_BATCH]] if is_begun else names
         coming = [self._in_flight[name] for name in awaited if name in self._in_flight]
         for future in coming:
             if not future.done():
