@@ -41,14 +41,14 @@ async def ask_about(
 
 async def _ask(remote: Remote, path: str) -> Answer | None:
     try:
-        return await _read_answer(remote, Request("GET", path))
+        return await _read_response(remote, Request("GET", path))
     except AeorError:  # the peer has no response, lacks this route, or is unreachable
         return None
     finally:
         await remote.close()
 
 
-async def _read_answer(remote: Remote, request: Request) -> Answer:
+async def _read_response(remote: Remote, request: Request) -> Answer:
     body = bytearray()
     connection = remote.connection
     async with connection.deadline(_DEADLINE_S), connection.exchange(request) as answer:
