@@ -22,7 +22,7 @@ from aeorsync.wire.headers import SAID_HEADER
 from aeorsync.wire.limits import MAX_BLOBS_JSON
 
 _DEADLINE_S: Final = 3.0
-_KEPT: Final = ("content-type", "etag", "cache-control")
+_COPIED_HEADERS: Final = ("content-type", "etag", "cache-control")
 
 
 async def ask_about(
@@ -52,7 +52,7 @@ async def _read_response(remote: Remote, request: Request) -> Answer:
     body = bytearray()
     connection = remote.connection
     async with connection.deadline(_DEADLINE_S), connection.exchange(request) as answer:
-        fields = {name: answer.headers[name] for name in _KEPT if name in answer.headers}
+        fields = {name: answer.headers[name] for name in _COPIED_HEADERS if name in answer.headers}
         digest = answer.headers.get(SAID_HEADER, "")
         async for piece in answer.pieces:
             body += piece
