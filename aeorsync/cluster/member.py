@@ -21,7 +21,7 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import Final
 
-from aeorsync.cluster.acknowledgements.guarantees import EVENTUAL, Guarantees, Terms
+from aeorsync.cluster.acknowledgements.guarantees import EVENTUAL, Guarantees, ConsistencySettings
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import Link, active_nodes
 from aeorsync.cluster.links.mesh import Mesh
@@ -102,7 +102,7 @@ class Member:
         stats: SyncStats | None = None,
         defaults: LinkDefaults = DEFAULTS,
         role: Said = NOTHING_SAID,
-        terms: Terms = EVENTUAL,
+        terms: ConsistencySettings = EVENTUAL,
     ) -> None:
         """Create all components; `start` runs them.
 

@@ -35,7 +35,7 @@ from aeorsync.api.state.counters import Counters
 from aeorsync.api.state.files import Files
 from aeorsync.api.state.node import Node, Sharing
 from aeorsync.api.web.startup_gate import StartupGate
-from aeorsync.cluster.acknowledgements.guarantees import Terms
+from aeorsync.cluster.acknowledgements.guarantees import ConsistencySettings
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.join import dialer
 from aeorsync.cluster.peers.records import LinkDefaults
@@ -241,7 +241,7 @@ async def _start(
             settings.replace_after,
         ),
         role=Said(settings.replica_only, settings.reject_local_writes),
-        terms=Terms(settings.consistency, settings.ack_timeout),
+        terms=ConsistencySettings(settings.consistency, settings.ack_timeout),
     )
     srv = srv_peers(settings, member)
     node = Node(

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from aeorsync.cluster.acknowledgements.guarantees import EVENTUAL, Guarantees, Terms
+from aeorsync.cluster.acknowledgements.guarantees import EVENTUAL, Guarantees, ConsistencySettings
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.members.roster import Roster
@@ -17,7 +17,7 @@ def guarantees_alone(
     repository: Repository,
     wall: WallClock,
     links: Mapping[int, Link] | None = None,
-    terms: Terms = EVENTUAL,
+    terms: ConsistencySettings = EVENTUAL,
 ) -> Guarantees:
     """Those of a node whose links a test chooses; without any, it has none."""
     own = repository.head.node

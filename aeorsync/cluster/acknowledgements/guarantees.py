@@ -36,14 +36,14 @@ MAX_QUEUE: Final = 10_000
 _MAX_COMMITS: Final = 4096
 
 
-class Terms(msgspec.Struct, frozen=True):
+class ConsistencySettings(msgspec.Struct, frozen=True):
     """The consistency settings of this node."""
 
     level: Level = "eventual"  # default for writes that specify no level
     timeout_s: float = 5.0  # maximum time that a client waits for other nodes
 
 
-EVENTUAL: Final = Terms()
+EVENTUAL: Final = ConsistencySettings()
 
 
 class PeerProgress(msgspec.Struct, frozen=True):
@@ -63,7 +63,7 @@ class Guarantees:
         roster: Roster,
         links: Callable[[], Mapping[int, Link]],
         roles: Roles,
-        terms: Terms = EVENTUAL,
+        terms: ConsistencySettings = EVENTUAL,
     ) -> None:
         """Start with no acknowledgements, and register the callbacks that links use for them."""
         own = context.node_id

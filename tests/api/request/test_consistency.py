@@ -12,7 +12,7 @@ import pytest
 
 from aeorsync.api.request.consistency import read_consistency
 from aeorsync.api.web.endpoint import Call
-from aeorsync.cluster.acknowledgements.guarantees import Terms
+from aeorsync.cluster.acknowledgements.guarantees import ConsistencySettings
 from aeorsync.core.replication.cursors import Cursor, print_cursor
 from aeorsync.storage.records.members import Members
 from aeorsync.wire.peers import Standing, Taken
@@ -113,7 +113,7 @@ def test_a_quorum_read_shows_nothing_that_a_later_one_elsewhere_could_miss(
 
 
 async def test_a_reader_that_has_left_waits_for_no_other_node() -> None:
-    guarantees = AsyncMock(terms=Terms())
+    guarantees = AsyncMock(terms=ConsistencySettings())
     request = SimpleNamespace(headers=READ, scope={"path_prefix": b""})
     node = SimpleNamespace(member=SimpleNamespace(guarantees=guarantees))
     with pytest.raises(asyncio.CancelledError):
@@ -123,7 +123,7 @@ async def test_a_reader_that_has_left_waits_for_no_other_node() -> None:
 
 
 def test_who_has_lost_the_majority_can_still_change_policies(call: Browser) -> None:
-    call.here.node.member.guarantees.terms = Terms("quorum", 0.05)
+    call.here.node.member.guarantees.terms = ConsistencySettings("quorum", 0.05)
     Members(call.repository).write((2, 3, 7))
     assert call.status("POST", "/blobs/commit", json={"folders": [{"path": "/d"}]}) == 503
     call.json("PUT", "/sync/policies", json={"path": "/now", "consistency": "eventual"})
