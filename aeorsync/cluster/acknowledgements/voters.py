@@ -41,7 +41,7 @@ _NOBODY: Nodes = frozenset()
 _log = get_logger(__name__)
 
 
-class Gaps(NamedTuple):
+class QuorumExclusions(NamedTuple):
     """The nodes that are excluded from the quorum for a group of paths."""
 
     absent: Nodes = _NOBODY  # nodes that cannot store the paths, and have no vote
@@ -50,7 +50,7 @@ class Gaps(NamedTuple):
     unsure: Nodes = _NOBODY
 
 
-NO_GAPS = Gaps()
+NO_GAPS = QuorumExclusions()
 
 
 class Voters(msgspec.Struct, frozen=True):
@@ -73,11 +73,11 @@ class Voters(msgspec.Struct, frozen=True):
         return _NOBODY if self.is_joining else frozenset((self.own,))
 
     @property
-    def unsure(self) -> Gaps:
+    def unsure(self) -> QuorumExclusions:
         """The exclusions to use when the paths are unknown."""
-        return Gaps(unsure=frozenset(self.filtered)) if self.filtered else NO_GAPS
+        return QuorumExclusions(unsure=frozenset(self.filtered)) if self.filtered else NO_GAPS
 
-    def gaps(self, keys: Iterable[bytes]) -> set[Gaps]:
+    def gaps(self, keys: Iterable[bytes]) -> set[QuorumExclusions]:
         """Return the distinct exclusions for the paths with these tree keys."""
         if not self.filtered and self.writable.is_everything and self.placement is None:
             return {NO_GAPS}
@@ -85,14 +85,14 @@ class Voters(msgspec.Struct, frozen=True):
         found = {gap for _, gap in known} or {self.unsure}
         return found.union(*(self._gaps_of_content(key, gap) for key, gap in known))
 
-    def _gaps_of_content(self, key: bytes, gap: Gaps) -> tuple[Gaps, ...]:
+    def _gaps_of_content(self, key: bytes, gap: QuorumExclusions) -> tuple[QuorumExclusions, ...]:
         """Return the exclusions for the content of a path, if not all nodes store it."""
         keepers = None if self.placement is None else self.placement.holders(from_key(key))
         if keepers is None:
             return ()
-        return (Gaps(gap.absent | self.members.difference(keepers), gap.unsure),)
+        return (QuorumExclusions(gap.absent | self.members.difference(keepers), gap.unsure),)
 
-    def gaps_of_repeat(self, path: TreePath | None, level: Level) -> set[Gaps]:
+    def gaps_of_repeat(self, path: TreePath | None, level: Level) -> set[QuorumExclusions]:
         """Return the content exclusions for a retried write at a path; None means any path."""
         if self.placement is None:
             return set()
@@ -100,16 +100,16 @@ class Voters(msgspec.Struct, frozen=True):
             return {*self._gaps_of_content(to_key(path), self.unsure)}
         groups = {self.members.intersection(nodes) for nodes in self.placement.all_holders()}
         return {
-            Gaps(self.members - nodes, self.unsure.unsure)
+            QuorumExclusions(self.members - nodes, self.unsure.unsure)
             for nodes in groups
             if is_enough(level, nodes, nodes, self.own)  # else it was refused there
         }
 
-    def _gaps(self, key: bytes) -> Gaps:
+    def _gaps(self, key: bytes) -> QuorumExclusions:
         if is_wanted(self.writable.filter, key):
-            return Gaps(self.without(key))
+            return QuorumExclusions(self.without(key))
         # The peers should store the path, but never accept it from this node.
-        return Gaps(unsure=self.members - {self.own})
+        return QuorumExclusions(unsure=self.members - {self.own})
 
     def without(self, key: bytes) -> Nodes:
         """Return the nodes that cannot hold the path with this tree key."""
@@ -119,7 +119,7 @@ class Voters(msgspec.Struct, frozen=True):
             if not all(is_wanted(scope.filter, key) for scope in scopes)
         )
 
-    def gaps_of_reading(self, path: TreePath | None) -> Gaps:
+    def gaps_of_reading(self, path: TreePath | None) -> QuorumExclusions:
         """Return the exclusions for a read of a path and its subtree; None means any path."""
         if path is None or not self.filtered:
             return self.unsure
@@ -129,7 +129,7 @@ class Voters(msgspec.Struct, frozen=True):
             for node in absent
             if all(scope.access.may_enter(path) for scope in self.filtered[node])
         }
-        return Gaps(absent - folders, frozenset(folders))
+        return QuorumExclusions(absent - folders, frozenset(folders))
 
 
 def filtered_nodes(
@@ -259,7 +259,7 @@ class Positions:
         """Return all members that any peer knows."""
         return frozenset().union(*(position.members for position in self._known.values()))
 
-    def holders(self, seq: int, age: int, gaps: Gaps) -> Nodes:
+    def holders(self, seq: int, age: int, gaps: QuorumExclusions) -> Nodes:
         """Return the peers that have the write with this number; see `Position.covers`."""
         held = {node for node, position in self._known.items() if position.covers(seq, age)}
         return frozenset(held - gaps.absent - gaps.unsure)

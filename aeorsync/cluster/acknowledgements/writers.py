@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable
 from functools import reduce
 from typing import Final
 
-from aeorsync.cluster.acknowledgements.voters import Gaps, Nodes, Positions, Voters
+from aeorsync.cluster.acknowledgements.voters import QuorumExclusions, Nodes, Positions, Voters
 from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.core.replication.consistency import Level, count_needed, is_enough, strictest
 from aeorsync.errors import OverloadedError, QuorumError, UnconfirmedError
@@ -46,7 +46,7 @@ class WaitingWriter:
         self.level = level
         self._level_at = level_at
         self.seq = 0  # the last change of its commits; 0 while it has made none
-        self.gaps: set[Gaps] = set()  # which nodes cannot hold the paths it changed
+        self.gaps: set[QuorumExclusions] = set()  # which nodes cannot hold the paths it changed
         self.released: asyncio.Future[None] | None = None
         self._writers = writers
 
@@ -126,7 +126,7 @@ class Writers:
         """End a request."""
         self._waiting.pop(writer, None)
 
-    def require_quorum(self, level: Level, gaps: set[Gaps]) -> None:
+    def require_quorum(self, level: Level, gaps: set[QuorumExclusions]) -> None:
         """Raise QuorumError if too few nodes can be reached. Any thread may call this."""
         voters = self.voters
         reachable = self._positions.reachable() | voters.here
