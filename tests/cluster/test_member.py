@@ -131,7 +131,7 @@ async def test_a_wake_up_call_reaches_the_peer_and_those_who_may_be_it(
     ours: Repository, peer: FakePeer, network: Network, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "BACK_OFF_S", 1000)
-    monkeypatch.setattr(link_module, "FLOOR_S", 0.001)
+    monkeypatch.setattr(link_module, "MIN_RETRY_S", 0.001)
     async with network.member(B) as member:
         await settled(member.links.by_node_id(2), peer)
         put(peer.repository, "/a", b"one")

@@ -35,7 +35,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.compression import Encoding
 
-FLOOR_S: Final = 0.25
+MIN_RETRY_S: Final = 0.25
 """Shortest pause between two attempts to connect, however often the peer wakes this node."""
 DEBOUNCE_S: Final = 0.01
 """Pause after a cycle during which more changes were reported."""
@@ -244,8 +244,8 @@ class Link:
             self.repairs.report_mismatch()
 
     async def wait_before_retry(self, seconds: float) -> None:
-        """Wait for so many seconds; `wake` ends the pause early, but not before `FLOOR_S`."""
-        await asyncio.sleep(floor := min(FLOOR_S, seconds))
+        """Wait for so many seconds; `wake` ends the pause early, but not before `MIN_RETRY_S`."""
+        await asyncio.sleep(floor := min(MIN_RETRY_S, seconds))
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds - floor):
                 await self._hurry.wait()

@@ -346,7 +346,7 @@ async def test_calls_of_the_peer_shorten_a_pause_to_its_floor_and_not_the_next(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "BACK_OFF_S", 1000)
-    monkeypatch.setattr(link_module, "FLOOR_S", 0.05)
+    monkeypatch.setattr(link_module, "MIN_RETRY_S", 0.05)
     peer.down, began = True, time.monotonic()
     async with linked(ours, peer) as link:
         while status(link).total_failures < 4:
