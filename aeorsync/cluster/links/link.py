@@ -45,7 +45,7 @@ Cycle = Callable[[str | None], Awaitable[Report]]
 """Runs one pull cycle, from the cursor that an earlier, partial cycle reached, or with None from
 the recorded cursor."""
 
-LOOK_S: Final = 2.0
+SPACE_CHECK_S: Final = 2.0
 """Seconds between checks of the free disk space, while files are waiting for space."""
 _PATIENCE: Final = 10
 """Maximum number of sync intervals between full pulls, while files are waiting for space."""
@@ -391,7 +391,7 @@ class FullPullTimer:
         while not news.is_set() and (rest := self.due_in_s()) > 0:
             awaited = self._status.awaited if self._watches_space else 0
             with suppress(TimeoutError):
-                async with asyncio.timeout(min(rest, LOOK_S) if awaited else rest):
+                async with asyncio.timeout(min(rest, SPACE_CHECK_S) if awaited else rest):
                     await news.wait()
             if awaited and await bridge.run(self._repository.store.room.spare) >= awaited:
                 self._last_at, self._intervals = -self._interval_s(), 1

@@ -273,7 +273,7 @@ async def test_what_failed_is_asked_for_again_also_while_the_peer_always_has_new
 async def test_a_file_that_does_not_fit_comes_as_soon_as_there_is_room(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(link_module, "LOOK_S", 0.01)
+    monkeypatch.setattr(link_module, "SPACE_CHECK_S", 0.01)
     put_large(peer.repository, "/big", noise(MIB))
     room = ours.store.room = SmallRoom(MIB // 3)
     async with linked(ours, peer) as link:
