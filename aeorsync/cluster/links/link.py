@@ -47,7 +47,7 @@ the recorded cursor."""
 
 SPACE_CHECK_S: Final = 2.0
 """Seconds between checks of the free disk space, while files are waiting for space."""
-_PATIENCE: Final = 10
+_MAX_INTERVALS: Final = 10
 """Maximum number of sync intervals between full pulls, while files are waiting for space."""
 
 _log = get_logger(__name__)
@@ -408,7 +408,7 @@ class FullPullTimer:
         change.
         """
         self.postpone()
-        self._intervals = min(2 * self._intervals, _PATIENCE) if report.awaited else 1
+        self._intervals = min(2 * self._intervals, _MAX_INTERVALS) if report.awaited else 1
         if report.is_partial or record.is_filtered or not report.is_comparable:
             self._roots = None
             return False
