@@ -60,7 +60,7 @@ DEBOUNCE_S: Final = 0.05
 BACK_OFF_S: Final = 1.0
 BACK_OFF_CAP_S: Final = 300.0
 _MAX_WAITING: Final = 16
-Begin = Callable[[], PeerContext]
+ContextFactory = Callable[[], PeerContext]
 """Returns the context for a new cycle."""
 
 ROUTINE_S: Final = 6 * 3600.0
@@ -125,7 +125,7 @@ class PushLoop:
         """Fail the callers of `wait_for_push`, because the connection is lost."""
         self._waiters.take().fail(error)
 
-    async def run(self, begin: Begin) -> None:
+    async def run(self, begin: ContextFactory) -> None:
         """Push for as long as the connection lasts."""
         self._is_idle, self._is_pushing, self._ahead = True, False, None
         # The peer may have been restored from a backup that is older than its last receipt. One
@@ -139,7 +139,7 @@ class PushLoop:
         with self._context.commits.listen(limit=_MAX_WAITING) as heard:
             await task_group(self._watch_commits(heard, begin), self._schedule_pushes(begin))
 
-    async def _watch_commits(self, heard: Listener[Committed], begin: Begin) -> None:
+    async def _watch_commits(self, heard: Listener[Committed], begin: ContextFactory) -> None:
         async for batch in heard:
             if self._is_idle and not self._is_pushing:
                 continue  # the next scheduled push includes these changes
@@ -147,7 +147,7 @@ class PushLoop:
             if has_relevant_changes(batch, link.peer_id, scope_of_all([link])):
                 self._news.set()
 
-    async def _schedule_pushes(self, begin: Begin) -> None:
+    async def _schedule_pushes(self, begin: ContextFactory) -> None:
         loop = asyncio.get_running_loop()
         while True:
             with suppress(TimeoutError):
@@ -283,7 +283,7 @@ class RepairLoop:
         """Fail the callers of `wait_for_repair`, because the connection is lost."""
         self._waiters.take().fail(error)
 
-    async def run(self, begin: Begin) -> None:
+    async def run(self, begin: ContextFactory) -> None:
         """Repair whenever there is a reason to, until a repair fails."""
         if self._began is None:
             self._began = asyncio.get_running_loop().time()
