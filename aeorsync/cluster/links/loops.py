@@ -16,7 +16,7 @@ A repair compares the peer's trees with this node's, and takes over what differs
     ------           ------------------------
     a person asks    none; the repair then runs as fast as possible
     the peer asks    `ASKED_PAUSE_S`; the peer found something that this node lacks
-    doubt            `DOUBT_PAUSE_S`; nothing changes, the peer has sent everything, and the
+    doubt            `MISMATCH_PAUSE_S`; nothing changes, the peer has sent everything, and the
                      trees still differ
     routine          `ROUTINE_S`
 
@@ -64,7 +64,7 @@ ContextFactory = Callable[[], PeerContext]
 """Returns the context for a new cycle."""
 
 ROUTINE_S: Final = 6 * 3600.0
-DOUBT_PAUSE_S: Final = 300.0
+MISMATCH_PAUSE_S: Final = 300.0
 """Initial pause between repairs that are triggered by a suspected mismatch."""
 ASKED_PAUSE_S: Final = 2.0
 """Pause between two runs that the peer asked for, before it doubles."""
@@ -349,7 +349,7 @@ class RepairLoop:
             return 0
         pause = ROUTINE_S
         if self._has_mismatch:
-            pause = DOUBT_PAUSE_S
+            pause = MISMATCH_PAUSE_S
         if self._peer_asks:
             pause = ASKED_PAUSE_S
         is_first = self._ran_at is None

@@ -259,7 +259,7 @@ async def test_who_waits_for_a_repair_hears_when_the_link_is_lost(
 async def test_repairs_that_settle_nothing_come_ever_less_often(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch, *, fails: bool
 ) -> None:
-    monkeypatch.setattr(loops, "DOUBT_PAUSE_S", 0.01)
+    monkeypatch.setattr(loops, "MISMATCH_PAUSE_S", 0.01)
     monkeypatch.setattr(loops, "ASKED_PAUSE_S", 0.01)
     peer.status = {"/sync/nodes": (200, b"no frames")} if fails else {}
     repairs, began = RepairLoop(lambda _: None), time.monotonic()
@@ -283,7 +283,7 @@ async def test_repairs_of_a_healthy_link_do_not_put_off_the_one_that_is_needed(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(loops, "ROUTINE_S", 0.001)
-    monkeypatch.setattr(loops, "DOUBT_PAUSE_S", 0.001)
+    monkeypatch.setattr(loops, "MISMATCH_PAUSE_S", 0.001)
     repairs = RepairLoop(lambda _: None)
     async with beside(repairs.run(lambda: context(ours, peer))):
         await until(lambda: peer.count("/sync/nodes") > 25)
