@@ -311,7 +311,7 @@ class RepairLoop:
         # converge would otherwise loop forever.
         asks_peer = bool(request.waiters) or not request.peer_asks
         try:
-            report = await mend(peer, is_gentle=is_gentle, asks_peer=asks_peer)
+            report = await repair_or_relist(peer, is_gentle=is_gentle, asks_peer=asks_peer)
         except BaseException as error:
             self._has_mismatch |= request.has_mismatch
             self._peer_asks |= request.peer_asks
@@ -417,7 +417,7 @@ class _Request:
         return not (self.has_mismatch or self.peer_asks or self.waiters)
 
 
-async def mend(peer: PeerContext, *, is_gentle: bool, asks_peer: bool) -> RepairReport:
+async def repair_or_relist(peer: PeerContext, *, is_gentle: bool, asks_peer: bool) -> RepairReport:
     """Compare trees with a peer (`run_repair`), or list all its entries if it hides its tree."""
     try:
         return await run_repair(peer, is_gentle=is_gentle, asks_peer=asks_peer)

@@ -15,7 +15,7 @@ from typing import Any, Final, cast
 
 import msgspec
 
-from aeorsync.cluster.links.loops import mend
+from aeorsync.cluster.links.loops import repair_or_relist
 from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.cluster.pull.cycle import PeerContext, run_cycle
 from aeorsync.cluster.push import PushPolicy, run_push
@@ -195,7 +195,7 @@ class Small:
         if self.meet(asker, server):
             wire = self.wire(asker, server, fault)
             context = self.context(asker, server, wire, tells_echo=True)
-            await mend(context, is_gentle=False, asks_peer=False)
+            await repair_or_relist(context, is_gentle=False, asks_peer=False)
 
     def wire(self, asker: Node, server: Node, fault: tuple[str, int] | None) -> Wire:
         """The way from one node to another."""
