@@ -47,7 +47,7 @@ ALONE_S: Final = 5.0
 """Time that a joining node waits for its first link."""
 SPREAD_S: Final = 0.1
 """Seconds per member over which the nodes stagger their first requests to a new member."""
-_AT_ONCE: Final = 4
+_MAX_CONCURRENT: Final = 4
 _log = get_logger(__name__)
 
 
@@ -220,7 +220,7 @@ class Mesh:
             for node_id in wanted
         }
         due = sorted(wanted, key=lambda node_id: self._searches[node_id].due_at)
-        due = [node_id for node_id in due if self._searches[node_id].due_at <= now][:_AT_ONCE]
+        due = [node_id for node_id in due if self._searches[node_id].due_at <= now][:_MAX_CONCURRENT]
         await asyncio.gather(*map(self._try_link, due))
         ahead = [search.due_at for search in self._searches.values()]
         return min(IDLE_S, max(0.0, min(ahead, default=now + IDLE_S) - now))
