@@ -54,7 +54,7 @@ from aeorsync.storage.identities import new_node_id
 from aeorsync.wire.peers import PeerPatch
 from aeorsync.wire.push import OfferHeader
 
-GIVEN_UP_MS: Final = 24 * 3_600_000
+ABANDONED_MS: Final = 24 * 3_600_000
 """Time after which a link with default settings is removed, if another node has taken its address
 and its own node has not been found."""
 
@@ -291,7 +291,7 @@ class LinkRegistry:
         """Return whether a link whose address another node took may be removed."""
         since = link.status.behind_since
         is_plain = not link.record.said().keys() - {"label"}
-        is_old = since is not None and self._context.wall.now_ms() - since > GIVEN_UP_MS
+        is_old = since is not None and self._context.wall.now_ms() - since > ABANDONED_MS
         return is_plain and is_old and not link.is_active
 
     def _at(self, address: str) -> Link | None:

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from aeorsync.cluster.links.registry import GIVEN_UP_MS
+from aeorsync.cluster.links.registry import ABANDONED_MS
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.records import LinkBook, PeerState
 from aeorsync.errors import ConflictError
@@ -150,7 +150,7 @@ async def test_a_node_whose_address_another_one_took_is_given_up_after_a_day_unl
         await peer.hang_up()
         await until(lambda: len(member.peers()) == 3 and not is_at(member, 2, B))
         third.clock_ms = clock.now_ms
-        clock.now += GIVEN_UP_MS
+        clock.now += ABANDONED_MS
         await until(lambda: [one.node_id for one in member.peers()] == [4, 3])
 
 
