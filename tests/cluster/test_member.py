@@ -118,7 +118,7 @@ async def test_a_peer_that_hangs_holds_up_neither_who_adds_it_nor_other_links(
     network: Network,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(registry, "INTRODUCE_S", 0.01)
+    monkeypatch.setattr(registry, "IDENTIFY_TIMEOUT_S", 0.01)
     third.hang.update({"/sync/clock", "/sync/diff", "/sync/events"})
     put(peer.repository, "/a", b"one")
     async with network.member() as member:

@@ -63,7 +63,7 @@ _MAX_HELPERS: Final = 3
 _MAX_VACANT: Final = 16
 _HERE: Final = ("localhost", "127.0.0.1", "::1")
 
-INTRODUCE_S: Final = 1.0
+IDENTIFY_TIMEOUT_S: Final = 1.0
 """Timeout for requesting a peer's node id."""
 LEAVE_S: Final = 2.0
 """Timeout for notifying a peer that its link was removed."""
@@ -464,7 +464,7 @@ class PeerDiscovery:
 async def _ask(helper: Remote, node_id: int) -> str | None:
     """Return the address at which a peer reaches a node, as seen from this machine; or None."""
     try:
-        answer = await helper.connection.call("GET", "/sync/members", deadline_s=INTRODUCE_S)
+        answer = await helper.connection.call("GET", "/sync/members", deadline_s=IDENTIFY_TIMEOUT_S)
         members = msgspec.json.decode(answer, type=_Members).items
         address = next((one.address for one in members if one.node_id == node_id), None)
         return None if address is None else _seen_from(helper.address, parse_address(address))
@@ -489,7 +489,7 @@ async def introduce(context: LinkContext, address: str) -> int | None:
     """Return the id of the node at an address; None if it does not respond in time."""
     remote = context.dial(address)
     try:
-        reply = await remote.clock(context.wall.now_ms(), deadline_s=INTRODUCE_S)
+        reply = await remote.clock(context.wall.now_ms(), deadline_s=IDENTIFY_TIMEOUT_S)
     except AeorError:
         return None
     finally:
