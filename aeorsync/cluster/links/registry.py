@@ -61,7 +61,7 @@ and its own node has not been found."""
 _MAX_HEARD: Final = 1000
 _MAX_HELPERS: Final = 3
 _MAX_VACANT: Final = 16
-_HERE: Final = ("localhost", "127.0.0.1", "::1")
+_LOOPBACK_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 
 IDENTIFY_TIMEOUT_S: Final = 1.0
 """Timeout for requesting a peer's node id."""
@@ -475,7 +475,7 @@ async def _ask(helper: Remote, node_id: int) -> str | None:
 def _seen_from(helper: str, address: str) -> str:
     """Return an address given by a peer, with the peer's host in place of ``localhost``."""
     parts = urlsplit(address)
-    if parts.hostname not in _HERE:
+    if parts.hostname not in _LOOPBACK_HOSTS:
         return address
     return seen_as(address, urlsplit(helper).hostname or "")
 
