@@ -426,10 +426,10 @@ class PeerDiscovery:
     async def _search(self, node_id: int, known: list[str], vacant: list[str]) -> str | None:
         """Try the addresses that are known here, then those that peers know; see `find`."""
         best = next((one for one in known if one.startswith("https:")), "")
-        known = _fit(best, known)
+        known = _without_downgrades(best, known)
         found = await self._ask(node_id, known)
         if found is None:
-            more = _fit(best, [*await self._ask_peers(node_id), *vacant[:_MAX_VACANT]])
+            more = _without_downgrades(best, [*await self._ask_peers(node_id), *vacant[:_MAX_VACANT]])
             found = await self._ask(node_id, [one for one in more if one not in known])
         return found
 
@@ -480,7 +480,7 @@ def _seen_from(helper: str, address: str) -> str:
     return seen_as(address, urlsplit(helper).hostname or "")
 
 
-def _fit(known: str, addresses: Iterable[str]) -> list[str]:
+def _without_downgrades(known: str, addresses: Iterable[str]) -> list[str]:
     """Return the addresses to try, each once; no ``http`` if ``https`` is known of the node."""
     return [one for one in dict.fromkeys(addresses) if not is_weaker(one, known)]
 
