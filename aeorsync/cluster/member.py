@@ -28,7 +28,7 @@ from aeorsync.cluster.links.mesh import Mesh
 from aeorsync.cluster.links.registry import (
     LinkRegistry,
     PresenceWatch,
-    introduce,
+    fetch_node_id,
     notify_removal,
     tell_direction,
 )
@@ -235,7 +235,7 @@ class Member:
         address, changes = parse_address(address), parse_terms(terms, self._context.wall.now_ms())
         self._refuse_own(address)
         if node_id is None:
-            node_id = await introduce(self._context, address)
+            node_id = await fetch_node_id(self._context, address)
         if node_id == self.node_id:
             raise ConflictError(f"{address} leads to this node itself; nothing was changed")
         if node_id is not None:
@@ -265,12 +265,12 @@ class Member:
         answering = None
         if isinstance(address := changes.get("address"), str):
             self._refuse_own(address)
-            answering = await introduce(self._context, address)
+            answering = await fetch_node_id(self._context, address)
         return await self.links.change(node_id, {**changes, "meshed": False}, answering)
 
     async def identify(self, address: str) -> int | None:
         """Return the id of the cluster node at an address; None if no node responds."""
-        return await introduce(self._context, address)
+        return await fetch_node_id(self._context, address)
 
     async def change_peer_on_both_ends(self, node_id: int, terms: PeerTerms) -> PeerState:
         """Change the settings of a link, and update its direction on the peer as well.

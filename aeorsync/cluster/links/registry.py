@@ -443,7 +443,7 @@ class PeerDiscovery:
 
     async def _ask(self, node_id: int, addresses: list[str]) -> str | None:
         """Return the first of some addresses at which a node answers; None without one."""
-        answers = await asyncio.gather(*(introduce(self._context, one) for one in addresses))
+        answers = await asyncio.gather(*(fetch_node_id(self._context, one) for one in addresses))
         there = list(zip(addresses, answers, strict=True))
         for address, answer in there:
             if answer is not None:
@@ -485,7 +485,7 @@ def _without_downgrades(known: str, addresses: Iterable[str]) -> list[str]:
     return [one for one in dict.fromkeys(addresses) if not is_weaker(one, known)]
 
 
-async def introduce(context: LinkContext, address: str) -> int | None:
+async def fetch_node_id(context: LinkContext, address: str) -> int | None:
     """Return the id of the node at an address; None if it does not respond in time."""
     remote = context.dial(address)
     try:
