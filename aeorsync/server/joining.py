@@ -24,7 +24,7 @@ import msgspec
 from msgspec import UNSET
 
 from aeorsync.api.web.startup_gate import StartupGate
-from aeorsync.cluster.links.registry import seen_back, tell_direction
+from aeorsync.cluster.links.registry import reverse_direction, tell_direction
 from aeorsync.cluster.member import NO_TERMS, Member
 from aeorsync.cluster.members.join import (
     REFUSED,
@@ -210,7 +210,7 @@ class Joiner:
             verify_tls=request.verify_tls,
             fingerprint=authority_of(self.data.key).fingerprint if self.settings.tls else None,
             start_time=terms.start_time,
-            direction=terms.direction and seen_back(terms.direction),
+            direction=terms.direction and reverse_direction(terms.direction),
         )
         node_id = (await remote.clock(0)).node_id
         terms = msgspec.structs.replace(terms, start_time=UNSET)

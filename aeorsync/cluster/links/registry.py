@@ -497,7 +497,7 @@ async def fetch_node_id(context: LinkContext, address: str) -> int | None:
     return reply.node_id if is_id(reply.node_id) else None
 
 
-def seen_back(direction: str) -> str:
+def reverse_direction(direction: str) -> str:
     """Return a direction as the node at the other end of the link sees it."""
     return _BACK.get(direction, direction)
 
@@ -507,7 +507,7 @@ async def tell_direction(remote: Remote, node_id: int, direction: str) -> None:
 
     ``node_id`` and ``direction`` are those of this node.
     """
-    body = msgspec.json.encode(PeerPatch(direction=seen_back(direction)))
+    body = msgspec.json.encode(PeerPatch(direction=reverse_direction(direction)))
     with suppress(NotFoundError):
         await remote.connection.call("PATCH", f"/sync/peers/{node_id}", body)
 
