@@ -30,7 +30,7 @@ from aeorsync.cluster.links.registry import (
     PresenceWatch,
     fetch_node_id,
     notify_removal,
-    tell_direction,
+    set_remote_direction,
 )
 from aeorsync.cluster.links.versionless import VersionlessPeers
 from aeorsync.cluster.members.absence import Absence
@@ -281,7 +281,7 @@ class Member:
         if isinstance(terms.direction, str):
             remote = self._context.dial(self.links.require(node_id).record.address)
             try:
-                await tell_direction(remote, self.node_id, terms.direction)
+                await set_remote_direction(remote, self.node_id, terms.direction)
             finally:
                 await remote.close()
         return await self.change_peer(node_id, terms)

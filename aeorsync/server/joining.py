@@ -24,7 +24,7 @@ import msgspec
 from msgspec import UNSET
 
 from aeorsync.api.web.startup_gate import StartupGate
-from aeorsync.cluster.links.registry import reverse_direction, tell_direction
+from aeorsync.cluster.links.registry import reverse_direction, set_remote_direction
 from aeorsync.cluster.member import NO_TERMS, Member
 from aeorsync.cluster.members.join import (
     REFUSED,
@@ -175,7 +175,7 @@ class Joiner:
         granted = await join_existing(wish, folder, repository, None, dial, ask)
         if isinstance(terms.direction, str):
             # The other node cannot read anything here before this one has its key.
-            await tell_direction(remote, self.member.node_id, terms.direction)
+            await set_remote_direction(remote, self.member.node_id, terms.direction)
         if granted is None or granted.signing_key == key.to_text():
             known = None if granted is None else granted.node_id
             peer = await self.member.admit(address, terms, known)

@@ -502,7 +502,7 @@ def reverse_direction(direction: str) -> str:
     return _BACK.get(direction, direction)
 
 
-async def tell_direction(remote: Remote, node_id: int, direction: str) -> None:
+async def set_remote_direction(remote: Remote, node_id: int, direction: str) -> None:
     """Set the matching direction on a peer's link to this node, if it has such a link.
 
     ``node_id`` and ``direction`` are those of this node.
