@@ -70,7 +70,7 @@ Find = Callable[[LinkRecord], Awaitable[str | None]]
 
 RELAY_S: Final = 5.0
 """Seconds to wait for relayed changes to arrive directly from their origin."""
-RELAY_LOOK_S: Final = 0.5
+RELAY_POLL_S: Final = 0.5
 """Pause between checks for the arrival of those changes."""
 EVENTS_S: Final = 150.0
 """Age at which an event stream is replaced. The peer closes the stream when its token expires,
@@ -315,7 +315,7 @@ class NodeSession:
             while not (has_all := self._has_all(self._relayed)) and clock() < until:
                 if not self._context.heard().issuperset(self._relayed.via):
                     break
-                await asyncio.sleep(RELAY_LOOK_S)
+                await asyncio.sleep(RELAY_POLL_S)
             self._has_relayed.clear()
             if not has_all:
                 self._trigger_pull()

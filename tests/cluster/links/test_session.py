@@ -285,7 +285,7 @@ async def test_a_peer_that_does_not_want_to_know_is_told_once(
 async def meshed(network: Network, patience_s: float) -> AsyncIterator[Member]:
     """Our node, in step with both; it gives node 2 so much time."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(session, "RELAY_LOOK_S", 0.01)
+        patch.setattr(session, "RELAY_POLL_S", 0.01)
         patch.setattr(session, "RELAY_S", patience_s)
         async with network.member(B, C) as member:
             for peer in network.peers.values():
