@@ -80,7 +80,7 @@ BURST: Final = 5
 """Probes in a row when a connection begins."""
 MAX_MISSED: Final = 3
 """Consecutive unanswered probes after which the clock comparison is no longer valid."""
-REST_BEATS: Final = 4
+HEARTBEATS_PER_PROBE: Final = 4
 """Heartbeats between probes while the peer's clock behaves as expected."""
 _TOLERANCE_MS: Final = 1_000
 _SAMPLES: Final = 8
@@ -400,7 +400,7 @@ class PeerClock:
         """Begin without comparisons; ``wall`` is this node's clock."""
         self._wall = wall
         self._samples: deque[ClockSample] = deque(maxlen=_SAMPLES)
-        self._beats = REST_BEATS
+        self._beats = HEARTBEATS_PER_PROBE
 
     @property
     def estimate(self) -> ClockEstimate:
@@ -412,11 +412,11 @@ class PeerClock:
         self._beats += 1
         ahead_ms = reported_ms - self._wall.now_ms()
         is_expected = abs(ahead_ms - self.estimate.offset_ms) < _TOLERANCE_MS
-        return is_expected and self._beats < REST_BEATS
+        return is_expected and self._beats < HEARTBEATS_PER_PROBE
 
     async def probe(self, remote: Remote) -> ClockReply:
         """Compare the clocks once; return the response, which includes the peer's node id."""
-        self._beats = REST_BEATS  # until it is answered
+        self._beats = HEARTBEATS_PER_PROBE  # until it is answered
         began, sent = self._wall.monotonic(), self._wall.now_ns() / 1e6
         reply = await remote.clock(int(sent))
         if not all(0 < reading <= _MAX_READING for reading in (reply.t1, reply.t2)):
