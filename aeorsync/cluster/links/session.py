@@ -65,7 +65,7 @@ HONEYMOON_S: Final = 5.0
 """Pause between two comparisons while the clocks do not agree."""
 BACK_OFF_S: Final = 0.5
 BACK_OFF_CAP_S: Final = 300.0
-Find = Callable[[LinkRecord], Awaitable[str | None]]
+AddressFinder = Callable[[LinkRecord], Awaitable[str | None]]
 """Returns the address at which the node of a link answers; None if it is not known."""
 
 RELAY_S: Final = 5.0
@@ -95,7 +95,7 @@ that are left, since their writers may have left the cluster."""
 _log = get_logger(__name__)
 
 
-async def keep_connected(link: Link, find: Find, versionless: VersionlessPeers) -> None:
+async def keep_connected(link: Link, find: AddressFinder, versionless: VersionlessPeers) -> None:
     """Connect a link, and again whenever the connection is lost; runs until cancelled."""
     mark = await bridge.run(LinkBook(link.context.repository).cursor, link.record)
     link.status.restore_last_sync(mark.synced_at if mark else None)
