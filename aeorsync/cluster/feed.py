@@ -221,12 +221,16 @@ def walk(
 def _list(view: View, cursor: Cursor, reader_filter: ReaderFilter) -> Iterator[Step]:
     scanned, kept_back = 0, False
     for phase in (Phase.LIVE, Phase.GRAVES):
-        if phase < cursor.phase or (phase is Phase.GRAVES and not reader_filter.includes_tombstones):
+        if phase < cursor.phase or (
+            phase is Phase.GRAVES and not reader_filter.includes_tombstones
+        ):
             continue
         if phase != cursor.phase:
             cursor = msgspec.structs.replace(cursor, phase=phase, key=b"")
         read = view.walk if phase is Phase.LIVE else view.tombstones
-        for key, data in _read_prefixes(partial(read, system=True), reader_filter.prefixes(), cursor.key):
+        for key, data in _read_prefixes(
+            partial(read, system=True), reader_filter.prefixes(), cursor.key
+        ):
             here = msgspec.structs.replace(cursor, key=key)
             kept_back = kept_back or reader_filter.hides_path(key)
             if reader_filter.passes(key):

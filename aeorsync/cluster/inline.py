@@ -79,7 +79,9 @@ def store_inline(
     is_all = (
         may_be_all
         and plain.keys() >= lacking.keys()
-        and all(content in held or _is_verified(repository, content, plain) for content in contents)
+        and all(
+            content in held or _is_verified(repository, content, plain) for content in contents
+        )
     )
     return InlineFiles(len(came), sum(len(chunk.stored) for chunk in came.values()), is_all)
 

@@ -21,7 +21,7 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import Final
 
-from aeorsync.cluster.acknowledgements.guarantees import EVENTUAL, Guarantees, ConsistencySettings
+from aeorsync.cluster.acknowledgements.guarantees import EVENTUAL, ConsistencySettings, Guarantees
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import Link, active_nodes
 from aeorsync.cluster.links.mesh import Mesh
@@ -292,7 +292,9 @@ class Member:
             await self.roster.admit(node_id)
         return await self.add_peer(address, terms, node_id)
 
-    async def admit_joining_node(self, address: str, terms: PeerTerms, node_id: int | None) -> PeerState:
+    async def admit_joining_node(
+        self, address: str, terms: PeerTerms, node_id: int | None
+    ) -> PeerState:
         """Call `admit` for a node that is joining through this node."""
         members = await self.roster.present()
         peer = await self.admit(address, terms, node_id)

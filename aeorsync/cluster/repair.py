@@ -269,7 +269,10 @@ async def run_first_cycle(context: PeerContext) -> Report:
         return await run_cycle(context)
     try:
         repair = await run_repair(
-            context, is_gentle=False, asks_peer=False, max_differences=max(count // 10, _SMALL_LISTING)
+            context,
+            is_gentle=False,
+            asks_peer=False,
+            max_differences=max(count // 10, _SMALL_LISTING),
         )
     except NotFoundError:  # the peer has a filter for this node, and so shows no tree
         return await run_cycle(context)

@@ -195,7 +195,9 @@ class ContentFetcher:
             loop = asyncio.get_running_loop()
             waiting = {name: loop.create_future() for name in fresh}
             self._in_flight.update(waiting)
-            self._start(self._fetch_from_peers(waiting, {name for name, stays in fresh.items() if stays}))
+            self._start(
+                self._fetch_from_peers(waiting, {name for name, stays in fresh.items() if stays})
+            )
 
     def _start(self, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.create_task(work)
@@ -233,7 +235,9 @@ class ContentFetcher:
                 task.cancel()
             self._arrived([*waiting], waiting, came=False)  # they may be requested again
 
-    async def _fetch_from(self, remote: Remote, waiting: _Waiting, kept: Collection[bytes]) -> None:
+    async def _fetch_from(
+        self, remote: Remote, waiting: _Waiting, kept: Collection[bytes]
+    ) -> None:
         """Request all outstanding chunks from one node."""
         borrowed = self._repository.borrowed
 

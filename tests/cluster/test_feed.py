@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.cluster import feed
-from aeorsync.cluster.feed import FeedRange, ReaderFilter, deleted_kinds, read_page, group_spans
+from aeorsync.cluster.feed import FeedRange, ReaderFilter, deleted_kinds, group_spans, read_page
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.versions import Kind

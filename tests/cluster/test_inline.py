@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from aeorsync.api.cluster import diff
 from aeorsync.cluster.feed import ReaderFilter
-from aeorsync.cluster.inline import LARGEST_INLINE, INLINE_FILE_LIMIT, inline_frames, store_inline
+from aeorsync.cluster.inline import INLINE_FILE_LIMIT, LARGEST_INLINE, inline_frames, store_inline
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.replication.cursors import Cursor
 from aeorsync.storage.repository import Repository

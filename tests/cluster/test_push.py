@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from aeorsync.cluster import feed, push
 from aeorsync.cluster.peers.records import LinkBook
-from aeorsync.cluster.push import PushReport, PushPolicy, run_push
+from aeorsync.cluster.push import PushPolicy, PushReport, run_push
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.errors import BadRequestError, UnavailableError
@@ -33,7 +33,9 @@ def peer(theirs: Repository) -> FakePeer:
     return FakePeer(theirs, stance=PushPolicy())
 
 
-def pushed(ours: Repository, peer: FakePeer, ahead: str | None = None, **link: object) -> PushReport:
+def pushed(
+    ours: Repository, peer: FakePeer, ahead: str | None = None, **link: object
+) -> PushReport:
     return run(run_push(context(ours, peer, **link), ahead))
 
 

@@ -164,7 +164,7 @@ def test_nodes_with_nearly_the_same_files_compare_and_others_list_them(
     shows_tree: bool,
     is_compared: bool,
 ) -> None:
-    monkeypatch.setattr("aeorsync.cluster.repair._FEW", 100)
+    monkeypatch.setattr("aeorsync.cluster.repair._SMALL_LISTING", 100)
     monkeypatch.setattr("aeorsync.cluster.repair.BATCH", 4)
     peer.status = {} if shows_tree else {"/sync/nodes": (404, b"")}
     put_many(theirs, [f"/both/{number}" for number in range(150)])

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from aeorsync.cluster.acknowledgements.guarantees import EVENTUAL, Guarantees, ConsistencySettings
+from aeorsync.cluster.acknowledgements.guarantees import EVENTUAL, ConsistencySettings, Guarantees
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.members.roster import Roster

@@ -105,7 +105,9 @@ class IdempotentRequest:
         self._digest = digest
         first, address = await bridge.run(find_stored_response, self._node, self._key), None
         if first is None and self._is_repeat:
-            first, address = await ask_about(self._node.member.dial_active_peers(), self._owner, self._id)
+            first, address = await ask_about(
+                self._node.member.dial_active_peers(), self._owner, self._id
+            )
         if first is None:
             return
         if first.said not in (digest, b""):

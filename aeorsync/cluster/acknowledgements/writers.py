@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable
 from functools import reduce
 from typing import Final
 
-from aeorsync.cluster.acknowledgements.voters import QuorumExclusions, Nodes, Positions, Voters
+from aeorsync.cluster.acknowledgements.voters import Nodes, Positions, QuorumExclusions, Voters
 from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.core.replication.consistency import Level, count_needed, is_enough, strictest
 from aeorsync.errors import OverloadedError, QuorumError, UnconfirmedError
@@ -117,7 +117,9 @@ class Writers:
         age, self.voters = self._positions.age, await self._count()
         if not is_done:
             is_known = path is not None or not self.voters.filtered
-            self.require_quorum(level, self.voters.gaps([to_key(path or ROOT)]) if is_known else set())
+            self.require_quorum(
+                level, self.voters.gaps([to_key(path or ROOT)]) if is_known else set()
+            )
         writer = WaitingWriter(self, age, level, path, level_at)
         self._waiting[writer] = None
         return writer

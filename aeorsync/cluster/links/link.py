@@ -178,7 +178,9 @@ class Link:
         if (*given, keeps_back) != before:
             Filter.parse(*given)
             paths, excludes = given
-            await self.update_record(given_paths=paths, given_excludes=excludes, keeps_back=keeps_back)
+            await self.update_record(
+                given_paths=paths, given_excludes=excludes, keeps_back=keeps_back
+            )
 
     def pause(self) -> None:
         """Mark this link, which must not be connected, as paused."""

@@ -220,7 +220,9 @@ class Mesh:
             for node_id in wanted
         }
         due = sorted(wanted, key=lambda node_id: self._searches[node_id].due_at)
-        due = [node_id for node_id in due if self._searches[node_id].due_at <= now][:_MAX_CONCURRENT]
+        due = [node_id for node_id in due if self._searches[node_id].due_at <= now][
+            :_MAX_CONCURRENT
+        ]
         await asyncio.gather(*map(self._try_link, due))
         ahead = [search.due_at for search in self._searches.values()]
         return min(IDLE_S, max(0.0, min(ahead, default=now + IDLE_S) - now))

@@ -429,7 +429,9 @@ class PeerDiscovery:
         known = _without_downgrades(best, known)
         found = await self._ask(node_id, known)
         if found is None:
-            more = _without_downgrades(best, [*await self._ask_peers(node_id), *vacant[:_MAX_VACANT]])
+            more = _without_downgrades(
+                best, [*await self._ask_peers(node_id), *vacant[:_MAX_VACANT]]
+            )
             found = await self._ask(node_id, [one for one in more if one not in known])
         return found
 
@@ -464,7 +466,9 @@ class PeerDiscovery:
 async def _ask(helper: Remote, node_id: int) -> str | None:
     """Return the address at which a peer reaches a node, as seen from this machine; or None."""
     try:
-        answer = await helper.connection.call("GET", "/sync/members", deadline_s=IDENTIFY_TIMEOUT_S)
+        answer = await helper.connection.call(
+            "GET", "/sync/members", deadline_s=IDENTIFY_TIMEOUT_S
+        )
         members = msgspec.json.decode(answer, type=_Members).items
         address = next((one.address for one in members if one.node_id == node_id), None)
         return None if address is None else _seen_from(helper.address, parse_address(address))

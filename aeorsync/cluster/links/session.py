@@ -17,7 +17,7 @@ While a link is active, these tasks of its `NodeSession` run at the same time:
     push         sends what the peer does not pull by itself (`cluster.links.loops`)
     repair       compares the trees when they should be equal and are not (`loops`, too)
     rewrite      gives new stamps to versions from the future, once (`rewrite_once`)
-    notes        tells the peer how the cycles went, and how far this node is (`CycleNotes`)
+    notes        tells the peer how the cycles went, and how far this node is (`CycleReporter`)
     calibrate    sends clock probes with heartbeats; if the clocks no longer agree, all tasks end
 """
 
@@ -113,9 +113,13 @@ async def keep_connected(link: Link, find: AddressFinder, versionless: Versionle
                 await link.context.shut_out.hear(link.record.peer_id, error)
         except BaseException as error:
             is_ours = isinstance(error, asyncio.CancelledError)
-            link.handle_disconnect(UnavailableError("this node closed the peer connection"), is_ours=is_ours)
+            link.handle_disconnect(
+                UnavailableError("this node closed the peer connection"), is_ours=is_ours
+            )
             raise
-        await link.wait_before_retry(backoff(link.failures, BACK_OFF_S, BACK_OFF_CAP_S, link.context.jitter()))
+        await link.wait_before_retry(
+            backoff(link.failures, BACK_OFF_S, BACK_OFF_CAP_S, link.context.jitter())
+        )
 
 
 async def _connect(link: Link, versionless: VersionlessPeers) -> None:
@@ -155,7 +159,7 @@ class NodeSession:
         self._wants_echo = True
         self._records_at: str | None = None
         self._beat = asyncio.Event()
-        self._notes = CycleNotes()
+        self._notes = CycleReporter()
         self._relayed = RootMoved("", 0)
         self._has_relayed = asyncio.Event()
 
@@ -428,7 +432,7 @@ class PeerClock:
         return reply
 
 
-class CycleNotes:
+class CycleReporter:
     """Reports cycle results and acknowledgements to one peer. Belongs to one event loop.
 
     Both nodes record the cycles that changed something in their history. This node's position

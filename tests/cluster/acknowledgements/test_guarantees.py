@@ -295,7 +295,9 @@ async def test_a_peer_lags_since_the_change_it_lacks_or_at_least_since_this_node
     clock.now += 60_000
     guarantees.positions.record_acknowledgement(2, 1, Taken(None), "")
     lags = [guarantees.progress(2).lag_ms]
-    guarantees.positions.record_acknowledgement(2, 1, Taken(print_cursor(Cursor(ours.epoch, ours.head.seq))), "")
+    guarantees.positions.record_acknowledgement(
+        2, 1, Taken(print_cursor(Cursor(ours.epoch, ours.head.seq))), ""
+    )
     put(ours, "/new folder/a", b"1")
     lags.append(guarantees.progress(2).lag_ms)
     assert [lag // 1000 for lag in lags] == [60, 0]

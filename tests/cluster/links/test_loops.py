@@ -13,7 +13,7 @@ from aeorsync.cluster.links import loops
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.loops import RepairLoop
 from aeorsync.cluster.peers.records import Direction
-from aeorsync.cluster.push import PushReport, PushPolicy
+from aeorsync.cluster.push import PushPolicy, PushReport
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, UnavailableError
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed
