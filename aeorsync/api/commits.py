@@ -40,7 +40,7 @@ from aeorsync.api.web.endpoint import (
 )
 from aeorsync.api.web.idempotency import find_stored_response, response_of
 from aeorsync.api.web.json_body import convert_json
-from aeorsync.cluster.write_answers import ask_about
+from aeorsync.cluster.write_responses import ask_about
 from aeorsync.core import modes, paths
 from aeorsync.core.auth.access import Op, missing
 from aeorsync.core.hashing import HASH_SIZE, content_hash, parse_hash, parse_ids

@@ -24,7 +24,7 @@ from starlette.responses import Response
 from starlette.types import Scope
 
 from aeorsync.api.state.node import Node
-from aeorsync.cluster.write_answers import ask_about
+from aeorsync.cluster.write_responses import ask_about
 from aeorsync.core.kept_answers import NONCE_SIZE, Answer, AnswerKey
 from aeorsync.errors import AeorError, BadRequestError, ReusedIdError
 from aeorsync.runtime import bridge, randomness
