@@ -56,7 +56,9 @@ class LinkOptions:
 
     hand_in: Annotated[
         bool,
-        typer.Option("--hand-in", help="Create an upload link. Visitors cannot see any files."),
+        typer.Option(
+            "--upload", "--hand-in", help="Create an upload link. Visitors cannot see any files."
+        ),
     ] = False
     title: Annotated[
         str | None,
