@@ -1,12 +1,12 @@
-"""Reading files: the bytes as they come, taken up again where a connection broke.
+"""Streams file content, and resumes when a connection is interrupted.
 
     async with client.open("/video.mp4") as download:
         print(download.entry.size)
         async for piece in download:
             ...
 
-What is read is one version: should the file change meanwhile, what was begun is not finished with
-bytes of another one, but ends in a `PreconditionError`. A whole file is held against its hash.
+A download never mixes versions. If the file changes during the download, reading raises
+`PreconditionError`. A download of a whole file is verified against its hash.
 """
 
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
@@ -43,22 +43,23 @@ from aeorsync.wire.headers import MODE, MTIME, NS_PER_MS, parse_mode, parse_mtim
 
 _TYPES: Final = {"file": FILE, "directory": DIRECTORY, "symlink": SYMLINK}
 _FIRST_PART: Final = 256 * 1024
-"""Bytes that are asked for after a jump. Each further part is twice as long, so that who jumps on
-soon has not made the server send much more."""
+"""Size of the first range requested after a seek.
+
+Each later range is twice as long, so little data is wasted if the reader seeks again soon."""
 _MAX_BREAKS: Final = 20
-"""Interruptions in a row without a byte between them after which a download gives up."""
+"""Maximum number of consecutive interruptions without progress before a download fails."""
 
 
 class Download:
-    """A file, or a part of one, being read; made by `ReadCalls.open`.
+    """A streaming download of a file or byte range, returned by `ReadCalls.open`.
 
     Attributes:
-        entry: What is read: its size, ETag, times.
+        entry: The file's metadata, including its size, ETag and timestamps.
         at: Offset of the next byte.
-        stop: Offset behind the last byte.
+        stop: End offset (exclusive).
     """
 
-    def __init__(  # which part, and how
+    def __init__(  # range and request options
         self,
         caller: "ReadCalls",
         place: str,
@@ -83,7 +84,7 @@ class Download:
         self.entry = Entry(path="/")
 
     async def begin(self, path: str, if_match: str | None) -> None:
-        """Ask for the first piece."""
+        """Send the first request and read the file's metadata from the response."""
         if self.stop >= 0 and self.at > self.stop:
             raise BadRequestError("the part of a file ends before it begins")
         answer = await self._caller.patiently_open(self._stack, self._request(if_match))
@@ -91,17 +92,17 @@ class Download:
         if self.entry.entry_type != FILE:
             raise BadRequestError(f"{path} is a {self.entry.kind}, not a file")
         self.stop = self.entry.size if self.stop < 0 else min(self.stop, self.entry.size)
-        # A proxy may drop the wish for a part.
+        # A proxy may drop the Range header.
         is_part = answer.status == HTTPStatus.PARTIAL_CONTENT
         self._pieces = answer.pieces if is_part or not self.at else _behind(self.at, answer.pieces)
 
     async def close(self) -> None:
-        """Let go of the connection."""
+        """Release the connection."""
         self._pieces = None
         await self._stack.aclose()
 
     async def seek(self, at: int) -> None:
-        """Go on at another offset of the file, up to ``stop``."""
+        """Continue reading at another file offset, up to ``stop``."""
         if at == self.at - len(self._rest):
             return
         await self.close()
@@ -109,7 +110,7 @@ class Download:
         self._is_whole = False
 
     async def read(self, size: int = -1) -> bytes:
-        """Return so many bytes, fewer only at the end; all that follow for a negative size."""
+        """Read ``size`` bytes (fewer only at the end), or all remaining bytes if negative."""
         pieces: list[memoryview] = []
         try:
             while size and (piece := self._rest or memoryview(await anext(self, b""))):
@@ -125,12 +126,12 @@ class Download:
         return self
 
     async def __anext__(self) -> bytes:
-        """The next piece.
+        """Return the next piece of the content.
 
         Raises:
-            PreconditionError: The file changed meanwhile.
-            CorruptError: What came is not what the server says it is.
-            UnavailableError: The connection broke, and could not be made again.
+            PreconditionError: The file changed during the download.
+            CorruptError: The received content does not match the server's hash.
+            UnavailableError: The connection was lost and could not be reestablished.
         """
         if self._rest:
             rest, self._rest = self._rest, memoryview(b"")
@@ -148,7 +149,7 @@ class Download:
         raise StopAsyncIteration
 
     async def _next(self) -> bytes:
-        """The next piece; nothing when the connection had to be made again."""
+        """Return the next piece, or empty bytes if a new request is needed."""
         try:
             if self._pieces is None:
                 answer = await self._caller.patiently_open(
@@ -160,7 +161,7 @@ class Download:
             return await anext(self._pieces)
         except StopAsyncIteration as error:
             if self.at == self._end:
-                await self.close()  # and ask for the next part
+                await self.close()  # then request the next range
                 return b""
             broken = UnavailableError(f"{self._caller.address} sent less of a file than it said")
             await self._break(broken, error)
@@ -201,7 +202,7 @@ class Download:
 
 
 class ReadCalls(Caller):
-    """Look at entries, read files."""
+    """Calls that read metadata and stream files."""
 
     async def stat(
         self,
@@ -213,18 +214,18 @@ class ReadCalls(Caller):
         fork: str | None = None,
         consistency: Consistency | None = None,
     ) -> Entry:
-        """Look at one path.
+        """Return the metadata of a path.
 
         Args:
-            path: Where.
-            follow: Go on where a symbolic link points.
-            version: Id of one version of a file, also of a past one or one that lost a conflict.
-            snapshot: Name or id of a snapshot to look into.
-            fork: Name or id of a fork to look into.
-            consistency: For this call only; see `Consistency`.
+            path: The path to look up.
+            follow: Whether to follow a symbolic link.
+            version: ID of a file version, which may be a past version or a conflict loser.
+            snapshot: Name or ID of a snapshot to read from.
+            fork: Name or ID of a fork to read from.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Raises:
-            NotFoundError: Nothing is there; with ``follow`` also, that the link leads nowhere.
+            NotFoundError: The path does not exist, or ``follow`` is set and the link is dangling.
 
         Example:
             >>> client.stat("/notes/hello.txt").size
@@ -245,20 +246,20 @@ class ReadCalls(Caller):
         except (BadRequestError, UnauthorizedError, DeniedError):
             await self._ask_why(call)
             raise
-        if follow and found.entry_type == SYMLINK:  # it leads nowhere
+        if follow and found.entry_type == SYMLINK:  # a dangling link
             await self._ask_why(call)
         return found
 
     async def _ask_why(self, call: Call) -> None:
-        """Repeat a refused HEAD as a GET, because answers to HEAD carry no reason.
+        """Repeat a failed HEAD request as a GET, because HEAD responses have no error body.
 
         Raises:
-            AeorError: The refusal, with its reason.
+            AeorError: The server's error, including its message.
         """
         async with self._connection.exchange(
             msgspec.structs.replace(call, method="GET").request()
         ):
-            pass  # It is allowed by now; the first answer stands.
+            pass  # The request now succeeds, so the caller uses the first response.
 
     async def exists(
         self,
@@ -268,7 +269,7 @@ class ReadCalls(Caller):
         fork: str | None = None,
         consistency: Consistency | None = None,
     ) -> bool:
-        """Whether something is there (a symbolic link is, wherever it leads); see `stat`."""
+        """Return whether a path exists. A dangling symbolic link exists. See `stat`."""
         try:
             await self.stat(path, snapshot=snapshot, fork=fork, consistency=consistency)
         except NotFoundError:
@@ -276,7 +277,7 @@ class ReadCalls(Caller):
         return True
 
     @asynccontextmanager
-    async def open(  # which part of which state
+    async def open(  # range and version selectors
         self,
         path: str,
         *,
@@ -288,28 +289,28 @@ class ReadCalls(Caller):
         if_match: str | None = None,
         consistency: Consistency | None = None,
     ) -> AsyncGenerator[Download, None]:
-        """Open a file to read, or a part of it.
+        """Open a file, or a byte range of it, for reading.
 
-        A program that waits gets a binary file as Python's own `open` makes them: for ``with``,
-        `zipfile`, `shutil.copyfileobj`, and for texts `io.TextIOWrapper`. An asynchronous one
-        uses ``async with``; what it gets has ``read`` and ``seek``, and yields pieces.
+        `Client` returns a binary file object like the built-in `open`. It works with ``with``,
+        `zipfile`, `shutil.copyfileobj` and, for text, `io.TextIOWrapper`. With `AsyncClient`, use
+        ``async with`` to get an object that has ``read`` and ``seek`` and yields pieces of the
+        content.
 
-        Should the file change meanwhile, reading ends in a `PreconditionError`, never in bytes of
-        two versions.
+        Reading never mixes two versions. If the file changes, reading raises `PreconditionError`.
 
         Args:
-            path: Where; a symbolic link is followed.
+            path: Path of the file. A symbolic link is followed.
             start: Offset of the first byte.
-            stop: Offset behind the last byte; None for the end of the file.
-            version: Id of one version.
-            snapshot: Name or id of a snapshot to read from.
-            fork: Name or id of a fork to read from.
+            stop: End offset (exclusive), or None for the end of the file.
+            version: ID of the version to read.
+            snapshot: Name or ID of a snapshot to read from.
+            fork: Name or ID of a fork to read from.
             if_match: ETag that the file must have.
-            consistency: For this call only; see `Consistency`.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Raises:
-            NotFoundError: No such file.
-            PreconditionError: It is not what ``if_match`` names.
+            NotFoundError: The file does not exist.
+            PreconditionError: The file's ETag does not match ``if_match``.
 
         Example:
             >>> with client.open("/plan.csv") as file:
@@ -326,7 +327,7 @@ class ReadCalls(Caller):
             await download.close()
 
     async def patiently_open(self, stack: AsyncExitStack, request: Request) -> Answer:
-        """Ask for bytes; the answer stays open until the stack is closed."""
+        """Send a request with retries. The response stays open until ``stack`` is closed."""
         return await self._with_retries(
             lambda: stack.enter_async_context(self._connection.exchange(request)),
             is_repeatable=True,
@@ -340,11 +341,11 @@ async def _behind(size: int, pieces: AsyncIterator[bytes]) -> AsyncIterator[byte
 
 
 def entry_of(path: str, headers: Mapping[str, str]) -> Entry:
-    """Return the entry that the header fields of an answer describe.
+    """Return the entry that the response headers describe.
 
     Raises:
-        BadRequestError: They cannot be read.
-        FailedError: No node sent them.
+        BadRequestError: The headers are invalid.
+        FailedError: The response did not come from a node.
     """
     if "x-aeordb-type" not in headers and "json" not in headers.get("content-type", ""):
         raise FailedError(f"{path} was answered with a web page: {STRANGER}")
@@ -374,7 +375,7 @@ def entry_of(path: str, headers: Mapping[str, str]) -> Entry:
 
 
 def missing(path: str, error: NotFoundError) -> NotFoundError:
-    """Return the error with a text, if the answer had none because it was one to HEAD."""
+    """Add a message to a not-found error from a HEAD response, which has no body."""
     if error.told:
         return error
     explained = NotFoundError(f"not found: {path}")

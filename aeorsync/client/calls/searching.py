@@ -7,7 +7,7 @@ from aeorsync.client.model import Found
 
 
 class SearchCalls(Caller):
-    """Searches with the index of a server."""
+    """Calls that use a server's full-text index."""
 
     async def search_texts(
         self,
@@ -19,22 +19,22 @@ class SearchCalls(Caller):
         after: str | None = None,
         all_nodes: bool = False,
     ) -> Found:
-        """Return the files that have all the words in their names or texts, the best first.
+        """Return the files whose name or content contains all the words, most relevant first.
 
-        A word may be any part of a name, but is a whole word of a text. ``rep*`` begins a word,
-        and ``"annual report"``, with its quotes, is a phrase.
+        A word matches any part of a name, but only a whole word in the content. ``rep*`` matches a
+        word prefix, and ``"annual report"`` in double quotes matches a phrase.
 
         Args:
-            words: The words.
-            folder: The folder to look in.
-            kind: Where the words have to be.
-            limit: At most so many, up to 100.
-            after: ``next`` of the page before.
-            all_nodes: Ask the other nodes, too, for files whose contents only they have; all that
-                they find is one page.
+            words: The search terms.
+            folder: The folder to search.
+            kind: Whether to search names, content or both.
+            limit: Maximum number of results, up to 100.
+            after: The ``next`` value of the previous page.
+            all_nodes: Also search the other nodes for files whose content only they store. All
+                their results are returned in one page.
 
         Raises:
-            NotFoundError: The server does not search, or there is no such folder.
+            NotFoundError: Search is not enabled on the server, or the folder does not exist.
         """
         query: Query = {
             "q": words,

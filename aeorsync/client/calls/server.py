@@ -1,4 +1,4 @@
-"""Calls about the server itself and its peers; they return plain JSON of the protocol."""
+"""Calls about the server and its peers. They return the API's JSON unchanged."""
 
 from typing import Any, Literal
 
@@ -8,14 +8,14 @@ Json = dict[str, Any]
 
 
 class NodeCalls(Caller):
-    """How it is, and who it is linked to."""
+    """Calls that report on and control a node and its peer connections."""
 
     async def health(self) -> Json:
-        """Return ``status`` and ``version``; needs no key."""
+        """Return the server's ``status`` and ``version``. No API key is required."""
         return await self._request_json(Call(method="GET", path="/system/health"), Json)
 
     async def status(self) -> Json:
-        """Return who the server is, its root hash and its peers."""
+        """Return the server's identity, root hash and peers."""
         return await self._request_json(Call(method="GET", path="/sync/status"), Json)
 
     async def trigger(
@@ -25,15 +25,16 @@ class NodeCalls(Caller):
         direction: Literal["pull", "push"] = "pull",
         force: bool = False,
     ) -> Json:
-        """Pull from the peers now (or push to them), and wait for it.
+        """Pull from or push to the peers now, and wait for completion.
 
         Args:
-            peer: Only this node id.
-            direction: Which way.
-            force: Also where clocks do not agree.
+            peer: Sync only with the node that has this ID.
+            direction: Whether to pull or push.
+            force: Sync even with peers whose clocks disagree.
 
         Returns:
-            ``peers_synced``, ``peers_failed``, ``results``: one peer's failure is no error here.
+            An object with ``peers_synced``, ``peers_failed`` and ``results``. A failed peer does
+            not raise an exception.
         """
         query = {"peer": peer, "direction": direction, "force_activate": force or None}
         call = Call(
@@ -46,7 +47,7 @@ class NodeCalls(Caller):
         return await self._request_json(call, Json)
 
     async def stop_cycles(self, peer: int | None = None) -> Json:
-        """Stop the running cycles with the peers, or with one; what they have taken stays."""
+        """Stop running sync cycles with all peers or one peer, keeping the progress so far."""
         call = Call(method="POST", path="/sync/stop", query={"peer": peer}, may_repeat=True)
         return await self._request_json(call, Json)
 
@@ -58,16 +59,18 @@ class NodeCalls(Caller):
         dry_run: bool = False,
         seen: str | None = None,
     ) -> Json:
-        """Remove a file or folder for good, with its history and from snapshots; needs a root key.
+        """Permanently remove a file or folder, including from history and snapshots.
 
-        Synced folders delete their copies. Other nodes follow later: `purges` tells when.
+        This call requires a root key. Synced folders delete their copies. Other nodes apply the
+        purge later, and `purges` reports their progress.
 
         Args:
             path: The path on the server.
-            old_versions: Remove only old versions and deleted files. A server that is too old for
-                that raises `BadRequestError`, and removes nothing.
-            dry_run: Only return what would be removed.
-            seen: ``seen`` of a dry run; raises `PreconditionError` if anything was written since.
+            old_versions: Remove only old versions and deleted files. If the server is too old for
+                this option, the call raises `BadRequestError` and removes nothing.
+            dry_run: Only report what would be removed.
+            seen: The ``seen`` value from a dry run. The call raises `PreconditionError` if
+                anything was written since then.
         """
         body: Json = {"path": path, "dry_run": dry_run, "seen": seen}
         if old_versions:
@@ -76,14 +79,15 @@ class NodeCalls(Caller):
         return await self._request_json(call, Json)
 
     async def purges(self) -> Json:
-        """Return what was purged, as ``items``; each has ``nodes``, with ``done`` for each."""
+        """Return the purges as ``items``. Each lists its ``nodes`` with a ``done`` field."""
         return await self._request_json(Call(method="GET", path="/system/purges"), Json)
 
     async def placement(self, path: str | None = None) -> Json:
-        """Return which nodes keep the content of files, where folders limit their copies.
+        """Return which nodes store file content in folders that limit their number of copies.
 
         Args:
-            path: Only where this file belongs, and whether its bytes are on the server.
+            path: Report only which nodes should store this file, and whether this server has its
+                content.
         """
         call = Call(method="GET", path="/sync/placement", query={"path": path})
         return await self._request_json(call, Json)

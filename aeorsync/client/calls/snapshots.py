@@ -13,20 +13,22 @@ from aeorsync.errors import BadRequestError
 
 
 class VersionCalls(MomentCalls):
-    """Look back, go back, try something else."""
+    """Calls for version history, restores, snapshots and forks."""
 
     async def history(
         self, path: str, limit: int = 200, *, consistency: Consistency | None = None
     ) -> History:
-        """Return what a path was: ``versions`` has all that can be had again, newest first.
+        """Return the version history of a path.
+
+        The result's ``versions`` lists all restorable versions, newest first.
 
         Args:
-            path: Which.
-            limit: At most so many versions, and states that snapshots saw.
-            consistency: For this call only; see `Consistency`.
+            path: The path to look up.
+            limit: Maximum number of versions, and of snapshot states.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Raises:
-            NotFoundError: It is not there, and nothing of it is kept.
+            NotFoundError: The path does not exist and has no retained versions.
 
         Example:
             >>> for version in client.history("/plan.txt").versions:
@@ -64,32 +66,37 @@ class VersionCalls(MomentCalls):
         check_content: bool = True,
         consistency: Consistency | None = None,
     ) -> Restored:
-        """Make everything, or a file or folder, what it was.
+        """Restore a file, a folder or the whole tree to an earlier state.
+
+        Give exactly one of ``snapshot``, ``version`` and ``at``.
 
         Args:
-            path: What; None for everything.
-            snapshot: Name or id of the snapshot to take it from.
-            version: Instead, for a file: id of the version; also of one that was given up.
-            at: Instead, a moment (see `version_at`): what came later goes, what was deleted since
-                is back. No snapshot is needed.
-            dry_run: With ``at``: only tell what would change.
-            after: With that: only what comes after this path; ``next`` of what was told before.
-            limit: With ``dry_run``: list at most so many paths, up to 100 000; by default 1000.
-            check_content: With ``dry_run``: whether the node checks that the content still exists,
-                for which it may fetch it from other nodes.
-            consistency: For this call only; see `Consistency`.
+            path: The file or folder to restore, or None for the whole tree.
+            snapshot: Name or ID of the snapshot to restore from.
+            version: ID of the file version to restore, which may be a discarded version.
+            at: The point in time to restore (see `version_at`). Files created later are deleted,
+                and files deleted later are restored. No snapshot is needed.
+            dry_run: Only report what would change. Requires ``at``.
+            after: In a dry run, list only the paths after this one. Pass the ``next`` value of the
+                previous result.
+            limit: In a dry run, the maximum number of paths to list, up to 100,000. The default is
+                1000.
+            check_content: In a dry run, whether the node checks that the content still exists. The
+                node may fetch content from other nodes to do so.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Returns:
-            What was changed; ``is_complete`` is false if something could not be restored. What was
-            there before is kept as ``auto_snapshot`` or in ``kept``; after ``at``,
-            ``restore(path, at=...)`` with ``before`` brings it back.
+            The changes. ``is_complete`` is false if something could not be restored. The replaced
+            state is retained in ``auto_snapshot`` or ``kept``. To undo a point-in-time restore,
+            pass the result's ``before`` to ``restore(path, at=...)``.
 
         Raises:
-            BadRequestError: Not exactly one of the three is given; or a version of everything.
+            BadRequestError: Not exactly one of ``snapshot``, ``version`` and ``at`` was given, or
+                ``version`` was given without a path.
 
         Example:
             >>> restored = client.restore("/docs", at=datetime(2026, 12, 21, 15))
-            >>> client.restore("/docs", at=restored.before)  # undoes it
+            >>> client.restore("/docs", at=restored.before)  # undo the restore
         """
         ways = (snapshot, version, at)
         if ways.count(None) != len(ways) - 1 or (path is None and version is not None):
@@ -105,7 +112,7 @@ class VersionCalls(MomentCalls):
         body = {"snapshot": snapshot} if snapshot is not None else {"version": version}
         where = "/versions/restore"
         if path is None:
-            # In this field the server looks for an id first, and then for a name.
+            # The server matches this field against IDs first, then against names.
             body = {"name": snapshot}
         else:
             where = url_path(where, path)
@@ -118,7 +125,7 @@ class VersionCalls(MomentCalls):
         """Return the snapshots, oldest first.
 
         Args:
-            consistency: For this call only; see `Consistency`.
+            consistency: Overrides the client's `Consistency` for this call.
         """
         call = Call(method="GET", path="/versions/snapshots")
         return (await self._request_json(call, Items[Snapshot], consistency)).items
@@ -130,15 +137,15 @@ class VersionCalls(MomentCalls):
         *,
         consistency: Consistency | None = None,
     ) -> Snapshot:
-        """Keep everything as it is, under a name.
+        """Create a named snapshot of the whole tree.
 
         Args:
-            name: A new one.
-            metadata: What else to remember of it.
-            consistency: For this call only; see `Consistency`.
+            name: A name that is not in use.
+            metadata: Key-value pairs to store with the snapshot.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Raises:
-            ConflictError: The name is taken.
+            ConflictError: A snapshot with this name already exists.
         """
         body = {"name": name, "metadata": dict(metadata or {})}
         return await self._request_json(
@@ -148,12 +155,12 @@ class VersionCalls(MomentCalls):
     async def rename_snapshot(
         self, snapshot: str, name: str, *, consistency: Consistency | None = None
     ) -> None:
-        """Give a snapshot another name.
+        """Rename a snapshot.
 
         Args:
-            snapshot: Its name or id.
+            snapshot: Name or ID of the snapshot.
             name: The new name.
-            consistency: For this call only; see `Consistency`.
+            consistency: Overrides the client's `Consistency` for this call.
         """
         call = Call(
             method="PATCH", path=_one("/versions/snapshots", snapshot), body={"name": name}
@@ -163,11 +170,11 @@ class VersionCalls(MomentCalls):
     async def delete_snapshot(
         self, snapshot: str, *, consistency: Consistency | None = None
     ) -> None:
-        """Forget a snapshot; files that only it has are gone for good.
+        """Delete a snapshot. Files that only this snapshot retains are lost permanently.
 
         Args:
-            snapshot: Its name or id.
-            consistency: For this call only; see `Consistency`.
+            snapshot: Name or ID of the snapshot.
+            consistency: Overrides the client's `Consistency` for this call.
         """
         await self._request_bytes(
             Call(method="DELETE", path=_one("/versions/snapshots", snapshot)), consistency
@@ -177,7 +184,7 @@ class VersionCalls(MomentCalls):
         """Return the forks, oldest first.
 
         Args:
-            consistency: For this call only; see `Consistency`.
+            consistency: Overrides the client's `Consistency` for this call.
         """
         return (
             await self._request_json(
@@ -188,12 +195,12 @@ class VersionCalls(MomentCalls):
     async def fork(
         self, name: str, base: str | None = None, *, consistency: Consistency | None = None
     ) -> Fork:
-        """Begin a fork: a second state of everything, written with ``fork=``.
+        """Create a fork, a separate state of the tree that calls can write to with ``fork=``.
 
         Args:
-            name: Its name.
-            base: Name or id of the snapshot to begin with; None for the present.
-            consistency: For this call only; see `Consistency`.
+            name: Name of the fork.
+            base: Name or ID of the snapshot to start from, or None for the current state.
+            consistency: Overrides the client's `Consistency` for this call.
         """
         body = {"name": name} if base is None else {"name": name, "base": base}
         return await self._request_json(
@@ -207,16 +214,16 @@ class VersionCalls(MomentCalls):
         snapshot: str | None = None,
         consistency: Consistency | None = None,
     ) -> list[Difference]:
-        """Return what was changed in a fork, or in the present since a snapshot, by path.
+        """Return the changes made in a fork, or since a snapshot, ordered by path.
 
         Args:
-            fork: Name or id of the fork.
-            snapshot: Instead, name or id of the snapshot.
-            consistency: For this call only; see `Consistency`.
+            fork: Name or ID of the fork.
+            snapshot: Name or ID of the snapshot to compare with the current state.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Raises:
-            BadRequestError: Not exactly one of the two is given.
-            NotFoundError: There is none of that name.
+            BadRequestError: Not exactly one of ``fork`` and ``snapshot`` was given.
+            NotFoundError: The fork or snapshot does not exist.
         """
         if (fork is None) == (snapshot is None):
             raise BadRequestError("say a fork or a snapshot; one of them")
@@ -237,13 +244,13 @@ class VersionCalls(MomentCalls):
                 return found
 
     async def promote(self, fork: str, *, consistency: Consistency | None = None) -> Promoted:
-        """Apply what a fork changed to the present, and end it.
+        """Apply a fork's changes to the current state and delete the fork.
 
-        What was changed on both sides is kept as conflicts.
+        Paths that were changed on both sides become conflicts.
 
         Args:
-            fork: Its name or id.
-            consistency: For this call only; see `Consistency`.
+            fork: Name or ID of the fork.
+            consistency: Overrides the client's `Consistency` for this call.
         """
         call = Call(
             method="POST",
@@ -253,11 +260,11 @@ class VersionCalls(MomentCalls):
         return await self._request_json(call, Promoted, consistency)
 
     async def abandon(self, fork: str, *, consistency: Consistency | None = None) -> None:
-        """End a fork and forget what it changed.
+        """Delete a fork and discard its changes.
 
         Args:
-            fork: Its name or id.
-            consistency: For this call only; see `Consistency`.
+            fork: Name or ID of the fork.
+            consistency: Overrides the client's `Consistency` for this call.
         """
         await self._request_bytes(
             Call(method="DELETE", path=_one("/versions/forks", fork)), consistency

@@ -1,12 +1,12 @@
-"""Opens what a program wants to put, as something to read from the beginning to the end.
+"""Opens the source of an upload as a sequentially readable file.
 
-source                               read                     again from the beginning
-------                               ----                     ------------------------
-bytes, and what is alike             as it is                 yes
-name or Path of a file               with its time and mode   yes
-open file, with ``read``             from where it is         if it can seek
-iterable or generator of bytes       piece by piece           no
-the same, or a file, for ``await``   by the event loop        no
+source                           read                     can be rewound
+------                           ----                     --------------
+bytes-like object                as is                    yes
+file name or Path                with its mtime and mode  yes
+open file with ``read``          from its position        if it is seekable
+iterable or generator of bytes   piece by piece           no
+asynchronous iterable or file    on the event loop        no
 """
 
 import asyncio
@@ -42,17 +42,17 @@ Source: TypeAlias = (
     | Iterable[bytes]
     | AsyncIterable[bytes]
 )
-"""What can be put: bytes, the name of a file on disk, an open file, or pieces of bytes."""
+"""The source of an upload: bytes, a local file name, an open file or an iterable of bytes."""
 _END: Final = object()
-"""Comes after the last item of an iterator."""
+"""Sentinel for an exhausted iterator."""
 _LOOK_S: Final = 0.2
-"""How often a thread that waits for a silent source looks whether it still has to."""
+"""How often a thread that waits for an idle source checks for cancellation, in seconds."""
 _PIPE_BYTES: Final = 1 << 16
 
 
 class _Readable(Protocol):
     def read(self, size: int, /) -> bytes:
-        """Return at most so many bytes, none at the end."""
+        """Read at most ``size`` bytes. Return empty bytes at the end."""
 
 
 class LocalFile:
@@ -62,16 +62,16 @@ class LocalFile:
         self, file: _Readable, facts: os.stat_result | None, name: str, size: int | None = None
     ) -> None:
         self._file = file
-        self.facts = facts  # what the disk says of it; None if it is no file on a disk
+        self.facts = facts  # the stat result, or None if the source is not a file on disk
         self._name = name
-        self.size = size if facts is None else facts.st_size  # None if it is not known
+        self.size = size if facts is None else facts.st_size  # None if unknown
         self._read = 0
         self._start = _offset(file)
 
     def read(self, size: int) -> bytes:
         """Return ``size`` bytes, fewer only at the end. Blocking."""
         pieces: list[bytes] = []
-        # None is no end: a file that does not wait gives it when it has nothing yet.
+        # None is not end of file. A non-blocking file returns it when no data is available yet.
         while size > 0 and ((piece := self._file.read(size)) or piece is None):
             bridge.wait_for_end()
             pieces.append(_checked(piece, self._name))
@@ -80,10 +80,10 @@ class LocalFile:
         return b"".join(pieces)
 
     def rewind(self) -> bool:
-        """Go back to the beginning; returns whether that is possible. Blocking."""
+        """Rewind to the start and return whether that was possible. Blocking."""
         if self._start is None:
             return False
-        self._file.seek(self._start)  # type: ignore[attr-defined]  # it could tell where it was
+        self._file.seek(self._start)  # type: ignore[attr-defined]  # the file is seekable
         self._read = 0
         return True
 
@@ -95,7 +95,7 @@ class LocalFile:
         """
         if self.facts is None:
             return
-        now = os.fstat(self._file.fileno())  # type: ignore[attr-defined]  # it is on a disk
+        now = os.fstat(self._file.fileno())  # type: ignore[attr-defined]  # a file on disk
         if _state(now) != _state(self.facts) or self._read != now.st_size:
             error = StaleError(
                 f"{self._name} changed while it was read; nothing was stored: try again when"
@@ -107,11 +107,11 @@ class LocalFile:
 
 @contextmanager
 def opened(source: Source) -> Iterator[LocalFile]:
-    """Open a source; a file that was open already stays open.
+    """Open a source for reading. A file that the caller opened is left open afterward.
 
     Raises:
-        TypeError: It cannot be read, or gives text.
-        OSError: The file on disk cannot be opened.
+        TypeError: The source is not readable or yields text.
+        OSError: The local file cannot be opened.
     """
     if isinstance(source, str | PathLike):
         with _on_disk(source) as file:
@@ -145,9 +145,10 @@ def _on_disk(source: str | PathLike[str]) -> BinaryIO:
 
 
 def _cancellable(file: _Readable) -> _Readable:
-    """Return a pipe or terminal so that its silence does not hold up a cancelled caller.
+    """Wrap a pipe or terminal so that a blocked read can be cancelled.
 
-    Only plain files will do: one that wraps another may end while its descriptor is silent.
+    Only plain files are wrapped, because a file that wraps another may end while its descriptor
+    has no data.
     """
     raw = file.raw if type(file) is io.BufferedReader else file
     if type(raw) is not io.FileIO or raw.seekable() or not os.get_blocking(raw.fileno()):
@@ -171,7 +172,7 @@ def _body(source: object) -> bytes | None:
 
 
 def _offset(file: object) -> int | None:
-    """Return where a file is; None if it cannot go back there."""
+    """Return the position of a file, or None if the file is not seekable."""
     seekable = getattr(file, "seekable", None)
     return file.tell() if seekable is not None and seekable() else None  # type: ignore[attr-defined]
 
@@ -192,14 +193,14 @@ def _state(facts: os.stat_result) -> tuple[int, int, int]:
 
 
 class _Pieces:
-    """Pieces of bytes, as a file. Blocking."""
+    """A blocking file-like reader over an iterator of bytes."""
 
     def __init__(self, pieces: Iterator[object]) -> None:
         self._pieces = pieces
         self._rest = memoryview(b"")
 
     def read(self, size: int, /) -> bytes:
-        """Return at most so many bytes, none at the end."""
+        """Read at most ``size`` bytes. Return empty bytes at the end."""
         while not self._rest:
             piece = next(self._pieces, _END)
             if piece is _END:
@@ -215,7 +216,7 @@ async def _pieces_of(read: Callable[[int], Awaitable[bytes]]) -> AsyncIterator[b
 
 
 def _awaited(source: AsyncIterator[Any]) -> Iterator[object]:
-    """Yield the items of an asynchronous iterator of this event loop, to other threads."""
+    """Return a blocking iterator that lets other threads consume an asynchronous one."""
     loop = asyncio.get_running_loop()
 
     def items() -> Iterator[object]:

@@ -1,9 +1,9 @@
-"""Calls for clients that keep copies of files: lists changes, transfers chunks, commits batches.
+"""Calls for sync clients, which list changes, transfer chunks and commit batches.
 
-    diff -> seen -> chunks              fetch what changed on the server
-    check -> send_chunks -> commit      send what changed here
+    diff -> seen -> chunks              download remote changes
+    check -> send_chunks -> commit      upload local changes
 
-The id of a chunk is `core.hashing.chunk_id`; the receiver of a chunk checks it.
+A chunk's ID is `core.hashing.chunk_id`. The receiver of a chunk verifies it.
 """
 
 from collections.abc import AsyncGenerator, Mapping, Sequence
@@ -57,29 +57,29 @@ from aeorsync.wire.sync import (
 )
 
 MAX_CHECKED: Final = 8_192
-"""Hashes in one `check`."""
+"""Maximum number of hashes in one `check` request."""
 PACKED_FROM: Final = 64
-"""From so many on chunks are named by raw ids, where the server takes them."""
+"""Minimum number of chunks for which IDs are sent in binary, if the server supports it."""
 MAX_ASKED: Final = 2_000
-"""Versions in one `seen`."""
+"""Maximum number of versions in one `seen` request."""
 _DAY_S: Final = 24 * 3600
 _LARGE: Final = MIB
-"""Bytes from which on a body is sent piece by piece."""
+"""Minimum size in bytes of a request body that is streamed."""
 
 
 class SyncCalls(Caller):
-    """What a folder client needs."""
+    """The low-level calls that a sync client needs."""
 
     _config: blobs.ConfigReply | None = None
 
     async def blob_config(self) -> blobs.ConfigReply:
-        """How chunks are named and how long they may be."""
+        """Return the server's chunk configuration, such as hashing and maximum chunk size."""
         return await self._request_json(
             Call(method="GET", path="/blobs/config"), blobs.ConfigReply
         )
 
     async def knows_deltas(self) -> bool:
-        """Whether the server makes chunks of others; asked once."""
+        """Return whether the server supports chunk deltas. The result is cached."""
         return (await self._known()).deltas
 
     async def _known(self) -> blobs.ConfigReply:
@@ -94,21 +94,22 @@ class SyncCalls(Caller):
         *,
         packed: bool = False,
     ) -> DiffReply:
-        """Ask for one page of what changed.
+        """Request one page of changes.
 
         Args:
-            cursor: ``root_hash`` of the page before; None for all there is. Keep it only when
-                all that the page tells has been applied.
-            paths: Globs of what to tell; None for everything.
-            packed: Tell the chunks of files as ``chunk_ids``, joined, where the server knows how.
+            cursor: The ``root_hash`` of the previous page, or None for a full listing. Store a
+                cursor only after applying all changes on its page.
+            paths: Globs that select the paths to report, or None for all paths.
+            packed: Report each file's chunks as concatenated ``chunk_ids``, if the server supports
+                it.
 
         Returns:
-            The page. Ask again at once while its ``more`` is true; ``full`` says that it is part
-            of a listing, also when ``cursor`` was not known any more. Its ``chunk_hashes_needed``
-            is empty: each file names its own.
+            The page. Request the next page immediately while ``more`` is true. ``full`` means that
+            the page is part of a full listing, which is also returned for an unknown ``cursor``.
+            ``chunk_hashes_needed`` is empty, because each file lists its own chunks.
         """
         globs = tuple(paths) if paths else None
-        # Each file names its chunks; all of them once more are of no use.
+        # Each file lists its chunks, so the combined list would be redundant.
         asked = DiffRequest(
             since_root_hash=cursor, paths=globs, include_needed=False, packed=packed
         )
@@ -122,10 +123,11 @@ class SyncCalls(Caller):
         return await self._request_json(call, DiffReply)
 
     async def seen(self, versions: Mapping[str, Held]) -> SeenReply:
-        """Ask what became of some versions.
+        """Ask the server for the current status of some versions.
 
         Args:
-            versions: What is held, by its path there; all were given out by this cluster.
+            versions: The versions that the client has, by remote path. All must come from this
+                cluster.
         """
         found = SeenReply([], [])
         some = list(versions.items())
@@ -143,11 +145,12 @@ class SyncCalls(Caller):
     async def deletions(
         self, versions: Mapping[str, Held], *, confirm: bool = False
     ) -> dict[str, int]:
-        """Return when some versions were deleted, by path; a server that is too old knows none.
+        """Return the deletion times of versions by path. An older server reports none.
 
         Args:
-            versions: What is or was held, by its path there.
-            confirm: A person confirms these deletions, so that no synced folder asks again.
+            versions: The versions that the client has or had, by remote path.
+            confirm: Record that a person confirmed these deletions, so that no synced folder asks
+                again.
         """
         found: dict[str, int] = {}
         some = list(versions.items())
@@ -159,10 +162,10 @@ class SyncCalls(Caller):
         return found
 
     async def older(self, contents: Mapping[str, bytes]) -> set[str]:
-        """Return the paths at which a file of this content was replaced or deleted.
+        """Return the paths at which a file with the given content was replaced or deleted.
 
         Args:
-            contents: The hash of a whole file for each path. A server that is too old knows none.
+            contents: The content hash for each path. An older server reports no matches.
         """
         found: set[str] = set()
         some = [(path, name.hex()) for path, name in contents.items()]
@@ -174,7 +177,7 @@ class SyncCalls(Caller):
         return found
 
     async def deleted(self, request: TrashRequest) -> TrashReply:
-        """Return what is kept at deleted paths; a server that is too old knows none."""
+        """Return the retained versions at deleted paths. An older server reports none."""
         found = TrashReply([], [])
         paths, versions = request.paths, list(request.versions.items())
         parts = [
@@ -202,7 +205,7 @@ class SyncCalls(Caller):
         return found
 
     async def check(self, hashes: Sequence[bytes]) -> set[bytes]:
-        """Return which of some chunks have to be sent; the others stay there for a day."""
+        """Return the chunks that must be uploaded. The server retains the others for a day."""
         needed: set[bytes] = set()
         distinct = list(dict.fromkeys(hashes))
         for at in range(0, len(distinct), MAX_CHECKED):
@@ -230,18 +233,18 @@ class SyncCalls(Caller):
         after: bytes | None = None,
         coming: int = 0,
     ) -> None:
-        """Store chunks; they are durable when this returns, and stay for a day.
+        """Upload chunks. They are durable when the call returns and are retained for a day.
 
         Args:
-            chunks: Any number.
-            volatile: They need not be durable before they are committed: if the server crashes
-                before that, they have to be sent again.
-            after: Has no effect; programs written for earlier versions pass it.
-            coming: Bytes that are about to be sent, these included, as far as is known: a server
-                that has no room for them says so before it takes the first.
+            chunks: Any number of chunks.
+            volatile: The chunks need not be durable until they are committed. If the server
+                crashes before then, they must be uploaded again.
+            after: Ignored. Accepted for compatibility with earlier versions.
+            coming: The known number of bytes still to upload, including these chunks. A server
+                without enough free space then rejects the upload before storing anything.
 
         Raises:
-            FullError: The server has no room for them.
+            FullError: The server does not have enough free space.
         """
         del after
         path = "/blobs/chunks?volatile=true" if volatile else "/blobs/chunks"
@@ -253,10 +256,10 @@ class SyncCalls(Caller):
             await self._send(request, LONG_TIMEOUT_S)
 
     async def parts(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
-        """What chunks are made of, by id; those that are not there, or not for us, are left out.
+        """Return the part lists of chunks by ID, omitting missing or inaccessible chunks.
 
         Args:
-            ids: At most `wire.deltas.MAX_DESCRIBED`. Ask only who knows deltas.
+            ids: At most `wire.deltas.MAX_DESCRIBED` IDs. The server must support deltas.
         """
         fields = {"Content-Type": IDS_TYPE, "Accept": FRAMES_TYPE, "Accept-Encoding": "zstd"}
         found: dict[bytes, bytes] = {}
@@ -268,9 +271,9 @@ class SyncCalls(Caller):
         return found
 
     async def send_recipes(self, recipes: Sequence[Delta]) -> set[bytes]:
-        """Have chunks made there; returns which have to be sent whole.
+        """Have the server build chunks from deltas, and return those that need a full upload.
 
-        The others are durable when this returns, and stay for a day.
+        The other chunks are durable when the call returns and are retained for a day.
         """
         framed = self._framed("/blobs/recipes", HEADER, *map(encode_recipe, recipes))
         reply = self._decode(await self._send(framed, LONG_TIMEOUT_S), RecipesReply)
@@ -284,24 +287,27 @@ class SyncCalls(Caller):
         *,
         consistency: Consistency | None = None,
     ) -> blobs.CommitReply:
-        """Make many changes that all happen or do not.
+        """Commit a batch of changes atomically.
 
         Args:
-            request: The changes; their chunks are there (`send_chunks`) or come along.
-            chunks: Chunks to bring along; best not much over `MAX_BATCH_SIZE` bytes.
-            along: Makes more of them while they are sent, however many; begins anew each time.
-            consistency: For this call only; see `Consistency`.
+            request: The changes. Their chunks must be uploaded already (`send_chunks`) or be
+                included in this call.
+            chunks: Chunks to include, preferably not much more than `MAX_BATCH_SIZE` bytes.
+            along: Produces any number of additional chunks while the request is sent. It is called
+                again for each retry.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Raises:
-            AeorError: Where it is about one of the paths, nothing was changed, and the error's
-                ``path`` names it: leave that one out, and the rest may go. Else `committed` tells.
+            AeorError: If the error concerns one path, nothing was changed and the error's ``path``
+                names it. The commit can be retried without that path. For other errors,
+                `committed` reports the outcome.
         """
         if any(one.confirmed for one in request.deletes):
             if (await self._known()).confirmations:
                 try:
                     return await self._commit(request, chunks, along, consistency)
                 except InvalidFieldError:
-                    self._config = None  # an older node has answered this time
+                    self._config = None  # an older node responded this time
             deletes = [msgspec.structs.replace(one, confirmed=False) for one in request.deletes]
             request = msgspec.structs.replace(request, deletes=deletes)
         has_exact_modes = any(file.exact_mode for file in request.files)
@@ -309,7 +315,7 @@ class SyncCalls(Caller):
             try:
                 return await self._commit(request, chunks, along, consistency)
             except InvalidFieldError:
-                self._config = None  # an older node has answered this time
+                self._config = None  # an older node responded this time
         if has_exact_modes:
             files = [msgspec.structs.replace(file, exact_mode=False) for file in request.files]
             request = msgspec.structs.replace(request, files=files)
@@ -370,32 +376,34 @@ class SyncCalls(Caller):
         )
 
     async def committed(self, op: str) -> blobs.CommitReply:
-        """Ask what became of a commit whose answer was not heard.
+        """Return the result of a commit whose response was lost.
 
         Args:
-            op: The name that `CommitRequest.op` gave it.
+            op: The commit's ID from `CommitRequest.op`.
 
         Raises:
-            NotFoundError: The server does not remember it: it never came, or was long ago.
+            NotFoundError: The server has no record of the commit, because it never arrived or is
+                too old.
         """
         return self._decode(await self._send(_named(op), CALL_S), blobs.CommitReply)
 
     def chunks(
         self, ids: Sequence[bytes], bases: Bases | None = None, *, checked: bool = False
     ) -> AsyncGenerator[Chunk | Delta, None]:
-        """Fetch chunks as they come; close the iterator to stop.
+        """Download chunks and yield them as they arrive. Close the iterator to stop.
 
-        Each comes once. Those the server does not have, or does not give to this key, are left
-        out. What comes is not checked against its name yet.
+        Each chunk is yielded once. Chunks that the server lacks or that the API key cannot read
+        are omitted. The chunks have not yet been verified against their IDs.
 
         Args:
-            ids: Which.
-            bases: What is at hand and probably alike, by id: those may come as deltas against
-                that, if the server knows deltas.
-            checked: Have the server check them before, and replace damaged ones from other nodes.
+            ids: IDs of the chunks to download.
+            bases: Similar chunks that the client has, by requested ID. If the server supports
+                deltas, it may send a delta against the base.
+            checked: Have the server verify the chunks first and repair damaged ones from other
+                nodes.
 
         Raises:
-            UnavailableError: The answer broke off; what came before is whole.
+            UnavailableError: The response was interrupted. The chunks yielded so far are complete.
         """
         return Flow(self._chunks(ids, bases, checked=checked))
 
@@ -426,7 +434,7 @@ class SyncCalls(Caller):
 
 
 def _named(op: str) -> Request:
-    """Return the request for the result of a commit, by its name."""
+    """Return the request for the result of the commit with this ID."""
     return Call(method="GET", path=url_path("/blobs/commits", op)).request()
 
 

@@ -25,10 +25,10 @@ class TimelineCalls(ReadCalls):
         """Return one page of the changes in a directory and below it, newest first.
 
         Args:
-            path: The directory; it may have been deleted.
+            path: The directory, which may have been deleted.
             limit: Maximum number of entries. A page of a large directory may have fewer.
-            before: Only changes before this time; pass ``next`` to get the following page.
-            consistency: For this call only; see `Consistency`.
+            before: Return only changes before this time. Pass ``next`` to get the following page.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Raises:
             NotFoundError: No directory is known at the path.

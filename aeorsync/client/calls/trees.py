@@ -26,13 +26,13 @@ Sort = Literal["name", "size", "mtime", "created_at", "updated_at"]
 
 _Pages: TypeAlias = AsyncGenerator[Sequence[Entry], None]
 Entries = Flow
-"""Its released name."""
+"""The released name of `Flow`."""
 
 
 class TreeCalls(Caller):
-    """What may be done to paths."""
+    """Calls that list and modify folders and paths."""
 
-    def list(  # noqa: PLR0913  # how to list
+    def list(  # noqa: PLR0913  # listing options
         self,
         path: str = "/",
         *,
@@ -45,28 +45,32 @@ class TreeCalls(Caller):
         fork: str | None = None,
         consistency: Consistency | None = None,
     ) -> AsyncGenerator[Entry, None]:
-        """Yield what is in a folder, folders first.
+        """Yield the entries of a folder, with subfolders first.
 
-        What is there all the while is told once, whatever others write, rename or delete
-        meanwhile. What comes, goes or is renamed meanwhile may be told or not.
+        An entry that exists throughout the listing is yielded exactly once, even with concurrent
+        writes. Entries that are created, deleted or renamed during the listing may or may not be
+        yielded.
 
         Args:
-            path: The folder.
-            glob: Only what matches: with a slash the whole path, else the name.
-            sort: By what.
-            descending: The largest first.
-            after: Only what stands behind this name, in the order of the bytes of names, folders
-                among files. They come as they are read, while sorting holds a folder in memory:
-                for very many, begin with ``""``, and go on later after the last one you had.
-            depth: 0: what is directly inside. n: files and links down to n levels further; -1:
-                all of them. A name is the path below the folder then.
-            snapshot: Name or id of a snapshot to look into.
-            fork: Name or id of a fork to look into.
-            consistency: For this call only; see `Consistency`.
+            path: The folder to list.
+            glob: A pattern for the name, or for the whole path if the pattern contains a slash.
+            sort: The sort key.
+            descending: Sort in descending order.
+            after: Yield only entries after this name, in bytewise order with folders and files
+                mixed. These entries are streamed, whereas sorting loads the whole folder into
+                memory. For a very large folder, start with ``""`` and resume after the last name
+                received.
+            depth: 0 lists direct children. A positive number lists files and links that many
+                levels deeper, and -1 lists all of them. Names are then paths relative to the
+                folder.
+            snapshot: Name or ID of a snapshot to list.
+            fork: Name or ID of a fork to list.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Raises:
-            NotFoundError: No such folder.
-            BadRequestError: It is a file; or ``after`` and another order than that by name.
+            NotFoundError: The folder does not exist.
+            BadRequestError: The path is a file, or ``after`` was combined with an order other than
+                ascending by name.
 
         Example:
             >>> for entry in client.list("/photos", sort="size", descending=True):
@@ -81,7 +85,7 @@ class TreeCalls(Caller):
     async def _named(
         self, path: str, query: Query, start: str, consistency: Consistency | None
     ) -> _Pages:
-        """Yield what stands behind a name, in the order of names."""
+        """Yield pages of the entries after a name, ordered by name."""
         after: str | None = start
         while after is not None:
             try:
@@ -89,7 +93,7 @@ class TreeCalls(Caller):
             except NotFoundError:
                 if after == start:
                     raise
-                return  # all that was left in it is gone
+                return  # the remaining entries were deleted
             if page.next is UNSET:
                 yield await self._counted(path, query, start)
                 return
@@ -97,7 +101,7 @@ class TreeCalls(Caller):
             after = page.next
 
     async def _counted(self, path: str, query: Query, start: str) -> Sequence[Entry]:
-        """Return the entries behind a name from an older server, in a few large numbered pages."""
+        """Return the entries after a name from an older server, using large offset pages."""
         found: dict[str, Entry] = {}
         at, total = 0, 1
         while at < total:
@@ -110,7 +114,7 @@ class TreeCalls(Caller):
         return [names[name] for parts, name in order if not start or parts > start.split("/")]
 
     async def _page(self, path: str, query: Query, consistency: Consistency | None = None) -> Page:
-        # With a slash at its end, so that a file is not read instead.
+        # The trailing slash prevents the server from returning a file's content.
         url = url_path("/files", path) + ("/" if path.strip("/") else "")
         query = {"limit": MAX_ROWS, **query}
         call = Call(method="GET", path=url, query=query, deadline_s=LONG_TIMEOUT_S)
@@ -125,16 +129,16 @@ class TreeCalls(Caller):
         fork: str | None = None,
         consistency: Consistency | None = None,
     ) -> AsyncGenerator[Entry, None]:
-        """Yield the files, links and folders at any depth whose names contain a text.
+        """Yield the files, links and folders at any depth whose names contain a string.
 
-        Case does not matter, nor how letters are composed.
+        The match ignores case and Unicode normalization.
 
         Args:
-            name: The text.
-            path: The folder to look in.
-            snapshot: Name or id of a snapshot to look into.
-            fork: Name or id of a fork to look into.
-            consistency: For this call only; see `Consistency`.
+            name: The string to search for.
+            path: The folder to search.
+            snapshot: Name or ID of a snapshot to search.
+            fork: Name or ID of a fork to search.
+            consistency: Overrides the client's `Consistency` for this call.
         """
         query = {"name": name, "snapshot": snapshot, "fork": fork}
         return Flow(self._named(path, query, "", consistency))
@@ -148,17 +152,17 @@ class TreeCalls(Caller):
         fork: str | None = None,
         consistency: Consistency | None = None,
     ) -> AsyncGenerator[Entry, None]:
-        """Yield everything below a folder, each folder before what is in it.
+        """Yield all entries below a folder, each subfolder before its contents.
 
-        Symbolic links are told, not followed. What is there all the while is told once; what
-        changes meanwhile may be told or not.
+        Symbolic links are yielded but not followed. An entry that exists throughout the walk is
+        yielded exactly once. Entries that change during the walk may or may not be yielded.
 
         Args:
-            path: The folder.
-            depth: How many levels; None for all.
-            snapshot: Name or id of a snapshot to look into.
-            fork: Name or id of a fork to look into.
-            consistency: For this call only; see `Consistency`.
+            path: The folder to walk.
+            depth: Maximum number of levels, or None for no limit.
+            snapshot: Name or ID of a snapshot to walk.
+            fork: Name or ID of a fork to walk.
+            consistency: Overrides the client's `Consistency` for this call.
         """
         state = {"snapshot": snapshot, "fork": fork}
         return Flow(self._walked(path, depth, state, consistency))
@@ -193,15 +197,15 @@ class TreeCalls(Caller):
     async def mkdir(
         self, path: str, *, fork: str | None = None, consistency: Consistency | None = None
     ) -> bool:
-        """Make a folder and those above it; returns whether it was not there before.
+        """Create a folder and its parents, and return whether the folder is new.
 
         Args:
-            path: Where.
-            fork: Name or id of a fork to make it in.
-            consistency: For this call only; see `Consistency`.
+            path: Path of the folder.
+            fork: Name or ID of a fork to write to.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Raises:
-            ConflictError: A file is there, or above.
+            ConflictError: The path or one of its parents is a file.
         """
         call = Call(
             method="POST",
@@ -221,15 +225,15 @@ class TreeCalls(Caller):
         fork: str | None = None,
         consistency: Consistency | None = None,
     ) -> Written:
-        """Make a symbolic link, or point it elsewhere.
+        """Create a symbolic link or change its target.
 
         Args:
-            path: Where.
-            target: Where it points, kept as it is: relative to its folder, or absolute in the
-                tree.
-            base: ETag of what was edited; see `put`.
-            fork: Name or id of a fork to make it in.
-            consistency: For this call only; see `Consistency`.
+            path: Path of the link.
+            target: The target, stored as given. It is relative to the link's folder, or absolute
+                within the tree.
+            base: ETag of the version that was edited. See `put`.
+            fork: Name or ID of a fork to write to.
+            consistency: Overrides the client's `Consistency` for this call.
         """
         call = Call(
             method="PUT",
@@ -251,22 +255,23 @@ class TreeCalls(Caller):
         consistency: Consistency | None = None,
         confirmed: bool = False,
     ) -> None:
-        """Delete a file, a link (not what it points at) or a folder.
+        """Delete a file, a folder or a symbolic link (not its target).
 
         Args:
-            path: Where.
-            recursive: A folder with all that is in it, too.
-            base: ETag of what was seen; what came since stays, in conflict with the deletion.
-            if_match: Only if it still has this ETag.
-            fork: Name or id of a fork to delete in.
-            consistency: For this call only; see `Consistency`.
-            confirmed: A person has confirmed it, so synced folders do not hold it as a mass
-                deletion.
+            path: The path to delete.
+            recursive: Also delete the contents of a folder.
+            base: ETag of the version that the caller saw. Newer versions are kept and conflict
+                with the deletion.
+            if_match: Delete only if the path still has this ETag.
+            fork: Name or ID of a fork to delete from.
+            consistency: Overrides the client's `Consistency` for this call.
+            confirmed: A person confirmed the deletion, so the mass-deletion guard of synced
+                folders does not hold it.
 
         Raises:
-            NotFoundError: Nothing is there.
-            BadRequestError: A folder that is not empty, without ``recursive``.
-            PreconditionError: It is not what ``if_match`` names any more.
+            NotFoundError: The path does not exist.
+            BadRequestError: The folder is not empty and ``recursive`` is not set.
+            PreconditionError: The ETag no longer matches ``if_match``.
         """
         if not path.strip("/"):
             raise BadRequestError("the root cannot be deleted; delete what is in it")
@@ -278,13 +283,13 @@ class TreeCalls(Caller):
             query={"recursive": recursive or None, "fork": fork},
             headers={name: value for name, value in fields.items() if value is not None},
             deadline_s=LONG_TIMEOUT_S,
-            # If the first request succeeded and its answer was lost, a second one would fail with
+            # If the first request succeeded and its response was lost, a retry would fail with
             # `NotFoundError`.
             may_repeat=False,
         )
         await self._request_bytes(call, consistency)
 
-    async def move(  # what may be said of it
+    async def move(  # move options
         self,
         path: str,
         to: str,
@@ -294,22 +299,22 @@ class TreeCalls(Caller):
         fork: str | None = None,
         consistency: Consistency | None = None,
     ) -> int:
-        """Move a file, a link, or a folder with all that is in it, at once.
+        """Atomically move a file, a link, or a folder with its contents.
 
         Args:
-            path: What.
-            to: Its new path.
-            replace: Take the place of what is there, in the same step.
-            if_match: ETag that it must have.
-            fork: Name or id of a fork to move it in.
-            consistency: For this call only; see `Consistency`.
+            path: The source path.
+            to: The destination path.
+            replace: Replace an existing destination in the same step.
+            if_match: ETag that the source must have.
+            fork: Name or ID of a fork to write to.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Returns:
-            How many public links went along.
+            The number of public links that now point to the new location.
 
         Raises:
-            NotFoundError: Nothing is at ``path``.
-            ConflictError: Something is at ``to``, without ``replace``; nothing was changed.
+            NotFoundError: ``path`` does not exist.
+            ConflictError: ``to`` exists and ``replace`` is not set. Nothing was changed.
         """
         call = Call(
             method="PATCH",
@@ -322,7 +327,7 @@ class TreeCalls(Caller):
         )
         return (await self._request_json(call, _Moved, consistency)).public_links
 
-    async def patch(  # what may be said of it
+    async def patch(  # patch options
         self,
         path: str,
         changes: Mapping[str, object],
@@ -333,22 +338,23 @@ class TreeCalls(Caller):
         fork: str | None = None,
         consistency: Consistency | None = None,
     ) -> Written:
-        """Change parts of a JSON document, and leave the rest as it was written (RFC 7396).
+        """Apply a JSON merge patch (RFC 7396), leaving the rest of the document as written.
 
-        What others change at the same time counts, too.
+        Concurrent changes by other clients also take effect.
 
         Args:
-            path: Of the document; made where there is none.
-            changes: Members to set; those that are None go.
-            depth: Levels of objects that are merged, what lies deeper is replaced; None for all.
-            base: ETag of what was edited: what somebody else wrote since stays, as a conflict.
+            path: Path of the document. It is created if it does not exist.
+            changes: The members to set. A value of None removes the member.
+            depth: Number of object levels to merge, or None for all. Deeper objects are replaced.
+            base: ETag of the version that was edited. A newer version by another writer is kept as
+                a conflict.
             if_match: ETag that the document must have.
-            fork: Name or id of a fork to change it in.
-            consistency: For this call only; see `Consistency`.
+            fork: Name or ID of a fork to write to.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Raises:
-            PreconditionError: It is not what ``if_match`` names.
-            BadRequestError: What is there is no JSON, or a number in ``changes`` is none.
+            PreconditionError: The ETag does not match ``if_match``.
+            BadRequestError: The document is not JSON, or ``changes`` contains infinity or NaN.
 
         Example:
             >>> client.patch("/settings.json", {"theme": "dark", "old": None})
@@ -372,7 +378,7 @@ class TreeCalls(Caller):
         )
         return await self._request_json(call, Written, consistency)
 
-    async def copy(  # what may be said of it
+    async def copy(  # copy options
         self,
         paths: Sequence[str],
         folder: str,
@@ -382,30 +388,31 @@ class TreeCalls(Caller):
         fork: str | None = None,
         consistency: Consistency | None = None,
     ) -> Copied:
-        """Copy files, links and folders into a folder, each under its own name; or one to a path.
+        """Copy files, links and folders into a folder, or copy one of them to an exact path.
 
         Args:
-            paths: What; each succeeds or fails alone.
-            folder: The folder, which is made. A file of the same name in it is replaced.
-            exact: Instead, ``folder`` is the new path itself, of the only one.
-            replace: With ``exact``: take the place of what is there.
-            fork: Name or id of a fork to copy in.
-            consistency: For this call only; see `Consistency`.
+            paths: The source paths. Each succeeds or fails independently.
+            folder: The destination folder, which is created if needed. Files of the same name in
+                it are replaced.
+            exact: Treat ``folder`` as the full destination path of a single source.
+            replace: With ``exact``, replace an existing destination.
+            fork: Name or ID of a fork to write to.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Returns:
-            What was made, and why a source was not copied.
+            The created paths, and the reason for each source that was not copied.
 
         Raises:
-            NotFoundError: With ``exact``: nothing is there.
-            ConflictError: With ``exact``: something is at the new path, without ``replace``;
-                nothing was changed.
+            NotFoundError: With ``exact``, the source does not exist.
+            ConflictError: With ``exact``, the destination exists and ``replace`` is not set.
+                Nothing was changed.
 
         Example:
             >>> client.copy("/plan.txt", "/plan.txt.bak", exact=True).copied
             ['/plan.txt.bak']
         """
         if exact and await self._deduplicates_requests() is False:
-            # It would not look at that, and make a folder.
+            # Such a server would ignore ``exact`` and create a folder.
             raise BadRequestError("the server is too old to copy to a path; nothing was copied")
         sources = [paths] if isinstance(paths, str) else list(paths)
         body: dict[str, object] = {"paths": sources, "destination": folder}
@@ -427,12 +434,12 @@ class TreeCalls(Caller):
         *,
         consistency: Consistency | None = None,
     ) -> Sequence[Trashed]:
-        """Return what was deleted at and below a path, the latest first.
+        """Return the deleted entries at and below a path, most recently deleted first.
 
         Args:
-            path: Where; None for everything.
-            limit: At most so many; None for all.
-            consistency: For this call only; see `Consistency`.
+            path: The path to list, or None for the whole tree.
+            limit: Maximum number of entries, or None for no limit.
+            consistency: Overrides the client's `Consistency` for this call.
         """
         query: Query = {"path": path or "/", "limit": MAX_PAGE if limit is None else limit}
         found: list[Trashed] = []
@@ -451,16 +458,17 @@ class TreeCalls(Caller):
     async def undelete(
         self, path: str, *, recursive: bool = False, consistency: Consistency | None = None
     ) -> Undeleted:
-        """Bring back what was deleted last at a path.
+        """Restore the most recently deleted entry at a path.
 
         Args:
-            path: Where.
-            recursive: Of a folder also what was deleted with it. What was made there since stays.
-            consistency: For this call only; see `Consistency`.
+            path: The deleted path.
+            recursive: For a folder, also restore the contents that were deleted with it. Entries
+                created since then are kept.
+            consistency: Overrides the client's `Consistency` for this call.
 
         Raises:
-            NotFoundError: Nothing was deleted there.
-            ConflictError: Something is there.
+            NotFoundError: The trash has no entry at the path.
+            ConflictError: The path already exists.
         """
         body: dict[str, object] = {"path": path}
         if recursive:
@@ -470,7 +478,7 @@ class TreeCalls(Caller):
 
 
 async def _sorted(pages: _Pages, sort: Sort, *, descending: bool = False) -> _Pages:
-    """All of them as one page, folders first."""
+    """Yield all entries as one sorted page, with folders first."""
     async with aclosing(pages):
         entries = [entry async for page in pages for entry in page]
     entries.sort(key=_ORDERS[sort], reverse=descending)
@@ -489,17 +497,17 @@ _ORDERS: Final[dict[Sort, Callable[[Entry], Any]]] = {
     "created_at": lambda entry: (entry.created_at, _by_name(entry)),
     "updated_at": lambda entry: (entry.updated_at, _by_name(entry)),
 }
-"""As a server sorts."""
+"""The same sort keys that the server uses."""
 
 
 class _Made(msgspec.Struct, frozen=True):
-    """Whether a folder was made."""
+    """The response to a mkdir request."""
 
     created: bool = True
 
 
 def _has_no_number(value: object) -> bool:
-    """Whether there is a number in a value that JSON cannot hold."""
+    """Return whether a value contains infinity or NaN, which JSON cannot represent."""
     if isinstance(value, Mapping):
         return any(map(_has_no_number, value.values()))
     if isinstance(value, list | tuple):
@@ -508,6 +516,6 @@ def _has_no_number(value: object) -> bool:
 
 
 class _Moved(msgspec.Struct, frozen=True):
-    """What is read of the answer to a move."""
+    """The part of a move response that the client uses."""
 
     public_links: int = 0

@@ -1,9 +1,9 @@
-"""Uploads a long file: cuts it into chunks, asks which are missing, and sends those.
+"""Uploads a large file by splitting it into chunks and sending those the server lacks.
 
-    read and cut ──> check ──> send        batch 1
-       read and cut ──> check ──> send     batch 2     at most `AHEAD` at a time
+    read and split ──> check ──> send        batch 1
+       read and split ──> check ──> send     batch 2     at most `AHEAD` at a time
 
-Memory: a few batches of `BATCH` bytes, and the ids of all chunks of the file.
+Memory use is a few batches of `BATCH` bytes, plus the IDs of all chunks of the file.
 """
 
 import asyncio
@@ -34,22 +34,22 @@ class ChunkTarget(Protocol):
 
 
 class Cutter:
-    """Reads a file and cuts it into batches of chunks. Blocking; for one thread at a time.
+    """Reads a file and splits it into batches of chunks. Blocking and not thread-safe.
 
     Attributes:
-        names: Ids of all chunks so far, in file order.
+        names: IDs of all chunks so far, in file order.
         size: Bytes read so far.
     """
 
     def __init__(
         self, read: Callable[[int], bytes], head: bytes = b"", chunking: Chunking = PLAIN
     ) -> None:
-        """Prepare; reads nothing yet.
+        """Set up the reader without reading anything.
 
         Args:
-            read: Returns up to the given number of bytes, and none at the end.
-            head: Bytes that were read already.
-            chunking: How the file becomes chunks.
+            read: Returns up to the given number of bytes, or empty bytes at the end.
+            head: Bytes that were already read.
+            chunking: The chunking scheme.
         """
         self._read = read
         self._head = head
@@ -66,7 +66,7 @@ class Cutter:
         return self._hasher.hexdigest()
 
     def batch(self) -> dict[bytes, bytes]:
-        """Return the next chunks by their ids, about `BATCH` bytes; none at the end."""
+        """Return about `BATCH` bytes of chunks by ID, or an empty dict at the end."""
         found: dict[bytes, bytes] = {}
         size = 0
         while size < BATCH and not self._is_done:
@@ -103,7 +103,7 @@ class Upload:
         self._done = 0
 
     async def send(self, cutter: Cutter) -> None:
-        """Send all chunks of a cutter that the server lacks."""
+        """Upload all chunks of the file that the server lacks."""
         turn = asyncio.Lock()
 
         async def work() -> None:
@@ -126,7 +126,7 @@ class Upload:
         some = [(name, chunk) for name, chunk in batch.items() if name in needed]
         if is_plain:
             chunks = await bridge.run(squeezed, some)
-        else:  # what is encrypted does not compress
+        else:  # encrypted data does not compress
             chunks = [Chunk(name, Codec.RAW, len(chunk), chunk) for name, chunk in some]
         # If the server has some chunks already, it may have more of the file. Then it is not known
         # how many bytes are still to come.
