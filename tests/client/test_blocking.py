@@ -117,7 +117,7 @@ def test_what_people_hand_over_is_taken_or_named(
         assert other.exists(f"{folder}/a")
     with pytest.raises(BadRequestError, match="characters"):
         Client(node.url, "kéy")
-    with pytest.raises(BadRequestError, match="write http://"):
+    with pytest.raises(BadRequestError, match="start it with http://"):
         Client(f"localhost:{node.port}", node.key)
 
 

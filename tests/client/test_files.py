@@ -228,7 +228,7 @@ def test_a_download_that_was_interrupted_goes_on_and_a_wrong_part_is_thrown_away
         client.get(f"{folder}/a", tmp_path / "b", progress=stop)
     [part] = temps(tmp_path)
     write(part, b"\0" + part.read_bytes()[1:])
-    with pytest.raises(CorruptError, match="thrown away"):
+    with pytest.raises(CorruptError, match="was discarded"):
         client.get(f"{folder}/a", tmp_path / "b")
     assert temps(tmp_path) == []
     client.get(f"{folder}/a", tmp_path / "b")

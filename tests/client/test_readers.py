@@ -70,7 +70,7 @@ def test_any_place_can_be_read_in_any_order(client: Client, folder: str, tmp_pat
         assert file.seek(at, whence) == plain.seek(at, whence)
         assert file.read(1_000) == plain.read(1_000)
         assert file.tell() == plain.tell()
-    with pytest.raises(ValueError, match="no such place"):
+    with pytest.raises(ValueError, match="invalid seek position"):
         file.seek(-1)
     file.seek(0)
     with (tmp_path / "copy").open("wb") as copy:

@@ -148,9 +148,9 @@ def test_a_program_gets_it_back_too(node: NodeProcess) -> None:
         assert client.exists(path)
         client.restore(path, at=done.before)
         assert not client.exists(path)
-        with pytest.raises(NotFoundError, match="not there then"):
+        with pytest.raises(NotFoundError, match="did not exist at that time"):
             client.read(path, at=1)
-        with pytest.raises(BadRequestError, match="one of them"):
+        with pytest.raises(BadRequestError, match="only one of"):
             client.read(path, at=today, version=gone.id)
         with pytest.raises(BadRequestError, match="only files"):
             client.read("/docs", at=today)

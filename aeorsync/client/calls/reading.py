@@ -86,7 +86,7 @@ class Download:
     async def begin(self, path: str, if_match: str | None) -> None:
         """Send the first request and read the file's metadata from the response."""
         if self.stop >= 0 and self.at > self.stop:
-            raise BadRequestError("the part of a file ends before it begins")
+            raise BadRequestError("the byte range ends before it starts")
         answer = await self._caller.patiently_open(self._stack, self._request(if_match))
         self.entry = entry_of(path, answer.headers)
         if self.entry.entry_type != FILE:
@@ -156,14 +156,18 @@ class Download:
                     self._stack, self._request(self.entry.etag)
                 )
                 if answer.status != HTTPStatus.PARTIAL_CONTENT:
-                    raise BadRequestError(f"{self._caller.address} cannot send parts of files")
+                    raise BadRequestError(
+                        f"{self._caller.address} does not support range requests"
+                    )
                 self._pieces = answer.pieces
             return await anext(self._pieces)
         except StopAsyncIteration as error:
             if self.at == self._end:
                 await self.close()  # then request the next range
                 return b""
-            broken = UnavailableError(f"{self._caller.address} sent less of a file than it said")
+            broken = UnavailableError(
+                f"{self._caller.address} sent fewer bytes of a file than it announced"
+            )
             await self._break(broken, error)
         except UnavailableError as error:
             if not error.is_passing:
@@ -196,8 +200,8 @@ class Download:
         expected = self.entry.content_hash
         if self._is_whole and expected and self._hasher.hexdigest() != expected:
             raise CorruptError(
-                f"what {self._caller.address} sent of {self.entry.path} is not what it says the"
-                " file is; nothing was kept"
+                f"the content of {self.entry.path} from {self._caller.address} does not match "
+                "its hash; nothing was kept"
             )
 
 

@@ -100,15 +100,17 @@ class VersionCalls(MomentCalls):
         """
         ways = (snapshot, version, at)
         if ways.count(None) != len(ways) - 1 or (path is None and version is not None):
-            raise BadRequestError("say a snapshot, a moment, or for a path a version; one of them")
+            raise BadRequestError(
+                "specify exactly one of a snapshot, a time, or (with a path) a version"
+            )
         if at is not None:
             if consistency is not None:
-                text = "at goes by the consistency of the client; nothing was changed"
+                text = "at cannot be combined with a per-call consistency; nothing was changed"
                 raise BadRequestError(text)
             page = Preview(after, limit, check_content) if dry_run else None
             return await self._restore_to_time(path or "/", at, page)
         if dry_run or after is not None:
-            raise BadRequestError("dry_run and after go with at; nothing was changed")
+            raise BadRequestError("dry_run and after require at; nothing was changed")
         body = {"snapshot": snapshot} if snapshot is not None else {"version": version}
         where = "/versions/restore"
         if path is None:
@@ -226,7 +228,7 @@ class VersionCalls(MomentCalls):
             NotFoundError: The fork or snapshot does not exist.
         """
         if (fork is None) == (snapshot is None):
-            raise BadRequestError("say a fork or a snapshot; one of them")
+            raise BadRequestError("specify exactly one of a fork or a snapshot")
         where = (
             _one("/versions/forks", fork) if fork else _one("/versions/snapshots", snapshot or "")
         )

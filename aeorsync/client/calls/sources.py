@@ -98,8 +98,8 @@ class LocalFile:
         now = os.fstat(self._file.fileno())  # type: ignore[attr-defined]  # a file on disk
         if _state(now) != _state(self.facts) or self._read != now.st_size:
             error = StaleError(
-                f"{self._name} changed while it was read; nothing was stored: try again when"
-                " nobody writes to it"
+                f"{self._name} changed while it was read; nothing was stored: try again when "
+                "no program is writing to it"
             )
             error.details["path"] = self._name
             raise error
@@ -132,7 +132,9 @@ def opened(source: Source) -> Iterator[LocalFile]:
         yield LocalFile(_Pieces(iter(source)), None, "the iterator")
     else:
         kind = type(source).__name__
-        raise TypeError(f"give bytes, a Path, a binary file or pieces of bytes, not {kind}")
+        raise TypeError(
+            f"expected bytes, a Path, a binary file or an iterable of bytes, not {kind}"
+        )
 
 
 def _on_disk(source: str | PathLike[str]) -> BinaryIO:
@@ -140,7 +142,9 @@ def _on_disk(source: str | PathLike[str]) -> BinaryIO:
         return Path(source).open("rb")
     except FileNotFoundError as error:
         if isinstance(source, str):
-            error.add_note("A text is the name of a file; to store the text, give text.encode().")
+            error.add_note(
+                "A string is treated as a file name. To store the text itself, pass text.encode()."
+            )
         raise
 
 
@@ -181,10 +185,10 @@ def _checked(piece: object, name: str) -> bytes:
     if isinstance(piece, bytes):
         return piece
     if isinstance(piece, str):
-        raise TypeError(f"{name} gives text; open it in binary mode, or encode it")
+        raise TypeError(f"{name} yields text; open it in binary mode, or encode it")
     body = _body(piece)
     if body is None:
-        raise TypeError(f"{name} gives {type(piece).__name__}, not bytes")
+        raise TypeError(f"{name} yields {type(piece).__name__}, not bytes")
     return body
 
 

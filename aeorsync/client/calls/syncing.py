@@ -211,7 +211,7 @@ class SyncCalls(Caller):
         for at in range(0, len(distinct), MAX_CHECKED):
             needed.update(await self._check(distinct[at : at + MAX_CHECKED]))
         if not needed <= set(distinct):
-            raise BadRequestError(f"{self.address} asks for chunks that nobody named")
+            raise BadRequestError(f"{self.address} requested chunks that were not offered")
         return needed
 
     async def _check(self, names: list[bytes]) -> list[bytes]:

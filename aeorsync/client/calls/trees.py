@@ -77,7 +77,7 @@ class TreeCalls(Caller):
             ...     print(entry.size, entry.name)
         """
         if after is not None and (sort != "name" or descending):
-            raise BadRequestError("after goes by name: leave out sort and descending")
+            raise BadRequestError("after requires ordering by name: omit sort and descending")
         query = {"glob": glob, "depth": depth, "snapshot": snapshot, "fork": fork}
         pages = self._named(path, query, after or "", consistency)
         return Flow(pages if after is not None else _sorted(pages, sort, descending=descending))
@@ -274,7 +274,7 @@ class TreeCalls(Caller):
             PreconditionError: The ETag no longer matches ``if_match``.
         """
         if not path.strip("/"):
-            raise BadRequestError("the root cannot be deleted; delete what is in it")
+            raise BadRequestError("the root cannot be deleted; delete its contents instead")
         fields = {"X-AeorSync-Base": base, "If-Match": if_match}
         fields[CONFIRMED] = "true" if confirmed else None
         call = Call(

@@ -288,7 +288,7 @@ def test_a_moment_before_the_folder_was_made_deletes_nothing(client, folder):
     client.make_private(folder, passphrase="sesame")
     diary = client.private(folder, passphrase="sesame")
     diary.put(f"{folder}/a", b"a")
-    with pytest.raises(NotFoundError, match="not there then"):
+    with pytest.raises(NotFoundError, match="did not exist at that time"):
         diary.restore(at=before)
     assert contents(diary) == {"a": b"a"}
 
