@@ -87,14 +87,14 @@ class Download:
         """Send the first request and read the file's metadata from the response."""
         if self.stop >= 0 and self.at > self.stop:
             raise BadRequestError("the byte range ends before it starts")
-        answer = await self._caller.patiently_open(self._stack, self._request(if_match))
-        self.entry = entry_of(path, answer.headers)
+        response = await self._caller.patiently_open(self._stack, self._request(if_match))
+        self.entry = entry_of(path, response.headers)
         if self.entry.entry_type != FILE:
             raise BadRequestError(f"{path} is a {self.entry.kind}, not a file")
         self.stop = self.entry.size if self.stop < 0 else min(self.stop, self.entry.size)
         # A proxy may drop the Range header.
-        is_part = answer.status == HTTPStatus.PARTIAL_CONTENT
-        self._pieces = answer.pieces if is_part or not self.at else _behind(self.at, answer.pieces)
+        is_part = response.status == HTTPStatus.PARTIAL_CONTENT
+        self._pieces = response.pieces if is_part or not self.at else _behind(self.at, response.pieces)
 
     async def close(self) -> None:
         """Release the connection."""
@@ -152,14 +152,14 @@ class Download:
         """Return the next piece, or empty bytes if a new request is needed."""
         try:
             if self._pieces is None:
-                answer = await self._caller.patiently_open(
+                response = await self._caller.patiently_open(
                     self._stack, self._request(self.entry.etag)
                 )
-                if answer.status != HTTPStatus.PARTIAL_CONTENT:
+                if response.status != HTTPStatus.PARTIAL_CONTENT:
                     raise BadRequestError(
                         f"{self._caller.address} does not support range requests"
                     )
-                self._pieces = answer.pieces
+                self._pieces = response.pieces
             return await anext(self._pieces)
         except StopAsyncIteration as error:
             if self.at == self._end:
