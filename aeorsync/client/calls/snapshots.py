@@ -98,8 +98,8 @@ class VersionCalls(MomentCalls):
             >>> restored = client.restore("/docs", at=datetime(2026, 12, 21, 15))
             >>> client.restore("/docs", at=restored.before)  # undo the restore
         """
-        ways = (snapshot, version, at)
-        if ways.count(None) != len(ways) - 1 or (path is None and version is not None):
+        selectors = (snapshot, version, at)
+        if selectors.count(None) != len(selectors) - 1 or (path is None and version is not None):
             raise BadRequestError(
                 "specify exactly one of a snapshot, a time, or (with a path) a version"
             )
