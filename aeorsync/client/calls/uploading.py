@@ -104,11 +104,11 @@ class Upload:
 
     async def send(self, cutter: Cutter) -> None:
         """Upload all chunks of the file that the server lacks."""
-        turn = asyncio.Lock()
+        read_lock = asyncio.Lock()
 
         async def work() -> None:
             while True:
-                async with turn:
+                async with read_lock:
                     before = cutter.size
                     coming = 0 if self._total is None else self._total - before
                     batch = await bridge.run(cutter.batch)
