@@ -168,14 +168,14 @@ class Download:
             broken = UnavailableError(
                 f"{self._caller.address} sent fewer bytes of a file than it announced"
             )
-            await self._break(broken, error)
+            await self._handle_interruption(broken, error)
         except UnavailableError as error:
             if not error.is_passing:
                 raise
-            await self._break(error, error)
+            await self._handle_interruption(error, error)
         return b""
 
-    async def _break(self, error: UnavailableError, cause: Exception) -> None:
+    async def _handle_interruption(self, error: UnavailableError, cause: Exception) -> None:
         self._breaks += 1
         await self.close()
         if self._breaks > _MAX_BREAKS:
