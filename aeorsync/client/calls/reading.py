@@ -145,7 +145,7 @@ class Download:
                 if self._is_whole:
                     self._hasher.update(piece)
                 return piece
-        self._check()
+        self._verify_hash()
         raise StopAsyncIteration
 
     async def _next(self) -> bytes:
@@ -196,7 +196,7 @@ class Download:
             fields["Range"] = f"bytes={self.at}-{last}"
         return Request("GET", self._place, b"", fields, is_stream=True)
 
-    def _check(self) -> None:
+    def _verify_hash(self) -> None:
         expected = self.entry.content_hash
         if self._is_whole and expected and self._hasher.hexdigest() != expected:
             raise CorruptError(
