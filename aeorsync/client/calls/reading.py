@@ -68,7 +68,7 @@ class Download:
         fields: Mapping[str, str],
     ) -> None:
         self._caller = caller
-        self._place = place
+        self._url_path = place
         self._fields = fields
         self._part: int | None = None
         self._end: int | None = None
@@ -194,7 +194,7 @@ class Download:
                 self._part *= 2
             last = "" if end < 0 else str(max(self.at, end - 1))
             fields["Range"] = f"bytes={self.at}-{last}"
-        return Request("GET", self._place, b"", fields, is_stream=True)
+        return Request("GET", self._url_path, b"", fields, is_stream=True)
 
     def _verify_hash(self) -> None:
         expected = self.entry.content_hash
