@@ -69,7 +69,7 @@ class Download:
     ) -> None:
         self._caller = caller
         self._url_path = place
-        self._fields = fields
+        self._headers = fields
         self._part: int | None = None
         self._end: int | None = None
         self._rest = memoryview(b"")
@@ -183,7 +183,7 @@ class Download:
         await self._caller.rest(self._pauses)
 
     def _request(self, if_match: str | None) -> Request:
-        fields = {"Accept": "*/*", **self._fields}
+        fields = {"Accept": "*/*", **self._headers}
         if if_match is not None:
             fields["If-Match"] = if_match
         self._end = None
