@@ -77,7 +77,7 @@ class Download:
         self._pieces: AsyncIterator[bytes] | None = None
         self._is_whole = start == 0 and stop is None
         self._hasher = hasher()
-        self._breaks = 0
+        self._interruptions = 0
         self._pauses = Backoff()
         self.at = start
         self.stop = -1 if stop is None else stop
@@ -139,7 +139,7 @@ class Download:
         while self.at < self.stop:
             piece = await self._next()
             if piece:
-                self._breaks, self._pauses = 0, Backoff()
+                self._interruptions, self._pauses = 0, Backoff()
                 piece = piece[: self.stop - self.at]
                 self.at += len(piece)
                 if self._is_whole:
@@ -176,9 +176,9 @@ class Download:
         return b""
 
     async def _handle_interruption(self, error: UnavailableError, cause: Exception) -> None:
-        self._breaks += 1
+        self._interruptions += 1
         await self.close()
-        if self._breaks > _MAX_BREAKS:
+        if self._interruptions > _MAX_BREAKS:
             raise error from cause
         await self._caller.rest(self._pauses)
 
