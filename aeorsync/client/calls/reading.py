@@ -78,7 +78,7 @@ class Download:
         self._is_whole = start == 0 and stop is None
         self._hasher = hasher()
         self._interruptions = 0
-        self._pauses = Backoff()
+        self._backoff = Backoff()
         self.at = start
         self.stop = -1 if stop is None else stop
         self.entry = Entry(path="/")
@@ -139,7 +139,7 @@ class Download:
         while self.at < self.stop:
             piece = await self._next()
             if piece:
-                self._interruptions, self._pauses = 0, Backoff()
+                self._interruptions, self._backoff = 0, Backoff()
                 piece = piece[: self.stop - self.at]
                 self.at += len(piece)
                 if self._is_whole:
@@ -180,7 +180,7 @@ class Download:
         await self.close()
         if self._interruptions > _MAX_BREAKS:
             raise error from cause
-        await self._caller.rest(self._pauses)
+        await self._caller.rest(self._backoff)
 
     def _request(self, if_match: str | None) -> Request:
         fields = {"Accept": "*/*", **self._headers}
