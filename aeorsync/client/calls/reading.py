@@ -72,7 +72,7 @@ class Download:
         self._headers = fields
         self._part: int | None = None
         self._end: int | None = None
-        self._rest = memoryview(b"")
+        self._buffered = memoryview(b"")
         self._stack = AsyncExitStack()
         self._pieces: AsyncIterator[bytes] | None = None
         self._is_whole = start == 0 and stop is None
@@ -103,22 +103,22 @@ class Download:
 
     async def seek(self, at: int) -> None:
         """Continue reading at another file offset, up to ``stop``."""
-        if at == self.at - len(self._rest):
+        if at == self.at - len(self._buffered):
             return
         await self.close()
-        self.at, self._rest, self._part = at, memoryview(b""), _FIRST_PART
+        self.at, self._buffered, self._part = at, memoryview(b""), _FIRST_PART
         self._is_whole = False
 
     async def read(self, size: int = -1) -> bytes:
         """Read ``size`` bytes (fewer only at the end), or all remaining bytes if negative."""
         pieces: list[memoryview] = []
         try:
-            while size and (piece := self._rest or memoryview(await anext(self, b""))):
+            while size and (piece := self._buffered or memoryview(await anext(self, b""))):
                 cut = len(piece) if size < 0 else min(size, len(piece))
                 pieces.append(piece[:cut])
-                self._rest, size = piece[cut:], size - cut
+                self._buffered, size = piece[cut:], size - cut
         except BaseException:
-            self._rest = memoryview(b"".join(pieces))  # for the next read
+            self._buffered = memoryview(b"".join(pieces))  # for the next read
             raise
         return b"".join(pieces)
 
@@ -133,8 +133,8 @@ class Download:
             CorruptError: The received content does not match the server's hash.
             UnavailableError: The connection was lost and could not be reestablished.
         """
-        if self._rest:
-            rest, self._rest = self._rest, memoryview(b"")
+        if self._buffered:
+            rest, self._buffered = self._buffered, memoryview(b"")
             return bytes(rest)
         while self.at < self.stop:
             piece = await self._next()

@@ -87,7 +87,7 @@ class PrivateDownload(Download):
         self.stop = entry.size if stop is None else min(stop, entry.size)
         self._key = key
         self._sealed = pieces
-        self._rest = memoryview(b"")
+        self._buffered = memoryview(b"")
         self._is_whole = (start, self.stop) == (0, entry.size)
         self._hasher = hasher()
         self._starts = {len(pieces.ids): entry.size, 0: 0}  # offsets, by the number of a piece
@@ -107,8 +107,8 @@ class PrivateDownload(Download):
         Raises:
             ForgedError: The node gives other pieces than those that were written.
         """
-        if self._rest:
-            rest, self._rest = self._rest, memoryview(b"")
+        if self._buffered:
+            rest, self._buffered = self._buffered, memoryview(b"")
             return bytes(rest)
         while self.at < self.stop:
             if not self._ready:
