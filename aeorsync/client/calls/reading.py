@@ -245,16 +245,16 @@ class ReadCalls(Caller):
             found = entry_of(path, await self._request_headers(call, consistency))
         except NotFoundError as error:
             if version or snapshot or fork:
-                await self._ask_why(call)
+                await self._raise_detailed_error(call)
             raise missing(path, error) from error
         except (BadRequestError, UnauthorizedError, DeniedError):
-            await self._ask_why(call)
+            await self._raise_detailed_error(call)
             raise
         if follow and found.entry_type == SYMLINK:  # a dangling link
-            await self._ask_why(call)
+            await self._raise_detailed_error(call)
         return found
 
-    async def _ask_why(self, call: Call) -> None:
+    async def _raise_detailed_error(self, call: Call) -> None:
         """Repeat a failed HEAD request as a GET, because HEAD responses have no error body.
 
         Raises:
