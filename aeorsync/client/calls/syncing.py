@@ -80,9 +80,9 @@ class SyncCalls(Caller):
 
     async def knows_deltas(self) -> bool:
         """Return whether the server supports chunk deltas. The result is cached."""
-        return (await self._known()).deltas
+        return (await self._cached_config()).deltas
 
-    async def _known(self) -> blobs.ConfigReply:
+    async def _cached_config(self) -> blobs.ConfigReply:
         if self._config is None:
             self._config = await self.blob_config()
         return self._config
@@ -215,7 +215,7 @@ class SyncCalls(Caller):
         return needed
 
     async def _check(self, names: list[bytes]) -> list[bytes]:
-        if len(names) >= PACKED_FROM and (await self._known()).packed:
+        if len(names) >= PACKED_FROM and (await self._cached_config()).packed:
             fields = {"Content-Type": IDS_TYPE, "Accept": IDS_TYPE}
             request = Request("POST", "/blobs/check", b"".join(names), fields, may_repeat=True)
             return parse_ids(await self._send(request, CALL_S))
@@ -303,7 +303,7 @@ class SyncCalls(Caller):
                 `committed` reports the outcome.
         """
         if any(one.confirmed for one in request.deletes):
-            if (await self._known()).confirmations:
+            if (await self._cached_config()).confirmations:
                 try:
                     return await self._commit(request, chunks, along, consistency)
                 except InvalidFieldError:
@@ -324,7 +324,7 @@ class SyncCalls(Caller):
 
     async def _takes_newer_fields(self) -> bool:
         """Whether a commit may have ``origins`` and ``exact_mode``, which older nodes refuse."""
-        config = await self._known()
+        config = await self._cached_config()
         return config.origins and config.exact_modes
 
     async def _commit(
@@ -337,7 +337,7 @@ class SyncCalls(Caller):
         if not request.op:
             request = msgspec.structs.replace(request, op=randomness.token_hex(16))
         longest = max((len(file.chunks) for file in request.files), default=0)
-        is_packed = longest >= PACKED_FROM and (await self._known()).packed
+        is_packed = longest >= PACKED_FROM and (await self._cached_config()).packed
         if is_packed:
             request = msgspec.structs.replace(request, files=list(map(_pack, request.files)))
         header = framing.encode(Kind.HEADER, msgspec.msgpack.encode(request))
