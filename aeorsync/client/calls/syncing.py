@@ -311,7 +311,7 @@ class SyncCalls(Caller):
             deletes = [msgspec.structs.replace(one, confirmed=False) for one in request.deletes]
             request = msgspec.structs.replace(request, deletes=deletes)
         has_exact_modes = any(file.exact_mode for file in request.files)
-        if (request.origins or has_exact_modes) and await self._takes_newer_fields():
+        if (request.origins or has_exact_modes) and await self._supports_newer_fields():
             try:
                 return await self._commit(request, chunks, along, consistency)
             except InvalidFieldError:
@@ -322,7 +322,7 @@ class SyncCalls(Caller):
         request = msgspec.structs.replace(request, origins=[])
         return await self._commit(request, chunks, along, consistency)
 
-    async def _takes_newer_fields(self) -> bool:
+    async def _supports_newer_fields(self) -> bool:
         """Whether a commit may have ``origins`` and ``exact_mode``, which older nodes refuse."""
         config = await self._cached_config()
         return config.origins and config.exact_modes
