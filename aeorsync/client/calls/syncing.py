@@ -249,7 +249,7 @@ class SyncCalls(Caller):
         del after
         path = "/blobs/chunks?volatile=true" if volatile else "/blobs/chunks"
         for batch in batches(chunks):
-            request = self._framed(path, HEADER, *frames(batch))
+            request = self._framed_request(path, HEADER, *frames(batch))
             if coming:
                 fields = {**request.headers, COMING: str(coming)}
                 request, coming = msgspec.structs.replace(request, headers=fields), 0
@@ -275,7 +275,7 @@ class SyncCalls(Caller):
 
         The other chunks are durable when the call returns and are retained for a day.
         """
-        framed = self._framed("/blobs/recipes", HEADER, *map(encode_recipe, recipes))
+        framed = self._framed_request("/blobs/recipes", HEADER, *map(encode_recipe, recipes))
         reply = self._decode(await self._send(framed, LONG_TIMEOUT_S), RecipesReply)
         return set(map(parse_hash, reply.refused))
 
@@ -348,7 +348,7 @@ class SyncCalls(Caller):
                 "POST", "/blobs/commit", body, fields, may_repeat=False, idle_s=LONG_TIMEOUT_S
             )
         elif chunks or is_packed:
-            asked = self._framed("/blobs/commit", header, *frames(chunks), may_repeat=False)
+            asked = self._framed_request("/blobs/commit", header, *frames(chunks), may_repeat=False)
         else:
             named = {ID_HEADER: request.op}
             asked = Call(
@@ -421,7 +421,7 @@ class SyncCalls(Caller):
                 self._has_responded = True
                 yield chunks
 
-    def _framed(self, path: str, *pieces: bytes | memoryview, may_repeat: bool = True) -> Request:
+    def _framed_request(self, path: str, *pieces: bytes | memoryview, may_repeat: bool = True) -> Request:
         fields = {"Content-Type": FRAMES_TYPE, "Accept": "application/json"}
         body: bytes | Stream
         if (size := sum(map(len, pieces)) + len(END)) < _LARGE:
