@@ -79,10 +79,10 @@ class TreeCalls(Caller):
         if after is not None and (sort != "name" or descending):
             raise BadRequestError("after requires ordering by name: omit sort and descending")
         query = {"glob": glob, "depth": depth, "snapshot": snapshot, "fork": fork}
-        pages = self._named(path, query, after or "", consistency)
+        pages = self._pages_by_name(path, query, after or "", consistency)
         return Flow(pages if after is not None else _sorted(pages, sort, descending=descending))
 
-    async def _named(
+    async def _pages_by_name(
         self, path: str, query: Query, start: str, consistency: Consistency | None
     ) -> _Pages:
         """Yield pages of the entries after a name, ordered by name."""
@@ -141,7 +141,7 @@ class TreeCalls(Caller):
             consistency: Overrides the client's `Consistency` for this call.
         """
         query = {"name": name, "snapshot": snapshot, "fork": fork}
-        return Flow(self._named(path, query, "", consistency))
+        return Flow(self._pages_by_name(path, query, "", consistency))
 
     def walk(
         self,
@@ -183,7 +183,7 @@ class TreeCalls(Caller):
                 continue
             query = {"glob": None, "depth": 0, **state}
             async with aclosing(
-                _sorted(self._named(here, query, "", consistency), "name")
+                _sorted(self._pages_by_name(here, query, "", consistency), "name")
             ) as pages:
                 try:
                     async for page in pages:

@@ -143,7 +143,7 @@ class PrivateReads(AsyncClient):
 
     # Listings: `list`, `walk`, `search` and `query` get their pages here
 
-    async def _named(
+    async def _pages_by_name(
         self, path: str, query: Query, start: str, consistency: Consistency | None
     ) -> AsyncGenerator[Sequence[Entry], None]:
         state = State(None, _text(query.get("snapshot")), _text(query.get("fork")))
