@@ -95,12 +95,12 @@ class TreeCalls(Caller):
                     raise
                 return  # the remaining entries were deleted
             if page.next is UNSET:
-                yield await self._counted(path, query, start)
+                yield await self._list_by_offset(path, query, start)
                 return
             yield page.items
             after = page.next
 
-    async def _counted(self, path: str, query: Query, start: str) -> Sequence[Entry]:
+    async def _list_by_offset(self, path: str, query: Query, start: str) -> Sequence[Entry]:
         """Return the entries after a name from an older server, using large offset pages."""
         found: dict[str, Entry] = {}
         at, total = 0, 1
