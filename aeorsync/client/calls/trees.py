@@ -165,9 +165,9 @@ class TreeCalls(Caller):
             consistency: Overrides the client's `Consistency` for this call.
         """
         state = {"snapshot": snapshot, "fork": fork}
-        return Flow(self._walked(path, depth, state, consistency))
+        return Flow(self._walk_pages(path, depth, state, consistency))
 
-    async def _walked(
+    async def _walk_pages(
         self,
         path: str,
         depth: int | None,
