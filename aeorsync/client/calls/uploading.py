@@ -97,7 +97,7 @@ class Upload:
         total: int | None,
         progress: Callable[[int, int | None], None] | None,
     ) -> None:
-        self._taker = taker
+        self._target = taker
         self._total = total
         self._progress = progress
         self._done = 0
@@ -122,7 +122,7 @@ class Upload:
     async def _send(
         self, batch: dict[bytes, bytes], size: int, coming: int, *, is_plain: bool
     ) -> None:
-        needed = await self._taker.check(list(batch))
+        needed = await self._target.check(list(batch))
         some = [(name, chunk) for name, chunk in batch.items() if name in needed]
         if is_plain:
             chunks = await bridge.run(squeezed, some)
@@ -131,7 +131,7 @@ class Upload:
         # If the server has some chunks already, it may have more of the file. Then it is not known
         # how many bytes are still to come.
         is_all = len(chunks) == len(batch)
-        await self._taker.send_chunks(chunks, coming=max(0, coming) if is_all else 0)
+        await self._target.send_chunks(chunks, coming=max(0, coming) if is_all else 0)
         self._done += size
         if self._progress is not None:
             self._progress(self._done, self._total)
