@@ -42,7 +42,7 @@ from aeorsync.remote.messages import STRANGER, Answer, Request
 from aeorsync.wire.headers import MODE, MTIME, NS_PER_MS, parse_mode, parse_mtime
 
 _TYPES: Final = {"file": FILE, "directory": DIRECTORY, "symlink": SYMLINK}
-_FIRST_PART: Final = 256 * 1024
+_FIRST_RANGE_SIZE: Final = 256 * 1024
 """Size of the first range requested after a seek.
 
 Each later range is twice as long, so little data is wasted if the reader seeks again soon."""
@@ -106,7 +106,7 @@ class Download:
         if at == self.at - len(self._buffered):
             return
         await self.close()
-        self.at, self._buffered, self._part = at, memoryview(b""), _FIRST_PART
+        self.at, self._buffered, self._part = at, memoryview(b""), _FIRST_RANGE_SIZE
         self._is_whole = False
 
     async def read(self, size: int = -1) -> bytes:
