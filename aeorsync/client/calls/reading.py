@@ -46,7 +46,7 @@ _FIRST_RANGE_SIZE: Final = 256 * 1024
 """Size of the first range requested after a seek.
 
 Each later range is twice as long, so little data is wasted if the reader seeks again soon."""
-_MAX_BREAKS: Final = 20
+_MAX_INTERRUPTIONS: Final = 20
 """Maximum number of consecutive interruptions without progress before a download fails."""
 
 
@@ -178,7 +178,7 @@ class Download:
     async def _handle_interruption(self, error: UnavailableError, cause: Exception) -> None:
         self._interruptions += 1
         await self.close()
-        if self._interruptions > _MAX_BREAKS:
+        if self._interruptions > _MAX_INTERRUPTIONS:
             raise error from cause
         await self._caller.rest(self._backoff)
 
