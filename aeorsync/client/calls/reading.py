@@ -94,7 +94,7 @@ class Download:
         self.stop = self.entry.size if self.stop < 0 else min(self.stop, self.entry.size)
         # A proxy may drop the Range header.
         is_part = response.status == HTTPStatus.PARTIAL_CONTENT
-        self._pieces = response.pieces if is_part or not self.at else _behind(self.at, response.pieces)
+        self._pieces = response.pieces if is_part or not self.at else _skip_bytes(self.at, response.pieces)
 
     async def close(self) -> None:
         """Release the connection."""
@@ -338,7 +338,7 @@ class ReadCalls(Caller):
         )
 
 
-async def _behind(size: int, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+async def _skip_bytes(size: int, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
     async for piece in pieces:
         yield piece[size:]
         size = max(0, size - len(piece))
