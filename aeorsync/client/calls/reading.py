@@ -88,7 +88,7 @@ class Download:
         if self.stop >= 0 and self.at > self.stop:
             raise BadRequestError("the byte range ends before it starts")
         response = await self._caller.patiently_open(self._stack, self._request(if_match))
-        self.entry = entry_of(path, response.headers)
+        self.entry = entry_from_headers(path, response.headers)
         if self.entry.entry_type != FILE:
             raise BadRequestError(f"{path} is a {self.entry.kind}, not a file")
         self.stop = self.entry.size if self.stop < 0 else min(self.stop, self.entry.size)
@@ -242,7 +242,7 @@ class ReadCalls(Caller):
             query={**query, "nofollow": None if follow else True},
         )
         try:
-            found = entry_of(path, await self._request_headers(call, consistency))
+            found = entry_from_headers(path, await self._request_headers(call, consistency))
         except NotFoundError as error:
             if version or snapshot or fork:
                 await self._raise_detailed_error(call)
@@ -344,7 +344,7 @@ async def _skip_bytes(size: int, pieces: AsyncIterator[bytes]) -> AsyncIterator[
         size = max(0, size - len(piece))
 
 
-def entry_of(path: str, headers: Mapping[str, str]) -> Entry:
+def entry_from_headers(path: str, headers: Mapping[str, str]) -> Entry:
     """Return the entry that the response headers describe.
 
     Raises:
