@@ -246,7 +246,7 @@ class ReadCalls(Caller):
         except NotFoundError as error:
             if version or snapshot or fork:
                 await self._raise_detailed_error(call)
-            raise missing(path, error) from error
+            raise explain_not_found(path, error) from error
         except (BadRequestError, UnauthorizedError, DeniedError):
             await self._raise_detailed_error(call)
             raise
@@ -378,7 +378,7 @@ def entry_from_headers(path: str, headers: Mapping[str, str]) -> Entry:
     )
 
 
-def missing(path: str, error: NotFoundError) -> NotFoundError:
+def explain_not_found(path: str, error: NotFoundError) -> NotFoundError:
     """Add a message to a not-found error from a HEAD response, which has no body."""
     if error.told:
         return error
