@@ -165,7 +165,7 @@ class VersionCalls(MomentCalls):
             consistency: Overrides the client's `Consistency` for this call.
         """
         call = Call(
-            method="PATCH", path=_one("/versions/snapshots", snapshot), body={"name": name}
+            method="PATCH", path=_item_url("/versions/snapshots", snapshot), body={"name": name}
         )
         await self._request_bytes(call, consistency)
 
@@ -179,7 +179,7 @@ class VersionCalls(MomentCalls):
             consistency: Overrides the client's `Consistency` for this call.
         """
         await self._request_bytes(
-            Call(method="DELETE", path=_one("/versions/snapshots", snapshot)), consistency
+            Call(method="DELETE", path=_item_url("/versions/snapshots", snapshot)), consistency
         )
 
     async def forks(self, *, consistency: Consistency | None = None) -> list[Fork]:
@@ -230,7 +230,7 @@ class VersionCalls(MomentCalls):
         if (fork is None) == (snapshot is None):
             raise BadRequestError("specify exactly one of a fork or a snapshot")
         where = (
-            _one("/versions/forks", fork) if fork else _one("/versions/snapshots", snapshot or "")
+            _item_url("/versions/forks", fork) if fork else _item_url("/versions/snapshots", snapshot or "")
         )
         found: list[Difference] = []
         after: str | None = None
@@ -256,7 +256,7 @@ class VersionCalls(MomentCalls):
         """
         call = Call(
             method="POST",
-            path=f"{_one('/versions/forks', fork)}/promote",
+            path=f"{_item_url('/versions/forks', fork)}/promote",
             deadline_s=LONG_TIMEOUT_S,
         )
         return await self._request_json(call, Promoted, consistency)
@@ -269,9 +269,9 @@ class VersionCalls(MomentCalls):
             consistency: Overrides the client's `Consistency` for this call.
         """
         await self._request_bytes(
-            Call(method="DELETE", path=_one("/versions/forks", fork)), consistency
+            Call(method="DELETE", path=_item_url("/versions/forks", fork)), consistency
         )
 
 
-def _one(prefix: str, name: str) -> str:
+def _item_url(prefix: str, name: str) -> str:
     return f"{prefix}/{quote(name, safe='')}"
