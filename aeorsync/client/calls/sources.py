@@ -45,7 +45,7 @@ Source: TypeAlias = (
 """The source of an upload: bytes, a local file name, an open file or an iterable of bytes."""
 _END: Final = object()
 """Sentinel for an exhausted iterator."""
-_LOOK_S: Final = 0.2
+_CANCEL_POLL_S: Final = 0.2
 """How often a thread that waits for an idle source checks for cancellation, in seconds."""
 _PIPE_BYTES: Final = 1 << 16
 
@@ -161,7 +161,7 @@ def _cancellable(file: _Readable) -> _Readable:
     poll.register(raw, select.POLLIN)
 
     def piece() -> bytes:
-        while not poll.poll(_LOOK_S * 1000):
+        while not poll.poll(_CANCEL_POLL_S * 1000):
             bridge.wait_for_end()
         return read(_PIPE_BYTES)
 
@@ -238,7 +238,7 @@ def _wait_for(work: Any, loop: asyncio.AbstractEventLoop) -> object:  # noqa: AN
     coming = asyncio.run_coroutine_threadsafe(work, loop)
     while True:
         try:
-            return coming.result(_LOOK_S)
+            return coming.result(_CANCEL_POLL_S)
         except TimeoutError:
             if coming.done():
                 raise
