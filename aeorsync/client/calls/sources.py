@@ -106,7 +106,7 @@ class LocalFile:
 
 
 @contextmanager
-def opened(source: Source) -> Iterator[LocalFile]:
+def open_source(source: Source) -> Iterator[LocalFile]:
     """Open a source for reading. A file that the caller opened is left open afterward.
 
     Raises:

@@ -25,7 +25,7 @@ from aeorsync.client.call import (
     format_query,
     url_path,
 )
-from aeorsync.client.calls.sources import LocalFile, Source, opened
+from aeorsync.client.calls.sources import LocalFile, Source, open_source
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.calls.uploading import Cutter, Upload, squeezed
 from aeorsync.client.model import Written
@@ -161,7 +161,7 @@ class WriteCalls(SyncCalls):
             fork=fork,
             consistency=consistency,
         )
-        with opened(source) as local:
+        with open_source(source) as local:
             wish = wish.completed(local.facts)
             head = await bridge.run(local.read, SMALL + 1)
             if len(head) <= SMALL:
