@@ -114,7 +114,7 @@ def open_source(source: Source) -> Iterator[LocalFile]:
         OSError: The local file cannot be opened.
     """
     if isinstance(source, str | PathLike):
-        with _on_disk(source) as file:
+        with _open_path(source) as file:
             facts = os.fstat(file.fileno())
             # A pipe has no size, and can be read only once.
             known = facts if stat.S_ISREG(facts.st_mode) else None
@@ -137,7 +137,7 @@ def open_source(source: Source) -> Iterator[LocalFile]:
         )
 
 
-def _on_disk(source: str | PathLike[str]) -> BinaryIO:
+def _open_path(source: str | PathLike[str]) -> BinaryIO:
     try:
         return Path(source).open("rb")
     except FileNotFoundError as error:
