@@ -126,7 +126,7 @@ def open_source(source: Source) -> Iterator[LocalFile]:
             yield LocalFile(_cancellable(source), None, "the stream")  # type: ignore[arg-type]  # it has `read`
     elif isinstance(source, AsyncIterable):
         yield LocalFile(_Pieces(_awaited(aiter(source))), None, "the iterator")
-    elif (body := _body(source)) is not None:
+    elif (body := _as_bytes(source)) is not None:
         yield LocalFile(io.BytesIO(body), None, "the bytes", len(body))
     elif isinstance(source, Iterable):
         yield LocalFile(_Pieces(iter(source)), None, "the iterator")
@@ -168,7 +168,7 @@ def _cancellable(file: _Readable) -> _Readable:
     return _Pieces(iter(piece, b""))
 
 
-def _body(source: object) -> bytes | None:
+def _as_bytes(source: object) -> bytes | None:
     try:
         return memoryview(source).tobytes()  # type: ignore[arg-type]  # whether it is one
     except TypeError:
@@ -186,7 +186,7 @@ def _checked(piece: object, name: str) -> bytes:
         return piece
     if isinstance(piece, str):
         raise TypeError(f"{name} yields text; open it in binary mode, or encode it")
-    body = _body(piece)
+    body = _as_bytes(piece)
     if body is None:
         raise TypeError(f"{name} yields {type(piece).__name__}, not bytes")
     return body
