@@ -74,7 +74,7 @@ class LocalFile:
         # None is not end of file. A non-blocking file returns it when no data is available yet.
         while size > 0 and ((piece := self._file.read(size)) or piece is None):
             bridge.wait_for_end()
-            pieces.append(_checked(piece, self._name))
+            pieces.append(_require_bytes(piece, self._name))
             size -= len(piece)
             self._read += len(piece)
         return b"".join(pieces)
@@ -181,7 +181,7 @@ def _offset(file: object) -> int | None:
     return file.tell() if seekable is not None and seekable() else None  # type: ignore[attr-defined]
 
 
-def _checked(piece: object, name: str) -> bytes:
+def _require_bytes(piece: object, name: str) -> bytes:
     if isinstance(piece, bytes):
         return piece
     if isinstance(piece, str):
@@ -209,7 +209,7 @@ class _Pieces:
             piece = next(self._pieces, _END)
             if piece is _END:
                 return b""
-            self._rest = memoryview(_checked(piece, "the iterator"))
+            self._rest = memoryview(_require_bytes(piece, "the iterator"))
         piece, self._rest = self._rest[:size], self._rest[size:]
         return bytes(piece)
 
