@@ -96,7 +96,7 @@ class LocalFile:
         if self.facts is None:
             return
         now = os.fstat(self._file.fileno())  # type: ignore[attr-defined]  # a file on disk
-        if _state(now) != _state(self.facts) or self._read != now.st_size:
+        if _change_signature(now) != _change_signature(self.facts) or self._read != now.st_size:
             error = StaleError(
                 f"{self._name} changed while it was read; nothing was stored: try again when "
                 "no program is writing to it"
@@ -192,7 +192,7 @@ def _require_bytes(piece: object, name: str) -> bytes:
     return body
 
 
-def _state(facts: os.stat_result) -> tuple[int, int, int]:
+def _change_signature(facts: os.stat_result) -> tuple[int, int, int]:
     return facts.st_size, facts.st_mtime_ns, facts.st_ino
 
 
