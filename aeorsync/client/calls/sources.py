@@ -121,15 +121,15 @@ def open_source(source: Source) -> Iterator[LocalFile]:
             yield LocalFile(_cancellable(file), known, str(source))
     elif (read := getattr(source, "read", None)) is not None:
         if inspect.iscoroutinefunction(read):
-            yield LocalFile(_Pieces(_awaited(_pieces_of(read))), None, "the stream")
+            yield LocalFile(_IteratorReader(_awaited(_pieces_of(read))), None, "the stream")
         else:
             yield LocalFile(_cancellable(source), None, "the stream")  # type: ignore[arg-type]  # it has `read`
     elif isinstance(source, AsyncIterable):
-        yield LocalFile(_Pieces(_awaited(aiter(source))), None, "the iterator")
+        yield LocalFile(_IteratorReader(_awaited(aiter(source))), None, "the iterator")
     elif (body := _as_bytes(source)) is not None:
         yield LocalFile(io.BytesIO(body), None, "the bytes", len(body))
     elif isinstance(source, Iterable):
-        yield LocalFile(_Pieces(iter(source)), None, "the iterator")
+        yield LocalFile(_IteratorReader(iter(source)), None, "the iterator")
     else:
         kind = type(source).__name__
         raise TypeError(
@@ -165,7 +165,7 @@ def _cancellable(file: _Readable) -> _Readable:
             bridge.wait_for_end()
         return read(_PIPE_BYTES)
 
-    return _Pieces(iter(piece, b""))
+    return _IteratorReader(iter(piece, b""))
 
 
 def _as_bytes(source: object) -> bytes | None:
@@ -196,7 +196,7 @@ def _change_signature(facts: os.stat_result) -> tuple[int, int, int]:
     return facts.st_size, facts.st_mtime_ns, facts.st_ino
 
 
-class _Pieces:
+class _IteratorReader:
     """A blocking file-like reader over an iterator of bytes."""
 
     def __init__(self, pieces: Iterator[object]) -> None:
