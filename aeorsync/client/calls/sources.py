@@ -121,11 +121,11 @@ def open_source(source: Source) -> Iterator[LocalFile]:
             yield LocalFile(_cancellable(file), known, str(source))
     elif (read := getattr(source, "read", None)) is not None:
         if inspect.iscoroutinefunction(read):
-            yield LocalFile(_IteratorReader(_awaited(_pieces_of(read))), None, "the stream")
+            yield LocalFile(_IteratorReader(_blocking_iterator(_pieces_of(read))), None, "the stream")
         else:
             yield LocalFile(_cancellable(source), None, "the stream")  # type: ignore[arg-type]  # it has `read`
     elif isinstance(source, AsyncIterable):
-        yield LocalFile(_IteratorReader(_awaited(aiter(source))), None, "the iterator")
+        yield LocalFile(_IteratorReader(_blocking_iterator(aiter(source))), None, "the iterator")
     elif (body := _as_bytes(source)) is not None:
         yield LocalFile(io.BytesIO(body), None, "the bytes", len(body))
     elif isinstance(source, Iterable):
@@ -219,7 +219,7 @@ async def _pieces_of(read: Callable[[int], Awaitable[bytes]]) -> AsyncIterator[b
         yield piece
 
 
-def _awaited(source: AsyncIterator[Any]) -> Iterator[object]:
+def _blocking_iterator(source: AsyncIterator[Any]) -> Iterator[object]:
     """Return a blocking iterator that lets other threads consume an asynchronous one."""
     loop = asyncio.get_running_loop()
 
