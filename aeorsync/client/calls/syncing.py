@@ -60,7 +60,7 @@ MAX_CHECKED: Final = 8_192
 """Maximum number of hashes in one `check` request."""
 PACKED_FROM: Final = 64
 """Minimum number of chunks for which IDs are sent in binary, if the server supports it."""
-MAX_ASKED: Final = 2_000
+MAX_SEEN_VERSIONS: Final = 2_000
 """Maximum number of versions in one `seen` request."""
 _DAY_S: Final = 24 * 3600
 _LARGE: Final = MIB
@@ -131,8 +131,8 @@ class SyncCalls(Caller):
         """
         found = SeenReply([], [])
         some = list(versions.items())
-        for at in range(0, len(some), MAX_ASKED):
-            asked = SeenRequest(dict(some[at : at + MAX_ASKED]))
+        for at in range(0, len(some), MAX_SEEN_VERSIONS):
+            asked = SeenRequest(dict(some[at : at + MAX_SEEN_VERSIONS]))
             call = Call(method="POST", path="/sync/seen", body=asked, may_repeat=True)
             reply = await self._request_json(call, SeenReply)
             found.stands.extend(reply.stands)
@@ -154,8 +154,8 @@ class SyncCalls(Caller):
         """
         found: dict[str, int] = {}
         some = list(versions.items())
-        for at in range(0, len(some), MAX_ASKED):
-            asked = DeletionsRequest(dict(some[at : at + MAX_ASKED]), confirm)
+        for at in range(0, len(some), MAX_SEEN_VERSIONS):
+            asked = DeletionsRequest(dict(some[at : at + MAX_SEEN_VERSIONS]), confirm)
             call = Call(method="POST", path="/sync/deletions", body=asked, may_repeat=True)
             with suppress(NotFoundError):
                 found |= (await self._request_json(call, DeletionsReply)).deleted_at
@@ -169,8 +169,8 @@ class SyncCalls(Caller):
         """
         found: set[str] = set()
         some = [(path, name.hex()) for path, name in contents.items()]
-        for at in range(0, len(some), MAX_ASKED):
-            asked = SeenRequest({}, dict(some[at : at + MAX_ASKED]))
+        for at in range(0, len(some), MAX_SEEN_VERSIONS):
+            asked = SeenRequest({}, dict(some[at : at + MAX_SEEN_VERSIONS]))
             call = Call(method="POST", path="/sync/seen", body=asked, may_repeat=True)
             with suppress(BadRequestError):
                 found.update((await self._request_json(call, SeenReply)).older)
