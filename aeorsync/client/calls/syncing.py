@@ -367,7 +367,7 @@ class SyncCalls(Caller):
             if is_sent:
                 # Only the server knows whether it carried out the last attempt.
                 with suppress(NotFoundError):
-                    return await self._read_body(_named(request.op), CALL_S)
+                    return await self._read_body(_commit_result_request(request.op), CALL_S)
             is_sent = True
             return await self._read_body(asked, LONG_TIMEOUT_S if along is None else _DAY_S)
 
@@ -385,7 +385,7 @@ class SyncCalls(Caller):
             NotFoundError: The server has no record of the commit, because it never arrived or is
                 too old.
         """
-        return self._decode(await self._send(_named(op), CALL_S), blobs.CommitReply)
+        return self._decode(await self._send(_commit_result_request(op), CALL_S), blobs.CommitReply)
 
     def chunks(
         self, ids: Sequence[bytes], bases: Bases | None = None, *, checked: bool = False
@@ -433,7 +433,7 @@ class SyncCalls(Caller):
         return Request("POST", path, body, fields, may_repeat=may_repeat, idle_s=LONG_TIMEOUT_S)
 
 
-def _named(op: str) -> Request:
+def _commit_result_request(op: str) -> Request:
     """Return the request for the result of the commit with this ID."""
     return Call(method="GET", path=url_path("/blobs/commits", op)).request()
 
