@@ -18,7 +18,7 @@ from aeorsync.wire.limits import MAX_PAGE
 
 MAX_ROWS: Final = 2_000
 """Entries requested at a time."""
-MAX_COUNTED: Final = 25_000
+MAX_OFFSET_PAGE_ROWS: Final = 25_000
 """Entries requested at a time from an older server, which skips names between pages when files are
 deleted meanwhile."""
 Sort = Literal["name", "size", "mtime", "created_at", "updated_at"]
@@ -105,9 +105,9 @@ class TreeCalls(Caller):
         found: dict[str, Entry] = {}
         at, total = 0, 1
         while at < total:
-            page = await self._page(path, {**query, "limit": MAX_COUNTED, "offset": at})
+            page = await self._page(path, {**query, "limit": MAX_OFFSET_PAGE_ROWS, "offset": at})
             found.update((entry.path, entry) for entry in page.items)
-            at, total = at + MAX_COUNTED, page.total or 0
+            at, total = at + MAX_OFFSET_PAGE_ROWS, page.total or 0
         own = f"{path.rstrip('/')}/" if query["depth"] else ""
         names = {(one.path if own else one.name).removeprefix(own): one for one in found.values()}
         order = sorted((name.split("/"), name) for name in names)

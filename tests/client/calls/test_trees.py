@@ -81,7 +81,7 @@ def test_a_server_that_knows_no_names_is_asked_by_numbers(
         return await ask(self, path, known)
 
     monkeypatch.setattr(trees.TreeCalls, "_page", asked)
-    monkeypatch.setattr(trees, "MAX_COUNTED", 2)
+    monkeypatch.setattr(trees, "MAX_OFFSET_PAGE_ROWS", 2)
     assert [told(after) for after in places] == as_now
 
 
