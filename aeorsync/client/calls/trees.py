@@ -214,7 +214,7 @@ class TreeCalls(Caller):
             body={"path": path},
             may_repeat=True,
         )
-        return (await self._request_json(call, _Made, consistency)).created
+        return (await self._request_json(call, _MkdirResponse, consistency)).created
 
     async def link(
         self,
@@ -500,7 +500,7 @@ _ORDERS: Final[dict[Sort, Callable[[Entry], Any]]] = {
 """The same sort keys that the server uses."""
 
 
-class _Made(msgspec.Struct, frozen=True):
+class _MkdirResponse(msgspec.Struct, frozen=True):
     """The response to a mkdir request."""
 
     created: bool = True
