@@ -325,7 +325,7 @@ class TreeCalls(Caller):
             headers=None if if_match is None else {"If-Match": if_match},
             deadline_s=LONG_TIMEOUT_S,
         )
-        return (await self._request_json(call, _Moved, consistency)).public_links
+        return (await self._request_json(call, _MoveResponse, consistency)).public_links
 
     async def patch(  # patch options
         self,
@@ -515,7 +515,7 @@ def _has_no_number(value: object) -> bool:
     return isinstance(value, float) and not math.isfinite(value)
 
 
-class _Moved(msgspec.Struct, frozen=True):
+class _MoveResponse(msgspec.Struct, frozen=True):
     """The part of a move response that the client uses."""
 
     public_links: int = 0
