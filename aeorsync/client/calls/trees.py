@@ -359,7 +359,7 @@ class TreeCalls(Caller):
         Example:
             >>> client.patch("/settings.json", {"theme": "dark", "old": None})
         """
-        if _has_no_number(msgspec.to_builtins(changes)):
+        if _has_non_finite_number(msgspec.to_builtins(changes)):
             text = (
                 "JSON has neither infinity nor nan, which would delete a member; nothing was sent"
             )
@@ -506,12 +506,12 @@ class _MkdirResponse(msgspec.Struct, frozen=True):
     created: bool = True
 
 
-def _has_no_number(value: object) -> bool:
+def _has_non_finite_number(value: object) -> bool:
     """Return whether a value contains infinity or NaN, which JSON cannot represent."""
     if isinstance(value, Mapping):
-        return any(map(_has_no_number, value.values()))
+        return any(map(_has_non_finite_number, value.values()))
     if isinstance(value, list | tuple):
-        return any(map(_has_no_number, value))
+        return any(map(_has_non_finite_number, value))
     return isinstance(value, float) and not math.isfinite(value)
 
 
