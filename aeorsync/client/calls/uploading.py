@@ -33,7 +33,7 @@ class ChunkTarget(Protocol):
         """Store chunks; see `syncing.SyncCalls`."""
 
 
-class Cutter:
+class ChunkBatcher:
     """Reads a file and splits it into batches of chunks. Blocking and not thread-safe.
 
     Attributes:
@@ -102,7 +102,7 @@ class Upload:
         self._progress = progress
         self._done = 0
 
-    async def send(self, cutter: Cutter) -> None:
+    async def send(self, cutter: ChunkBatcher) -> None:
         """Upload all chunks of the file that the server lacks."""
         read_lock = asyncio.Lock()
 

@@ -27,7 +27,7 @@ from aeorsync.client.call import (
 )
 from aeorsync.client.calls.sources import LocalFile, Source, open_source
 from aeorsync.client.calls.syncing import SyncCalls
-from aeorsync.client.calls.uploading import Cutter, Upload, squeezed
+from aeorsync.client.calls.uploading import ChunkBatcher, Upload, squeezed
 from aeorsync.client.model import Written
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.modes import closed_by
@@ -237,7 +237,7 @@ class WriteCalls(SyncCalls):
         progress: Progress | None,
     ) -> Written:
         upload = Upload(self, local.size, progress)
-        cutter = Cutter(local.read, head)
+        cutter = ChunkBatcher(local.read, head)
         await upload.send(cutter)
         await bridge.run(local.check)
         file = blobs.CommitFile(
@@ -274,7 +274,7 @@ class WriteCalls(SyncCalls):
 async def _all_chunks(local: LocalFile) -> AsyncIterator[list[Chunk]]:
     """Yield all chunks of a file from its beginning, in batches."""
     await bridge.run(local.rewind)
-    cutter = Cutter(local.read)
+    cutter = ChunkBatcher(local.read)
     while batch := await bridge.run(cutter.batch):
         yield await bridge.run(squeezed, list(batch.items()))
     await bridge.run(local.check)

@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 
 from aeorsync.client.call import Consistency
 from aeorsync.client.calls.sources import LocalFile
-from aeorsync.client.calls.uploading import Cutter, Upload
+from aeorsync.client.calls.uploading import ChunkBatcher, Upload
 from aeorsync.client.calls.writing import OnConflict, Progress, WriteOptions
 from aeorsync.client.model import Copied, Entry, Written
 from aeorsync.client.private.reading import PrivateReads, require_match
@@ -99,7 +99,7 @@ class PrivateWrites(PrivateReads):
     # The three ways of `put`
 
     async def _put_at_once(self, path: str, body: bytes, wish: WriteOptions) -> Written:
-        own, cutter = self._storable(path, wish), Cutter(lambda _: b"", body, self.store.key)
+        own, cutter = self._storable(path, wish), ChunkBatcher(lambda _: b"", body, self.store.key)
         chunks = await bridge.run(lambda: list(map(as_chunk, cutter.batch().values())))
         return await self._put(own, cutter, wish, chunks)
 
@@ -116,7 +116,7 @@ class PrivateWrites(PrivateReads):
         wish: WriteOptions,
         progress: Progress | None,
     ) -> Written:
-        own, cutter = self._storable(path, wish), Cutter(local.read, head, self.store.key)
+        own, cutter = self._storable(path, wish), ChunkBatcher(local.read, head, self.store.key)
         await Upload(self._server, local.size, progress).send(cutter)
         await bridge.run(local.check)
         return await self._put(own, cutter, wish)
@@ -129,7 +129,7 @@ class PrivateWrites(PrivateReads):
         return own
 
     async def _put(
-        self, path: str, cutter: Cutter, wish: WriteOptions, chunks: Sequence[Chunk] = ()
+        self, path: str, cutter: ChunkBatcher, wish: WriteOptions, chunks: Sequence[Chunk] = ()
     ) -> Written:
         file = CommitFile(
             path=path,
