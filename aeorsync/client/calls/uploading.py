@@ -125,7 +125,7 @@ class Upload:
         needed = await self._target.check(list(batch))
         some = [(name, chunk) for name, chunk in batch.items() if name in needed]
         if is_plain:
-            chunks = await bridge.run(squeezed, some)
+            chunks = await bridge.run(pack_all, some)
         else:  # encrypted data does not compress
             chunks = [Chunk(name, Codec.RAW, len(chunk), chunk) for name, chunk in some]
         # If the server has some chunks already, it may have more of the file. Then it is not known
@@ -137,7 +137,7 @@ class Upload:
             self._progress(self._done, self._total)
 
 
-def squeezed(chunks: Sequence[tuple[bytes, bytes]]) -> list[Chunk]:
+def pack_all(chunks: Sequence[tuple[bytes, bytes]]) -> list[Chunk]:
     """Return chunks in the form in which they are sent; see `pack`."""
     return [pack(name, plain) for name, plain in chunks]
 

@@ -27,7 +27,7 @@ from aeorsync.client.call import (
 )
 from aeorsync.client.calls.sources import LocalFile, Source, open_source
 from aeorsync.client.calls.syncing import SyncCalls
-from aeorsync.client.calls.uploading import ChunkBatcher, Upload, squeezed
+from aeorsync.client.calls.uploading import ChunkBatcher, Upload, pack_all
 from aeorsync.client.model import Written
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.modes import closed_by
@@ -276,5 +276,5 @@ async def _all_chunks(local: LocalFile) -> AsyncIterator[list[Chunk]]:
     await bridge.run(local.rewind)
     cutter = ChunkBatcher(local.read)
     while batch := await bridge.run(cutter.batch):
-        yield await bridge.run(squeezed, list(batch.items()))
+        yield await bridge.run(pack_all, list(batch.items()))
     await bridge.run(local.check)
