@@ -94,7 +94,9 @@ class Download:
         self.stop = self.entry.size if self.stop < 0 else min(self.stop, self.entry.size)
         # A proxy may drop the Range header.
         is_part = response.status == HTTPStatus.PARTIAL_CONTENT
-        self._pieces = response.pieces if is_part or not self.at else _skip_bytes(self.at, response.pieces)
+        self._pieces = (
+            response.pieces if is_part or not self.at else _skip_bytes(self.at, response.pieces)
+        )
 
     async def close(self) -> None:
         """Release the connection."""

@@ -230,7 +230,9 @@ class VersionCalls(MomentCalls):
         if (fork is None) == (snapshot is None):
             raise BadRequestError("specify exactly one of a fork or a snapshot")
         where = (
-            _item_url("/versions/forks", fork) if fork else _item_url("/versions/snapshots", snapshot or "")
+            _item_url("/versions/forks", fork)
+            if fork
+            else _item_url("/versions/snapshots", snapshot or "")
         )
         found: list[Difference] = []
         after: str | None = None

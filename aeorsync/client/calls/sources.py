@@ -121,7 +121,9 @@ def open_source(source: Source) -> Iterator[LocalFile]:
             yield LocalFile(_cancellable(file), known, str(source))
     elif (read := getattr(source, "read", None)) is not None:
         if inspect.iscoroutinefunction(read):
-            yield LocalFile(_IteratorReader(_blocking_iterator(_pieces_of(read))), None, "the stream")
+            yield LocalFile(
+                _IteratorReader(_blocking_iterator(_pieces_of(read))), None, "the stream"
+            )
         else:
             yield LocalFile(_cancellable(source), None, "the stream")  # type: ignore[arg-type]  # it has `read`
     elif isinstance(source, AsyncIterable):

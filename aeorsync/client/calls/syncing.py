@@ -348,7 +348,9 @@ class SyncCalls(Caller):
                 "POST", "/blobs/commit", body, fields, may_repeat=False, idle_s=LONG_TIMEOUT_S
             )
         elif chunks or is_packed:
-            asked = self._framed_request("/blobs/commit", header, *frames(chunks), may_repeat=False)
+            asked = self._framed_request(
+                "/blobs/commit", header, *frames(chunks), may_repeat=False
+            )
         else:
             named = {ID_HEADER: request.op}
             asked = Call(
@@ -385,7 +387,9 @@ class SyncCalls(Caller):
             NotFoundError: The server has no record of the commit, because it never arrived or is
                 too old.
         """
-        return self._decode(await self._send(_commit_result_request(op), CALL_S), blobs.CommitReply)
+        return self._decode(
+            await self._send(_commit_result_request(op), CALL_S), blobs.CommitReply
+        )
 
     def chunks(
         self, ids: Sequence[bytes], bases: Bases | None = None, *, checked: bool = False
@@ -421,7 +425,9 @@ class SyncCalls(Caller):
                 self._has_responded = True
                 yield chunks
 
-    def _framed_request(self, path: str, *pieces: bytes | memoryview, may_repeat: bool = True) -> Request:
+    def _framed_request(
+        self, path: str, *pieces: bytes | memoryview, may_repeat: bool = True
+    ) -> Request:
         fields = {"Content-Type": FRAMES_TYPE, "Accept": "application/json"}
         body: bytes | Stream
         if (size := sum(map(len, pieces)) + len(END)) < _LARGE:
