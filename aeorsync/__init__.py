@@ -5,12 +5,13 @@ from aeorsync import Client
 with Client("http://localhost:6830", key) as client:
     client.put("/notes/hello.txt", b"hello")
 
-All that clients take, give and raise is imported from here, too: `aeorsync.client.public`.
+This package also exports the types that the clients accept, return and raise. They are listed in
+`aeorsync.client.public`.
 """
 
 import sys
 
-TYPE_CHECKING = False  # of our own: loading `typing` takes as long as telling the version
+TYPE_CHECKING = False  # importing `typing` would double the time of `aeorsync --version`
 if TYPE_CHECKING:
     from aeorsync.client import public
     from aeorsync.client.public import *  # noqa: F403
@@ -18,19 +19,13 @@ if TYPE_CHECKING:
     __all__ = ["__version__"]
     __all__ += public.__all__
 
-__version__ = "0.1.0"
-"""Builds and ``scripts/install`` record the exact one in ``version.txt``: see
-``tests/tools/release/version.py``. Asking how the package was installed takes longer than most
-commands."""
-try:  # without pathlib, which is slow to load
-    with open(f"{__file__.rpartition('/')[0]}/version.txt", "rb") as _file:  # noqa: PTH123
-        __version__ = _file.read().decode().strip() or __version__
-except OSError:
-    pass
+__version__ = "0.2.0"
+"""The only definition of the version number. Package builds read it from here."""
 
 
 def __getattr__(name: str) -> object:
-    # Loaded when somebody asks: they take longer than most commands. Python also asks for modules.
+    # The clients are imported lazily, because importing them takes longer than most commands.
+    # Python also calls this function with the names of submodules.
     if not name[:1].isupper() and name not in {"__all__", "to_json"}:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     from aeorsync.client import public  # noqa: PLC0415
@@ -43,7 +38,7 @@ def __getattr__(name: str) -> object:
 
 
 class _Moved:
-    """Finds modules where earlier releases had them, after all others have found nothing."""
+    """An import finder of last resort, for the module paths of earlier releases."""
 
     @staticmethod
     def find_spec(name: str, _path: object = None, _target: object = None) -> object:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from aeorsync import __version__
 from aeorsync.config.settings import DEBUG_VARIABLE, SETTINGS, Exit, Setting
 
 ROOT = Path(__file__).parents[2]
@@ -93,8 +94,8 @@ def test_the_docs_list_every_exit_code_and_the_debug_variable() -> None:
     assert missing == []
 
 
-def test_the_changelog_has_a_place_for_what_comes_next() -> None:
-    assert "## [Unreleased]" in (ROOT / "CHANGELOG.md").read_text()
+def test_the_changelog_has_an_entry_for_the_current_version() -> None:
+    assert f"## [{__version__}]" in (ROOT / "CHANGELOG.md").read_text()
 
 
 def test_the_map_for_newcomers_names_files_that_exist() -> None:

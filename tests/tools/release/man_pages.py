@@ -1,7 +1,6 @@
 """Writes the man pages and the shell completion, made from the commands themselves.
 
-The build of a wheel calls this, so an installed aeorsync has the pages of its own commands, and
-tells the version that was built (`version.py`):
+The build of a wheel calls this, so an installed aeorsync has the pages of its own commands:
 
     share/man/man1/aeorsync.1, aeorsync-ls.1, ...
     share/{bash-completion/completions,fish/vendor_completions.d,zsh/site-functions}/...
@@ -45,15 +44,12 @@ WIDTH = 72
 class ManualHook(BuildHookInterface[Any]):
     """Puts the files into a wheel while it is built."""
 
-    def initialize(self, version: str, build_data: dict[str, Any]) -> None:
+    def initialize(self, version: str, build_data: dict[str, Any]) -> None:  # noqa: ARG002
         """Write the files, and tell the build where each goes."""
         self._folder = tempfile.TemporaryDirectory()
         folder, made = Path(self._folder.name), self.metadata.version
         for path in write(folder, made):
             build_data["shared_data"][str(folder / path)] = f"share/{path}"
-        if version != "editable":
-            (folder / "version.txt").write_text(f"{made}\n", "ascii")
-            build_data["force_include"][str(folder / "version.txt")] = "aeorsync/version.txt"
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:  # noqa: ARG002
         """Remove the files, which are in the wheel now."""
