@@ -147,7 +147,7 @@ def press(within: Page | Locator, button: str) -> None:
 
 def act(page: Page, name: str, what: str) -> None:
     """Choose from the menu of a row."""
-    press(page, f"More for {name}")
+    press(page, f"More actions for {name}")
     page.get_by_role("menuitem", name=what).click()
 
 

@@ -25,35 +25,35 @@ from tests.support.nodes import NodeProcess, wait_until
 def choose_photos(page: Page) -> None:
     """Limit what is being made to reading and adding in one folder."""
     press(page, "Folder: All files")
-    picker = page.get_by_role("dialog", name="Which folder?")
+    picker = page.get_by_role("dialog", name="Select a folder")
     press(picker, "Photos")
     expect(picker.get_by_role("button", name="2026")).to_be_visible()
-    press(picker, "This folder")
-    page.get_by_role("combobox", name="What may be done in /Photos").select_option("add")
+    press(picker, "Select this folder")
+    page.get_by_role("combobox", name="Permissions for /Photos").select_option("add")
 
 
 def test_a_new_key_says_what_it_may_do_and_how_to_use_it(page: Page, node: NodeProcess) -> None:
     go(page, "access")
     press(page, "New key")
-    page.get_by_role("textbox", name="What is it for?").fill("<b>Drone</b> pictures")
+    page.get_by_role("textbox", name="Key name").fill("<b>Drone</b> pictures")
     choose_photos(page)
-    says(page, "May read and add to Photos.")
+    says(page, "Can read and add to Photos.")
     audit(page, "access-new-key")
-    press(page, "Make the key")
+    press(page, "Create key")
     ready = page.get_by_role("dialog", name="The key “<b>Drone</b> pictures” is ready")
-    key = ready.get_by_label("The new key").inner_text()
-    link = ready.get_by_label("A link that signs in")
+    key = ready.get_by_label("New API key").inner_text()
+    link = ready.get_by_label("Sign-in link")
     expect(link).to_contain_text("#sign-in=")
-    ready.get_by_text("What this key sees").click()
+    ready.get_by_text("Files visible to this key").click()
     expect(ready.get_by_role("button", name="Photos")).to_be_visible()
     expect(ready.get_by_text("notes")).to_have_count(0)
     audit(page, "access-key-ready")
-    ready.get_by_role("radio", name="A folder on a computer").check()
-    commands = ready.get_by_label("Commands for a folder")
+    ready.get_by_role("radio", name="Sync a folder").check()
+    commands = ready.get_by_label("Sync commands")
     expect(commands).to_contain_text(f"aeorsync sync ~/Photos {node.url}/Photos --watch")
-    says(page, "Files that are in ~/Photos already are uploaded.")
+    says(page, "Existing files in ~/Photos will be uploaded.")
     audit(page, "access-key-folder")
-    press(ready, "I have kept it")
+    press(ready, "I have saved the key")
     expect(page.get_by_role("row", name="Drone")).to_contain_text("Read and add to Photos")
     audit(page, "access")
     with node.client(key) as owner:
@@ -65,7 +65,7 @@ def test_a_key_is_made_by_keyboard_alone_and_no_click_beside_its_dialogs_loses_i
 ) -> None:
     arrive(page, "access")
     page.get_by_role("button", name="New key").press("Enter")
-    purpose = page.get_by_role("textbox", name="What is it for?")
+    purpose = page.get_by_role("textbox", name="Key name")
     expect(purpose).to_be_focused()
     page.keyboard.type("Typed")
     page.mouse.click(5, 5)
@@ -74,7 +74,7 @@ def test_a_key_is_made_by_keyboard_alone_and_no_click_beside_its_dialogs_loses_i
     ready = page.get_by_role("dialog", name="The key “Typed” is ready")
     expect(ready).to_be_visible()
     page.mouse.click(5, 5)
-    expect(ready.get_by_label("The new key")).to_be_visible()
+    expect(ready.get_by_label("New API key")).to_be_visible()
     page.keyboard.press("Escape")
     expect(ready).to_have_count(0)
     expect(page.get_by_role("row", name="Typed")).to_contain_text("Read all files")
@@ -85,13 +85,13 @@ def test_a_key_is_renamed_limited_and_revoked(
 ) -> None:
     made = client.post("/auth/keys", json={"label": "Old name"}).json()
     go(page, "access")
-    act(page, "Old name", "Change")
-    page.get_by_role("textbox", name="What is it for?").fill("New name")
-    page.get_by_role("checkbox", name="Limit it to what you choose now").check()
+    act(page, "Old name", "Edit")
+    page.get_by_role("textbox", name="Key name").fill("New name")
+    page.get_by_role("checkbox", name="Replace with new permissions").check()
     press(page, "Save")
     row = page.get_by_role("row", name="New name")
     expect(row).to_contain_text("Read all files")
-    press(row, "More for")
+    press(row, "More actions for")
     page.get_by_role("menuitem", name="Revoke").click()
     press(page.get_by_role("dialog"), "Revoke")
     expect(row).to_have_count(0)
@@ -101,20 +101,20 @@ def test_a_key_is_renamed_limited_and_revoked(
 
 def test_a_person_is_added_with_a_key_and_locked_out(page: Page, node: NodeProcess) -> None:
     go(page, "access")
-    press(page, "Add somebody")
+    press(page, "Add user")
     page.get_by_role("textbox", name="Name").fill("priya")
     choose_photos(page)
-    press(page, "Add, and make a key")
-    expect(page.get_by_role("checkbox", name="Whatever priya may do")).to_be_checked()
-    page.get_by_role("textbox", name="What is it for?").fill("Priya's phone")
-    press(page, "Make the key")
-    key = page.get_by_label("The new key").inner_text()
-    press(page, "I have kept it")
-    says(page, "Whatever priya may do: read and add to Photos")
+    press(page, "Add user and create key")
+    expect(page.get_by_role("checkbox", name="Same permissions as priya")).to_be_checked()
+    page.get_by_role("textbox", name="Key name").fill("Priya's phone")
+    press(page, "Create key")
+    key = page.get_by_label("New API key").inner_text()
+    press(page, "I have saved the key")
+    says(page, "Same permissions as priya: read and add to Photos")
     look(page, "access-people")
-    page.get_by_role("button", name="More for priya", exact=True).click()
-    page.get_by_role("menuitem", name="Lock out for now").click()
-    says(page, "locked out")
+    page.get_by_role("button", name="More actions for priya", exact=True).click()
+    page.get_by_role("menuitem", name="Suspend").click()
+    says(page, "suspended")
     with node.client(key) as locked:
         assert locked.get("/files").status_code == 401
 
@@ -124,50 +124,50 @@ def test_a_colleague_gets_a_name_of_their_own_with_their_first_key(
 ) -> None:
     go(page, "access")
     press(page, "New key")
-    page.get_by_role("textbox", name="What is it for?").fill("Office computer")
-    page.get_by_role("combobox", name="For whom").select_option("Somebody new")
-    page.get_by_role("textbox", name="Their name").fill("noor")
+    page.get_by_role("textbox", name="Key name").fill("Office computer")
+    page.get_by_role("combobox", name="User").select_option("New user")
+    page.get_by_role("textbox", name="Username").fill("noor")
     choose_photos(page)
     audit(page, "access-somebody-new")
-    press(page, "Make the key")
+    press(page, "Create key")
     ready = page.get_by_role("dialog", name="The key “Office computer” is ready")
-    says(ready, "leads to this machine alone")
-    link = ready.get_by_label("A link that signs in").inner_text()
+    says(ready, "works only on this machine")
+    link = ready.get_by_label("Sign-in link").inner_text()
     stranger.goto(link)
     says(stranger, "noor")
     expect(stranger.get_by_text("Photos").first).to_be_visible()
-    expect(stranger.get_by_role("link", name="Upkeep")).to_have_count(0)
+    expect(stranger.get_by_role("link", name="Maintenance")).to_have_count(0)
 
 
 def test_a_key_is_copied_also_where_browsers_give_pages_no_clipboard(page: Page) -> None:
     page.context.grant_permissions(["clipboard-read", "clipboard-write"])
     go(page, "access")
     press(page, "New key")
-    page.get_by_role("textbox", name="What is it for?").fill("Copied")
+    page.get_by_role("textbox", name="Key name").fill("Copied")
     no_clipboard = """() => {
         Object.defineProperty(navigator, "clipboard", { value: undefined, configurable: true });
         return () => delete navigator.clipboard;
     }"""
     with altered(page, no_clipboard):
-        press(page, "Make the key")
+        press(page, "Create key")
         ready = page.get_by_role("dialog", name="The key “Copied” is ready")
         ready.get_by_role("button", name="Copy").first.click()
         expect(ready.get_by_role("button", name="Copied").first).to_be_visible()
     copied = page.evaluate("navigator.clipboard.readText()")
-    assert copied == ready.get_by_label("The new key").inner_text()
+    assert copied == ready.get_by_label("New API key").inner_text()
 
 
 def test_a_device_comes_by_a_short_code(page: Page, stranger: Page, node: NodeProcess) -> None:
     go(page, "access")
-    press(page, "Add a device")
-    dialog = page.get_by_role("dialog", name="Add a device")
+    press(page, "Add device")
+    dialog = page.get_by_role("dialog", name="Add device")
     press(dialog, "Photos")
     expect(dialog.get_by_role("button", name="2026")).to_be_visible()
-    dialog.get_by_label("What may it do there?").select_option("read")
+    dialog.get_by_label("Access level").select_option("read")
     audit(page, "device-folder")
-    press(dialog, "Make a code")
-    command = dialog.get_by_label("The command to run").inner_text()
-    expect(dialog.get_by_role("img", name="The code for a phone")).to_be_visible()
+    press(dialog, "Create code")
+    command = dialog.get_by_label("Command to run").inner_text()
+    expect(dialog.get_by_role("img", name="QR code for a phone")).to_be_visible()
     audit(page, "device-code")
     found = re.fullmatch(r"aeorsync accept \S+ (\d+-\w+-\w+) ~/Photos", command)
     assert found
@@ -200,8 +200,8 @@ def test_rules_that_were_made_elsewhere_are_not_taken_for_reading_everything(
     person = {"username": "omar", "rules": [{"/notes/*.md": "-r------"}]}
     client.post("/system/users", json=person).raise_for_status()
     go(page, "access")
-    act(page, "omar", "Change what they may do")
-    says(page.get_by_role("dialog"), "So far: read notes/*.md.")
+    act(page, "omar", "Edit permissions")
+    says(page.get_by_role("dialog"), "Current permissions: read notes/*.md.")
     look(page, "access-other-rules")
     press(page, "Save")
     expect(page.get_by_role("dialog")).to_be_hidden()
@@ -212,7 +212,7 @@ def test_rules_that_were_made_elsewhere_are_not_taken_for_reading_everything(
 
 @pytest.mark.parametrize(
     ("place", "opens", "button"),
-    [("access", "Add a device", "Make a code"), ("cluster", "Add a node", "Show the command")],
+    [("access", "Add device", "Create code"), ("cluster", "Add node", "Show command")],
 )
 def test_a_double_click_makes_one_code_and_a_closed_dialog_waits_for_nobody(
     page: Page, place: str, opens: str, button: str

@@ -97,7 +97,7 @@ def test_a_link_is_paused_and_resumed(
 ) -> None:
     audit(cluster, "cluster")
     press(cluster, "Pause Workshop")
-    says(cluster, "takes and sends nothing until you resume it")
+    says(cluster, "will not pull from or push to the peer until you resume")
     assert not terms(client, second)["enabled"]
     press(cluster, "Resume Workshop")
     expect(cluster.get_by_text("In sync", exact=True)).to_be_visible()
@@ -107,22 +107,22 @@ def test_a_link_is_paused_and_resumed(
 def test_what_is_exchanged_is_said_in_words_before_it_is_saved(
     cluster: Page, second: NodeProcess, client: httpx.Client
 ) -> None:
-    press(cluster, "What and how fast, for Workshop")
+    press(cluster, "Sync settings for Workshop")
     dialog = cluster.get_by_role("dialog", name="Workshop")
     expect(dialog.get_by_role("status")).to_have_text("Everything.")
-    only, but = dialog.get_by_label("Only these"), dialog.get_by_label("But not these")
+    only, but = dialog.get_by_label("Include"), dialog.get_by_label("Exclude")
     only.fill("Photos\nnotes/")
     but.fill("*.tmp\n/Photos/Raw/**")
-    meaning = "Only /Photos and /notes, but not files that end in .tmp and what is in /Photos/Raw."
+    meaning = "Only /Photos and /notes, except files ending in .tmp and files in /Photos/Raw."
     expect(dialog.get_by_role("status")).to_have_text(meaning)
     audit(cluster, "cluster-terms")
     but.fill("[a")
-    expect(dialog.get_by_role("status")).to_contain_text("can match nothing")
+    expect(dialog.get_by_role("status")).to_contain_text("cannot match any path")
     press(dialog, "Save")
-    expect(dialog.get_by_role("alert")).to_contain_text("can match nothing")
+    expect(dialog.get_by_role("alert")).to_contain_text("cannot match any path")
     but.fill("*.tmp")
-    dialog.get_by_label("Speed, coming in").select_option("2 MB/s")
-    dialog.get_by_label("Compression").select_option("None, for fast networks")
+    dialog.get_by_label("Download speed limit").select_option("2 MB/s")
+    dialog.get_by_label("Compression").select_option("None (for fast networks)")
     press(dialog, "Save")
     expect(dialog).to_be_hidden()
     saved = terms(client, second)
@@ -130,7 +130,7 @@ def test_what_is_exchanged_is_said_in_words_before_it_is_saved(
     assert saved["excludes"] == ["**/*.tmp"]
     assert (saved["bandwidth_limit"], saved["compression"]) == (2000, "none")
     says(cluster, "Only /Photos and /notes, but not")
-    press(cluster, "What and how fast, for Workshop")
+    press(cluster, "Sync settings for Workshop")
     expect(only).to_have_value("/Photos\n/notes")
 
 
@@ -139,12 +139,12 @@ def test_what_was_exchanged_is_listed_by_node_direction_and_result(
 ) -> None:
     with second.client() as other:
         put(other, "/there.txt", b"from there")
-    runs = cluster.get_by_role("region", name="Exchanges")
+    runs = cluster.get_by_role("region", name="Sync runs")
     # The nodes also tell each other of themselves, perhaps later.
-    expect(runs.get_by_role("row").filter(has_text="taken from it").first).to_be_visible()
-    cluster.get_by_label("Which exchanges").select_option("Failed")
-    says(cluster, "Nothing of this kind in the last 30 days.")
-    cluster.get_by_label("Which exchanges").select_option("All")
+    expect(runs.get_by_role("row").filter(has_text="received").first).to_be_visible()
+    cluster.get_by_label("Filter by result").select_option("Failed")
+    says(cluster, "No matching sync runs in the last 30 days.")
+    cluster.get_by_label("Filter by result").select_option("All")
     cluster.get_by_label("Node", exact=True).select_option("Workshop")
     expect(runs.get_by_role("row").nth(1)).to_contain_text("Workshop")
 
@@ -153,12 +153,12 @@ def test_the_command_for_a_new_node_works_as_it_is_and_a_lost_one_is_removed_for
     page: Page, second: NodeProcess, client: httpx.Client, tmp_path: Path
 ) -> None:
     go(page, "")
-    page.get_by_role("link", name="Add a node").click()
-    dialog = page.get_by_role("dialog", name="Add a node")
-    says(dialog, "Only this machine can reach that.")
+    page.get_by_role("link", name="Add node").click()
+    dialog = page.get_by_role("dialog", name="Add node")
+    says(dialog, "This address works only on this machine.")
     look(page, "join-address")
-    press(dialog, "Show the command")
-    command = dialog.get_by_label("The command to run").inner_text()
+    press(dialog, "Show command")
+    command = dialog.get_by_label("Command to run").inner_text()
     audit(page, "join-command")
     # The page cannot know which ports other tests have.
     command, named = re.subn(r"--port (\d+)", f"--port {free_port()}", command)
@@ -170,7 +170,7 @@ def test_the_command_for_a_new_node_works_as_it_is_and_a_lost_one_is_removed_for
             ["bash", "-c", command], cwd=tmp_path, env=environment, stdout=log, stderr=log
         )
     try:
-        says(page, "The new node is here.")
+        says(page, "The new node has joined")
     finally:
         joined.terminate()
         joined.wait()
@@ -180,9 +180,9 @@ def test_the_command_for_a_new_node_works_as_it_is_and_a_lost_one_is_removed_for
     (lost,) = links - {second.node_id}
     client.patch(f"/sync/peers/{lost}", json={"label": "Old laptop"}).raise_for_status()
     go(page, "cluster?again")
-    act(page, "Old laptop", "Remove for good")
-    press(page.get_by_role("dialog", name="Remove Old laptop for good?"), "Remove for good")
-    says(page, "Old laptop is removed.")
+    act(page, "Old laptop", "Remove permanently")
+    press(page.get_by_role("dialog", name="Remove Old laptop permanently?"), "Remove permanently")
+    says(page, "Removed Old laptop.")
     expect(page.get_by_role("heading", name="Old laptop")).to_be_hidden()
     members = client.get("/sync/members").json()["items"]
     assert next(one for one in members if one["node_id"] == lost)["removed_at"]
@@ -198,28 +198,30 @@ def test_clocks_that_differ_are_named_with_what_to_do(page: Page) -> None:
     expect(page.get_by_text(advice).first).to_be_visible()
     look(page, "cluster-clocks")
     page.get_by_role("link", name="Overview").click()
-    expect(page.get_by_role("heading", level=1)).to_contain_text("Workshop has another time")
+    expect(page.get_by_role("heading", level=1)).to_contain_text("Workshop has a clock mismatch")
 
 
 def test_a_node_that_falls_silent_is_said_to_be_so_and_since_when(page: Page) -> None:
     stands: dict[str, Any] = {"heard_at": int(time.time() * 1000) - 180_000}
     stands |= {"presence": "suspected"}
     pretend(page, lambda told: told["peers"][0].update(stands))
-    expect(page.get_by_text("Last heard 3 min ago. It may only be slow.").first).to_be_visible()
+    expect(
+        page.get_by_text("Last seen 3 min ago. The node may just be slow.").first
+    ).to_be_visible()
     stands |= {"presence": "failed", "state": "disconnected", "reason": "timed out"}
-    text = "Last heard 3 min ago. It catches up by itself when it is back."
+    text = "Last seen 3 min ago. The node will catch up automatically when it is back online."
     expect(page.get_by_text(text).first).to_be_visible()  # it looks again by itself
     stands |= {"presence": "active", "behind_since": None}
     go(page, "cluster?again")
-    text = "This node cannot reach it, but it calls here by itself."
+    text = "This node cannot reach the peer, but the peer connects to this node."
     expect(page.get_by_text(text).first).to_be_visible()
 
 
 def test_a_node_that_was_away_asks_what_becomes_of_deleted_files(page: Page) -> None:
     absence = {"since": 1_750_000_000_000, "files": 3, "examples": ["/old.txt", "/<i>.txt"]}
     pretend(page, lambda told: told.update(absence=absence))
-    press(page, "Decide")
-    dialog = page.get_by_role("dialog", name="Deleted while this node was away")
+    press(page, "Review")
+    dialog = page.get_by_role("dialog", name="Deleted while this node was offline")
     says(dialog, "/<i>.txt")
     audit(page, "absence")
     sent: list[Any] = []
@@ -245,7 +247,7 @@ def test_an_exchange_shows_how_far_it_is(page: Page) -> None:
         "started_at": int(time.time() * 1000) - 10_000,
     }
     pretend(page, lambda told: told["peers"][0].update(progress=running))
-    bar = page.get_by_role("progressbar", name="Taking over")
+    bar = page.get_by_role("progressbar", name="Receiving")
     expect(bar).to_have_attribute("value", "0.25")
     says(page, "1,200 of 5,000 files")
     look(page, "cluster-progress")
@@ -257,12 +259,12 @@ def test_a_long_exchange_can_be_watched_and_stopped(
     client.patch(peer, json={"bandwidth_limit": 50}).raise_for_status()
     with second.client() as other:
         put(other, "/film.mp4", os.urandom(5_000_000))
-        expect(cluster.get_by_role("progressbar", name="Taking over")).to_be_visible()
-        press(cluster, "Stop the exchange with Workshop")
-        says(cluster, "Stopped. It goes on by itself")
-        says(cluster, "Exchange stopped")
+        expect(cluster.get_by_role("progressbar", name="Receiving")).to_be_visible()
+        press(cluster, "Stop syncing with Workshop")
+        says(cluster, "Stopped. Syncing will resume automatically")
+        says(cluster, "Sync stopped")
         look(cluster, "cluster-stopped")
-        press(cluster, "Pause it")
+        press(cluster, "Pause syncing")
         expect(cluster.get_by_role("button", name="Resume Workshop")).to_be_visible()
         delete(other, "/film.mp4")
     client.patch(peer, json={"enabled": True, "bandwidth_limit": 0}).raise_for_status()
@@ -288,15 +290,15 @@ def test_a_node_that_lacks_what_its_link_leaves_out_is_not_said_to_have_everythi
 ) -> None:
     go(page, "")
     about = page.get_by_role("listitem").filter(has_text="In sync")
-    expect(about).to_contain_text("Has everything that is here.")
+    expect(about).to_contain_text("Has all changes from this node.")
     client.patch(peer, json={"excludes": ["**/*.tmp"]}).raise_for_status()
-    expect(about).to_contain_text("everything, but not files that end in .tmp.")
+    expect(about).to_contain_text("everything, except files ending in .tmp.")
 
 
 def test_nodes_are_compared_and_the_page_says_what_came_of_it(page: Page) -> None:
     arrive(page, "upkeep")
-    press(page, "Compare: Compare with the other nodes")
-    says(page, "Compared with 1 node. This one lacks nothing.")
+    press(page, "Compare: Compare with other nodes")
+    says(page, "Compared with 1 node. No files are missing from this node.")
 
 
 def test_a_file_and_a_folder_of_one_name_both_stay(
@@ -310,7 +312,7 @@ def test_a_file_and_a_folder_of_one_name_both_stay(
         put(other, "/contact/inside.txt", b"in a folder")
         other.patch(pause, json={"enabled": True}).raise_for_status()
     go(page, "conflicts")
-    says(page, "It is a file and a folder of the same name")
+    says(page, "A file and a folder have the same name")
     look(page, "conflict-file-and-folder")
     press(page, "Keep both")
     expect(page.get_by_role("heading", name="No conflicts")).to_be_visible()
@@ -326,17 +328,17 @@ def test_rules_for_a_folder_are_made_changed_and_removed(
 ) -> None:
     troubles.expect("400")
     go(page, "cluster")
-    press(page, "Add rules")
+    press(page, "Add policy")
     dialog = page.get_by_role("dialog")
     dialog.get_by_label("Folder").fill("Photos/*.jpg")
-    dialog.get_by_label("Two edits at once").select_option("newest")
+    dialog.get_by_label("Concurrent edits").select_option("newest")
     press(dialog, "Save")
     expect(dialog.get_by_role("alert")).to_contain_text("a policy is for a folder")
     dialog.get_by_label("Folder").fill("Photos")
-    dialog.get_by_label("Who changes files there").select_option("Only these nodes")
+    dialog.get_by_label("Writable on").select_option("Selected nodes")
     press(dialog, "Save")
-    expect(dialog.get_by_role("alert")).to_have_text("Choose at least one node.")
-    dialog.get_by_role("group", name="These nodes").get_by_role("checkbox").first.check()
+    expect(dialog.get_by_role("alert")).to_have_text("Select at least one node.")
+    dialog.get_by_role("group", name="Allowed nodes").get_by_role("checkbox").first.check()
     audit(page, "cluster-rules")
     press(dialog, "Save")
     expect(dialog).to_be_hidden()
@@ -344,12 +346,12 @@ def test_rules_for_a_folder_are_made_changed_and_removed(
     assert (made["path"], made["conflicts"], made["consistency"]) == ("/Photos/**", "newest", None)
     assert len(made["writers"]) == 1
     assert made["writers"][0] in {node.node_id, second.node_id}
-    table = page.get_by_role("region", name="Rules for folders")
-    expect(table).to_contain_text("The newest holds")
+    table = page.get_by_role("region", name="Folder policies")
+    expect(table).to_contain_text("Newest wins")
     audit(page, "cluster-with-rules")
     act(page, "/Photos", "Remove")
     press(page.get_by_role("dialog"), "Remove")
-    says(page, "None: on every node, files can be changed")
+    says(page, "No policies. All folders are writable on every node")
     assert policies(client) == []
 
 
@@ -359,11 +361,11 @@ def test_a_folder_is_kept_on_some_nodes_only(
     said = {"path": "/Photos", "writers": [second.node_id]}
     client.put("/sync/policies", json=said).raise_for_status()
     go(page, "cluster")
-    table = page.get_by_role("region", name="Rules for folders")
+    table = page.get_by_role("region", name="Folder policies")
     dialog = page.get_by_role("dialog")
-    act(page, "/Photos", "Change")
-    dialog.get_by_label("Who changes files there").select_option("All nodes")
-    dialog.get_by_label("The content of files is kept on").select_option("One node")
+    act(page, "/Photos", "Edit")
+    dialog.get_by_label("Writable on").select_option("All nodes")
+    dialog.get_by_label("Store file contents on").select_option("One node")
     press(dialog, "Save")
     expect(table).to_contain_text("All nodes")
     expect(table).to_contain_text("if its disk breaks, the file is lost")
@@ -374,15 +376,15 @@ def test_a_node_is_told_what_it_is_for(
     page: Page, node: NodeProcess, second: NodeProcess, client: httpx.Client
 ) -> None:
     go(page, "cluster")
-    press(page, "What nodes are for")
-    dialog = page.get_by_role("dialog", name="What nodes are for")
-    boxes = dialog.get_by_role("checkbox", name="Refuses changes by people")
+    press(page, "Node roles")
+    dialog = page.get_by_role("dialog", name="Node roles")
+    boxes = dialog.get_by_role("checkbox", name="Rejects local writes")
     expect(boxes).to_have_count(2)
     look(page, "cluster-roles")
     boxes.first.check()
     press(dialog, "Save")
     expect(dialog).to_be_hidden()
-    expect(page.get_by_text("refuses changes by people", exact=True)).to_be_visible()
+    expect(page.get_by_text("rejects local writes", exact=True)).to_be_visible()
     members = client.get("/sync/members").json()["items"]
     closed = [one["node_id"] for one in members if one["reject_local_writes"]]
     assert len(closed) == 1
@@ -399,10 +401,10 @@ def test_a_folder_says_that_what_is_changed_here_stays_here(
     put(client, "/notes/a.txt", b"a")
     go(page, "files")
     page.get_by_role("link", name="notes", exact=True).click()
-    says(page, "What is changed here stays on this node.")
+    says(page, "Changes made here stay on this node.")
     page.get_by_role("link", name="All files").click()
     expect(page.get_by_role("link", name="notes", exact=True)).to_be_visible()
-    expect(page.get_by_text("What is changed here stays on this node.")).to_be_hidden()
+    expect(page.get_by_text("Changes made here stay on this node.")).to_be_hidden()
 
 
 def test_it_is_shown_how_much_each_node_keeps_and_what_is_on_its_way(
@@ -410,13 +412,13 @@ def test_it_is_shown_how_much_each_node_keeps_and_what_is_on_its_way(
 ) -> None:
     films = "/<i>films"
     go(page, "cluster")
-    expect(page.get_by_role("heading", name="Rules for folders")).to_be_visible()
-    expect(page.get_by_role("region", name="Who keeps what")).to_be_hidden()
+    expect(page.get_by_role("heading", name="Folder policies")).to_be_visible()
+    expect(page.get_by_role("region", name="Data placement")).to_be_hidden()
     client.put("/sync/policies", json={"path": films, "copies": 1}).raise_for_status()
-    shares = page.get_by_role("region", name="Who keeps what")
+    shares = page.get_by_role("region", name="Data placement")
     expect(shares.get_by_text(f"50 % of {films}")).to_have_count(2)
-    expect(shares.get_by_text("Has all of it")).to_have_count(2)
-    expect(page.get_by_role("region", name="Rules for folders")).to_contain_text("One node")
+    expect(shares.get_by_text("Up to date")).to_have_count(2)
+    expect(page.get_by_role("region", name="Folder policies")).to_contain_text("One node")
 
     def answer(route: Route) -> None:
         told = route.fetch().json()
@@ -426,8 +428,8 @@ def test_it_is_shown_how_much_each_node_keeps_and_what_is_on_its_way(
         route.fulfill(json=told)
 
     page.route("**/sync/placement/nodes", answer)
-    says(shares, "12 files (60 MB) to fetch, about 2 min left.")
-    says(shares, "3 files (5.0 MB) to hand over.")
+    says(shares, "12 files (60 MB) to download, about 2 min left.")
+    says(shares, "3 files (5.0 MB) left to transfer.")
     audit(page, "cluster-placement")
     page.unroute_all(behavior="ignoreErrors")
     client.delete("/sync/policies", params={"path": films}).raise_for_status()

@@ -17,7 +17,7 @@ def opened(page: Page, path: str = "") -> None:
     """Look at the conflicts, or at one of them."""
     go(page, f"conflicts{path}")
     title = page.get_by_role("heading", level=1)
-    expect(title).to_have_text(re.compile("^Conflicts$|more than one version$"))
+    expect(title).to_have_text(re.compile("^Conflicts$|conflicting versions$"))
 
 
 def none_is_left(page: Page) -> None:
@@ -29,14 +29,14 @@ def test_one_click_combines_changes_of_different_places(
 ) -> None:
     disagree(client, f"{folder}/combine.txt")
     opened(page)
-    says(page, "They changed different places")
+    says(page, "The changes do not overlap")
     expect(page.locator("mark", has_text="twice")).to_be_visible()
     audit(page, "conflict-combine")
-    press(page, "Combine both")
+    press(page, "Merge both")
     none_is_left(page)
     assert read(client, f"{folder}/combine.txt") == ADAS.replace(b"water", b"water twice")
     press(page.locator("#notices"), "Undo")
-    expect(page.get_by_role("button", name="Combine both")).to_be_visible()
+    expect(page.get_by_role("button", name="Merge both")).to_be_visible()
     assert waits(client) == [f"{folder}/combine.txt"]
 
 
@@ -50,7 +50,7 @@ def test_one_click_keeps_one_version_and_another_takes_that_back_also_after_a_re
     assert read(client, f"{folder}/keep.txt") == ADAS
     expect(page.locator("#notices").get_by_role("button", name="Undo")).to_be_visible()
     page.reload()
-    expect(page.get_by_role("heading", name="Resolved lately", level=2)).to_be_visible()
+    expect(page.get_by_role("heading", name="Recently resolved", level=2)).to_be_visible()
     press(page, "Undo")
     expect(page.get_by_role("heading", name="keep.txt")).to_be_visible()
     assert waits(client) == [f"{folder}/keep.txt"]
@@ -78,7 +78,7 @@ def test_both_versions_stay_as_two_files_until_that_is_taken_back(
 ) -> None:
     disagree(client, f"{folder}/both.txt")
     opened(page)
-    press(page, "Keep both as two files")
+    press(page, "Keep both files")
     none_is_left(page)
     names = sizes(client, folder)
     assert sorted(read(client, f"{folder}/{name}") for name in names) == sorted((ADAS, BOBS))
@@ -92,10 +92,10 @@ def test_where_both_changed_one_place_somebody_chooses_by_keyboard(
 ) -> None:
     disagree(client, f"{folder}/choose.txt", ADAS, PLAN.replace(b"dig", b"sleep"))
     opened(page)
-    combine = page.get_by_role("button", name="Combine both")
+    combine = page.get_by_role("button", name="Merge both")
     expect(combine).to_be_disabled()
     audit(page, "conflict-choose")
-    page.get_by_role("button", name="Keep both as two files").focus()
+    page.get_by_role("button", name="Keep both files").focus()
     for _ in range(20):
         page.keyboard.press("Tab")
         if page.evaluate("document.activeElement.type") == "radio":
@@ -116,11 +116,11 @@ def test_on_a_phone_one_conflict_at_a_time_fills_the_page(
     page.set_viewport_size(PHONE)
     opened(page)
     page.get_by_role("link", name="first.txt").click()
-    expect(page.get_by_role("button", name="Combine both")).to_be_visible()
+    expect(page.get_by_role("button", name="Merge both")).to_be_visible()
     audit(page, "conflict-phone")
-    page.get_by_role("link", name="Back to the list").click()
+    page.get_by_role("link", name="Back to conflicts").click()
     page.get_by_role("link", name="second.txt").click()
-    press(page, "Combine both")
+    press(page, "Merge both")
     expect(page.get_by_role("link", name="first.txt")).to_be_visible()
     assert waits(client) == [f"{folder}/first.txt"]
 
@@ -132,7 +132,7 @@ def test_of_three_versions_all_can_be_combined(
     opened(page)
     expect(page.get_by_role("region", name="Version:")).to_have_count(3)
     look(page, "conflict-three")
-    press(page, "Combine all 3")
+    press(page, "Merge all 3")
     none_is_left(page)
     everything = ADAS.replace(b"water", b"water twice").replace(b"rest", b"harvest")
     assert read(client, f"{folder}/three.txt") == everything
@@ -145,10 +145,10 @@ def test_a_deletion_stands_against_what_the_other_changed(
     put(client, f"{folder}/gone.txt", ADAS)
     client.delete(f"/files{folder}/gone.txt", headers={"X-AeorSync-Base": seen}).raise_for_status()
     opened(page)
-    says(page, "deleted in one place while it was changed")
+    says(page, "deleted in one place and modified")
     expect(page.locator("mark", has_text="deep")).to_be_visible()
     look(page, "conflict-deletion")
-    press(page, "Delete it")
+    press(page, "Delete file")
     none_is_left(page)
     assert client.head(f"/files{folder}/gone.txt").status_code == 404
 
@@ -162,12 +162,12 @@ def test_pictures_lie_beside_each_other_or_over_each_other(
     opened(page)
     expect(page.get_by_role("img", name="logo.svg")).to_have_count(2)
     expect(page.get_by_text(re.compile("60 . 40"))).to_have_count(2)
-    page.get_by_role("radio", name="Over each other").check()
-    line = page.get_by_role("slider", name="How much is seen of")
+    page.get_by_role("radio", name="Overlay").check()
+    line = page.get_by_role("slider", name="Visibility of")
     line.press("End")
     expect(line).to_have_value("100")
     audit(page, "conflict-pictures")
-    page.get_by_role("radio", name="Beside each other").check()
+    page.get_by_role("radio", name="Side by side").check()
 
 
 def test_many_are_resolved_at_once_in_one_folder_and_come_back_at_once(
@@ -178,15 +178,15 @@ def test_many_are_resolved_at_once_in_one_folder_and_come_back_at_once(
         disagree(client, path)
     opened(page)
     page.get_by_role("combobox", name="Folder").select_option(f"{folder}/many")
-    expect(page.get_by_role("checkbox", name="Choose c.txt")).to_have_count(0)
-    page.get_by_role("checkbox", name="Choose all").check()
+    expect(page.get_by_role("checkbox", name="Select c.txt")).to_have_count(0)
+    page.get_by_role("checkbox", name="Select all").check()
     look(page, "conflict-many")
     press(page, "Resolve…")
-    page.get_by_role("menuitem", name="Keep what is shown for now").click()
+    page.get_by_role("menuitem", name="Keep the current versions").click()
     expect(page.get_by_text("2 conflicts resolved.").first).to_be_visible()
     assert waits(client) == [f"{folder}/other/c.txt"]
     press(page.locator("#notices"), "Undo")
-    expect(page.get_by_role("checkbox", name="Choose a.txt")).to_be_visible()
+    expect(page.get_by_role("checkbox", name="Select a.txt")).to_be_visible()
     assert waits(client) == paths
 
 
@@ -195,9 +195,9 @@ def test_somebody_who_was_slower_reads_that_it_is_resolved(
 ) -> None:
     disagree(client, f"{folder}/slow.txt")
     opened(page)
-    expect(page.get_by_role("button", name="Combine both")).to_be_visible()
+    expect(page.get_by_role("button", name="Merge both")).to_be_visible()
     client.post(f"/sync/conflicts{folder}/slow.txt", json={"pick": "loser"}).raise_for_status()
-    says(page, "Somebody resolved this meanwhile")
+    says(page, "Someone else has already resolved this conflict")
     assert read(client, f"{folder}/slow.txt") == ADAS
 
 
@@ -209,7 +209,7 @@ def test_names_and_texts_that_look_like_markup_stay_text(
     opened(page)
     expect(page.get_by_role("heading", name=name)).to_be_visible()
     expect(page.get_by_text("<script>alert(", exact=False).first).to_be_visible()
-    press(page, "Keep both as two files")
+    press(page, "Keep both files")
     none_is_left(page)
 
 
@@ -225,7 +225,7 @@ def test_each_version_says_who_wrote_it_and_where(
             put(theirs, f"{folder}/team.txt", text, **base)
     named = client.get("/sync/status").json()["name"]
     opened(page)
-    says(page, "bob and ada changed it at the same time.")
+    says(page, "bob and ada modified this file at the same time.")
     expect(page.get_by_role("region", name="Version: ada")).to_contain_text(f"on {named}")
     press(page, "Keep this: ada")
     expect(page.get_by_text("Kept ada's version of team.txt.").first).to_be_visible()
@@ -238,7 +238,7 @@ def test_the_words_about_a_version_have_room_in_a_window_of_middle_size(
     disagree(client, f"{folder}/plan.txt")
     page.set_viewport_size({"width": 1200, "height": 800})
     opened(page, f"{folder}/plan.txt")
-    box = page.get_by_role("heading", name="shown for now").bounding_box()
+    box = page.get_by_role("heading", name="current").bounding_box()
     assert box is not None
     assert box["width"] > 200
 
@@ -250,13 +250,13 @@ def test_of_many_at_once_no_version_is_given_up_that_came_unseen(
     for name in ("a.txt", "b.txt"):
         disagree(client, f"{folder}/{name}")
     opened(page)
-    page.get_by_role("checkbox", name="Choose all").check()
+    page.get_by_role("checkbox", name="Select all").check()
     press(page, "Resolve…")
     disagree(client, f"{folder}/b.txt", b"a third one", base=None)
-    page.get_by_role("menuitem", name="Keep what is shown for now").click()
+    page.get_by_role("menuitem", name="Keep the current versions").click()
     says(page.locator("#notices"), "resolved.")
     assert waits(client) == [f"{folder}/b.txt"]
-    says(page, "Not done: 1 of 2. Somebody was faster")
+    says(page, "Not completed: 1 of 2. Someone else modified the file first")
 
 
 def test_a_name_cannot_pass_for_another_by_turning_its_end(

@@ -104,20 +104,20 @@ def test_files_and_folders_are_found_by_a_part_of_their_names(archive: Page) -> 
     archive.keyboard.press("/")
     archive.keyboard.type("SCAN-123")
     says(archive, "10 found")
-    archive.get_by_label("Find by name").fill("photo")
+    archive.get_by_label("Search by name").fill("photo")
     expect(archive.get_by_role("link", name="Photos")).to_be_visible()
-    archive.get_by_label("Find by name").fill("e")
+    archive.get_by_label("Search by name").fill("e")
     expect(archive.get_by_role("link", name="readme.txt")).to_be_visible()
     audit(archive, "files-found")
-    archive.get_by_label("Find by name").fill("no such name")
-    expect(archive.get_by_role("heading", name="Nothing is called “no such name”")).to_be_visible()
-    archive.get_by_label("Find by name").fill("")
+    archive.get_by_label("Search by name").fill("no such name")
+    expect(archive.get_by_role("heading", name="No results for “no such name”")).to_be_visible()
+    archive.get_by_label("Search by name").fill("")
     says(archive, "1,600 items")
 
 
 def test_a_found_file_leads_to_its_folder(page: Page, node: NodeProcess) -> None:
     go(page, "files/Photos")
-    page.get_by_label("Find by name").fill("ideas")
+    page.get_by_label("Search by name").fill("ideas")
     page.get_by_role("link", name="ideas.md").click()
     page.get_by_role("link", name="/notes", exact=True).click()
     expect(page).to_have_url(f"{node.url}/console/#/files/notes")
@@ -127,8 +127,8 @@ def test_a_found_file_leads_to_its_folder(page: Page, node: NodeProcess) -> None
 def test_a_long_folder_is_sorted_either_way_and_the_order_is_remembered(archive: Page) -> None:
     top = archive.get_by_role("row").first
     for column, first in (
-        ("changed", "scan-0000.txt"),
-        ("changed", "scan-1599.txt"),
+        ("modified", "scan-0000.txt"),
+        ("modified", "scan-1599.txt"),
         ("size", "scan-1595.txt"),
         ("size", "scan-0001.txt"),
         ("name", "scan-0000.txt"),
@@ -148,7 +148,7 @@ def test_a_folder_shows_what_others_change_in_it(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     go(page, f"files{folder}")
-    says(page, "Nothing in here")
+    says(page, "This folder is empty")
     put(client, f"{folder}/fresh.txt", b"new")
     expect(page.get_by_role("link", name="fresh.txt")).to_be_visible()
     delete(client, f"{folder}/fresh.txt")
@@ -169,7 +169,7 @@ def test_while_a_slow_node_reads_a_folder_nobody_takes_it_for_an_empty_one(
 ) -> None:
     page.route(f"**/files{folder}/?*", lambda _: None)
     go(page, f"files{folder}")
-    says(page, "reading…")
+    says(page, "loading…")
 
 
 def test_while_texts_are_still_read_nobody_is_told_that_none_has_the_words(page: Page) -> None:
@@ -178,16 +178,18 @@ def test_while_texts_are_still_read_nobody_is_told_that_none_has_the_words(page:
         lambda route: route.fulfill(json={"items": [], "next": None, "indexed": 0.5}),
     )
     go(page, "files/notes")
-    page.get_by_label("Find by name").fill("rhinoceros")
-    says(page, "Not all texts are read yet.")
+    page.get_by_label("Search by name").fill("rhinoceros")
+    says(page, "File contents are still being indexed.")
     page.unroute("**/search?*")
-    says(page, "No text has it either.")
+    says(page, "No file contents match either.")
 
 
 def test_words_are_found_in_any_order_and_by_their_ending(page: Page) -> None:
     for words in ("summer 2026", "*.SVG"):
         go(page, f"files?find={words}")
-        expect(page.get_by_role("grid", name=f"Found for {words}")).to_contain_text("summer.svg")
+        expect(page.get_by_role("grid", name=f"Search results for {words}")).to_contain_text(
+            "summer.svg"
+        )
 
 
 TEXTS = {
@@ -202,28 +204,28 @@ def test_files_are_found_by_what_is_in_them(page: Page, client: httpx.Client, fo
     for path, text in TEXTS.items():
         put(client, folder + path, text.encode())
     go(page, "files")
-    page.get_by_label("Find by name or text").fill("harbour")
+    page.get_by_label("Search names and contents").fill("harbour")
     expect(page.get_by_text("3 found", exact=True)).to_be_visible()
     rows = page.get_by_role("row")
     expect(rows.nth(0)).to_contain_text("harbour map.txt")
     expect(page.get_by_role("mark")).to_have_count(2)
     says(page, "the harbour <b>fees</b> of last summer")
     audit(page, "files-texts")
-    page.get_by_label("Find by name or text").fill("harb")
+    page.get_by_label("Search names and contents").fill("harb")
     expect(page.get_by_text("3 found", exact=True)).to_be_visible()
-    page.get_by_label("Find by name or text").fill('"fees stay"')
+    page.get_by_label("Search names and contents").fill('"fees stay"')
     expect(page.get_by_text("1 found", exact=True)).to_be_visible()
     page.get_by_role("link", name="reply.txt").click()
-    expect(page.get_by_role("region", name="Text of the file")).to_contain_text("We are sorry")
+    expect(page.get_by_role("region", name="File contents")).to_contain_text("We are sorry")
 
 
 def test_a_range_has_the_rows_that_were_never_in_sight(archive: Page, names: list[str]) -> None:
-    archive.get_by_label("Choose scan-0000.txt").check()
+    archive.get_by_label("Select scan-0000.txt").check()
     archive.get_by_role("row").first.press("End")
     expect(archive.get_by_role("link", name=names[-1])).to_be_visible()
     scroll(archive, 1299)
-    archive.get_by_label("Choose scan-1299.txt").click(modifiers=["Shift"])
-    says(archive, "1,300 chosen")
+    archive.get_by_label("Select scan-1299.txt").click(modifiers=["Shift"])
+    says(archive, "1,300 selected")
     look(archive, "files-chosen")
     assert downloaded(archive) == names[:1300]
 
@@ -231,23 +233,23 @@ def test_a_range_has_the_rows_that_were_never_in_sight(archive: Page, names: lis
 def test_all_are_chosen_and_nothing_is_offered_before_their_names_are_there(
     archive: Page, names: list[str]
 ) -> None:
-    archive.get_by_label("Choose scan-0000.txt").check()
+    archive.get_by_label("Select scan-0000.txt").check()
     held: list[Route] = []
     archive.route("**/files/archive/?sort=name&order=asc", lambda route: held.append(route))  # noqa: PLW0108
     with archive.expect_request("**/files/archive/?sort=name&order=asc"):
         archive.keyboard.press("Control+a")
-    says(archive, "choosing…")
+    says(archive, "selecting…")
     expect(archive.get_by_role("button", name="Delete")).to_be_hidden()
     archive.unroute_all()
-    says(archive, "1,600 chosen")
+    says(archive, "1,600 selected")
     assert downloaded(archive) == names
 
 
 def test_all_that_is_found_is_chosen(page: Page, names: list[str]) -> None:
     go(page, "files?find=scan-1")
     expect(page.get_by_role("link", name=names[1000])).to_be_visible()
-    page.get_by_label("Choose all").click()
-    says(page, "600 chosen")
+    page.get_by_label("Select all").click()
+    says(page, "600 selected")
 
 
 def test_a_range_goes_by_names_though_others_came_before_it(
@@ -255,15 +257,15 @@ def test_a_range_goes_by_names_though_others_came_before_it(
 ) -> None:
     made = fill(client, folder, 510)
     visit(page, folder, 510)
-    page.get_by_label("Choose page-0002.txt").check()
+    page.get_by_label("Select page-0002.txt").check()
 
     def intrude(route: Route) -> None:
         fill(client, folder, 100, "a")
         route.continue_()
 
     page.route(f"**/files{folder}/?*offset=0&limit=*", intrude)
-    page.get_by_label("Choose page-0005.txt").click(modifiers=["Shift"])
-    says(page, "4 chosen")
+    page.get_by_label("Select page-0005.txt").click(modifiers=["Shift"])
+    says(page, "4 selected")
     press(page, "Delete")
     says(page, "Deleted 4 items.")
     assert sorted(sizes(client, folder))[100:] == made[:2] + made[6:]
@@ -275,15 +277,15 @@ def test_what_could_not_be_done_is_counted_and_keeps_no_others_back(
     made = fill(client, f"{folder}/source", 30)
     fill(client, f"{folder}/goal", 5)
     visit(page, f"{folder}/source", 30)
-    page.get_by_label("Choose all").click()
+    page.get_by_label("Select all").click()
     press(page, "Move")
     dialog = page.get_by_role("dialog", name="Move 30 items")
     press(dialog, "Up to")
     press(dialog, "goal")
     says(dialog, f"{folder}/goal")
     press(dialog, "Move here")
-    says(page, "Moved 25 items into goal.")
-    expect(page.get_by_role("alert")).to_contain_text("Not done: 5 of 30.")
+    says(page, "Moved 25 items to goal.")
+    expect(page.get_by_role("alert")).to_contain_text("Not completed: 5 of 30.")
     assert sorted(sizes(client, f"{folder}/source")) == made[:5]
 
 
@@ -293,11 +295,11 @@ def test_long_work_is_stopped_and_says_what_is_left(
     fill(client, folder, 526)
     visit(page, folder, 526)
     page.route("**/files/batch", lambda _: None)
-    page.get_by_label("Choose all").click()
+    page.get_by_label("Select all").click()
     press(page, "Delete")
     press(page, "Stop")
     page.unroute_all()
-    expect(page.get_by_role("alert")).to_contain_text("Not done: 26 of 526.")
+    expect(page.get_by_role("alert")).to_contain_text("Not completed: 26 of 526.")
     assert len(sizes(client, folder)) == 26
 
 
@@ -306,12 +308,12 @@ def test_many_files_are_deleted_and_brought_back_in_few_requests(
 ) -> None:
     made = fill(client, folder, 510)
     visit(page, folder, 510)
-    page.get_by_label("Choose all").click()
+    page.get_by_label("Select all").click()
     with requests(page) as asked:
         page.get_by_role("button", name="Delete", exact=True).click()
         says(page, "Deleted 510 items.")
         assert sizes(client, folder) == {}
-        says(page, "Nothing in here")
+        says(page, "This folder is empty")
         press(page, "Undo")
         expect(page.get_by_text("510 items", exact=True)).to_be_visible()
     assert sorted(sizes(client, folder)) == made
@@ -321,7 +323,7 @@ def test_many_files_are_deleted_and_brought_back_in_few_requests(
 def test_menus_and_dialogs_end_with_their_page(page: Page) -> None:
     go(page, "files")
     page.get_by_role("link", name="notes", exact=True).click()
-    press(page, "More for ideas.md")
+    press(page, "More actions for ideas.md")
     expect(page.get_by_role("menu")).to_be_visible()
     page.go_back()
     expect(page.get_by_role("menu")).to_be_hidden()
@@ -340,12 +342,12 @@ def test_a_folder_that_is_gone_says_so_and_leads_up_and_back(
     fill(client, inner, count)
     visit(page, inner, count)
     delete(client, inner)
-    gone = page.get_by_role("heading", name="This folder is not here any more")
+    gone = page.get_by_role("heading", name="Folder not found")
     expect(gone).to_be_visible()
     expect(page.get_by_role("row")).to_have_count(0)
     expect(page.get_by_role("link", name="Up to outer")).to_be_visible()
     look(page, "files-gone")
-    press(page, "Deleted files")
+    press(page, "Trash")
     press(page, "Restore inner")
     says(page, f"{count} items")
 
@@ -353,7 +355,7 @@ def test_a_folder_that_is_gone_says_so_and_leads_up_and_back(
 def test_so_does_one_that_was_gone_before_anybody_looked(page: Page, troubles: Troubles) -> None:
     troubles.expect("404")
     go(page, "files/notes/gone")
-    expect(page.get_by_role("heading", name="This folder is not here any more")).to_be_visible()
+    expect(page.get_by_role("heading", name="Folder not found")).to_be_visible()
     expect(page.get_by_role("link", name="Up to notes")).to_be_visible()
 
 

@@ -75,14 +75,14 @@ def test_a_key_acts_on_the_file_where_somebody_is_though_others_come_before_it(
 
 
 def test_several_are_moved_at_once_and_back(here: Page, client: httpx.Client, folder: str) -> None:
-    here.get_by_label("Choose a.txt").check()
-    here.get_by_label("Choose b.txt").check()
+    here.get_by_label("Select a.txt").check()
+    here.get_by_label("Select b.txt").check()
     press(here, "Move")
     dialog = here.get_by_role("dialog", name="Move 2 items")
     press(dialog, "inner")
     says(dialog, f"{folder}/inner")
     press(dialog, "Move here")
-    says(here, "Moved 2 items into inner.")
+    says(here, "Moved 2 items to inner.")
     assert sizes(client, folder).keys() == {"inner/a.txt", "inner/b.txt", *TREE[2:]}
     expect(here.get_by_role("link", name="b.txt")).to_be_hidden()
     press(here, "Undo")
@@ -98,12 +98,12 @@ def test_a_deleted_folder_comes_back_whole(here: Page, client: httpx.Client, fol
     assert sizes(client, folder).keys() == set(TREE)
     act(here, "inner", "Delete")
     expect(here.get_by_role("link", name="inner")).to_be_hidden()
-    press(here, "Past")
-    here.get_by_role("menuitem", name="Deleted files").click()
+    press(here, "Trash and versions")
+    here.get_by_role("menuitem", name="Trash").click()
     says(here, "folder with 2 files")
     look(here, "files-deleted")
     press(here, "Restore inner")
-    says(here, "Nothing was deleted here.")
+    says(here, "No deleted files in this folder.")
     assert sizes(client, folder).keys() == set(TREE)
     press(here.get_by_role("dialog"), "Undo")
     says(here, "folder with 2 files")
@@ -127,8 +127,8 @@ def test_a_deletion_is_taken_back_after_a_reload_and_only_once(
 def test_a_right_click_offers_what_can_be_done_with_all_that_is_chosen(
     here: Page, client: httpx.Client, folder: str
 ) -> None:
-    here.get_by_label("Choose a.txt").check()
-    here.get_by_label("Choose b.txt").check()
+    here.get_by_label("Select a.txt").check()
+    here.get_by_label("Select b.txt").check()
     here.get_by_role("link", name="inner").click(button="right")
     expect(here.get_by_role("menuitem", name="Rename")).to_be_visible()
     here.keyboard.press("Escape")
@@ -143,7 +143,7 @@ def test_a_name_that_is_dragged_onto_a_folder_is_moved_there(
 ) -> None:
     name = here.get_by_role("link", name="a.txt", exact=True)
     name.drag_to(here.get_by_role("link", name="inner"))
-    says(here, "Moved a.txt into inner.")
+    says(here, "Moved a.txt to inner.")
     assert sizes(client, folder).keys() == {"inner/a.txt", *TREE[1:]}
 
 
@@ -151,7 +151,7 @@ def test_a_new_folder_is_opened(here: Page, folder: str) -> None:
     press(here, "New folder")
     here.get_by_label("Name", exact=True).fill("for/you")
     press(here, "Create")
-    expect(here.get_by_role("alert")).to_contain_text("cannot have a slash")
+    expect(here.get_by_role("alert")).to_contain_text("cannot contain a slash")
     here.get_by_label("Name", exact=True).fill("100% for you?")
     press(here, "Create")
     expect(here.get_by_role("heading", name=f"Files in {folder}/100% for you?")).to_be_attached()
@@ -163,8 +163,8 @@ def test_files_and_folders_are_downloaded_by_the_browser_itself(here: Page) -> N
     with here.expect_download() as one:
         act(here, "a.txt", "Download")
     assert Path(one.value.path()).read_bytes() == b"a.txt"
-    here.get_by_label("Choose a.txt").check()
-    here.get_by_label("Choose inner").check()
+    here.get_by_label("Select a.txt").check()
+    here.get_by_label("Select inner").check()
     with here.expect_download() as several:
         press(here, "Download")
     with zipfile.ZipFile(io.BytesIO(Path(several.value.path()).read_bytes())) as archive:
@@ -178,12 +178,12 @@ def test_a_folder_is_brought_back_from_a_snapshot(
     made = client.post("/versions/snapshots", json={"name": "with inner"}).raise_for_status()
     delete(client, f"{folder}/inner")
     go(here, f"files{folder}?at={made.json()['id']}")
-    says(here, "Everything as it was in")
+    says(here, "Viewing snapshot")
     look(here, "files-snapshot")
     act(here, "inner", "Restore")
-    says(here, "inner is as in the snapshot again.")
+    says(here, "Restored inner from the snapshot.")
     assert sizes(client, folder).keys() == set(TREE)
-    here.get_by_role("link", name="Back to now").click()
+    here.get_by_role("link", name="Back to current files").click()
     expect(here.get_by_role("link", name="inner")).to_be_visible()
 
 
@@ -194,7 +194,7 @@ def test_a_link_leads_somebody_else_to_the_same_file(here: Page) -> None:
     link = here.evaluate("navigator.clipboard.readText()")
     go(here, "files")
     here.goto(link)
-    expect(here.get_by_role("region", name="Text of the file")).to_have_text("a.txt")
+    expect(here.get_by_role("region", name="File contents")).to_have_text("a.txt")
 
 
 def test_a_folder_tells_how_other_programs_reach_it(
@@ -204,8 +204,8 @@ def test_a_folder_tells_how_other_programs_reach_it(
     go(page, f"files{folder}/Tom's (old)")
     url = f"{node.url}/dav{folder}/Tom's%20(old)/"
     press(page, "Connect")
-    dialog = page.get_by_role("dialog", name="Connect another program")
-    what = dialog.get_by_label("What to paste")
+    dialog = page.get_by_role("dialog", name="Connect with WebDAV")
+    what = dialog.get_by_label("Address or command")
     expect(what).to_have_text(url)
     audit(page, "files-connect")
     dialog.get_by_role("radio", name="Linux").check()
@@ -213,7 +213,7 @@ def test_a_folder_tells_how_other_programs_reach_it(
     dialog.get_by_role("radio", name="rclone").check()
     expect(what).to_contain_text("vendor=owncloud")
     assert f"url={url}" in shlex.split(what.inner_text())
-    dialog.get_by_role("link", name="make one for it").click()
+    dialog.get_by_role("link", name="create a key").click()
     expect(page.get_by_role("heading", name="Access")).to_be_visible()
 
 

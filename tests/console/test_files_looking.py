@@ -33,7 +33,7 @@ def look_at(page: Page, folder: str, name: str) -> Locator:
     go(page, f"files{folder}?show={quote(name, safe='')}")
     panel = page.get_by_role("complementary", name="Preview")
     expect(panel.get_by_role("heading").first).to_be_visible()
-    return page.get_by_role("region", name="Text of the file")
+    return page.get_by_role("region", name="File contents")
 
 
 @pytest.mark.parametrize(
@@ -59,8 +59,8 @@ def test_whoever_reads_a_text_says_which_code_page_it_has(
 ) -> None:
     put(client, f"{folder}/letter.txt", "Привет, Ада".encode("cp1251"), **PLAIN)
     look_at(page, folder, "letter.txt")
-    page.get_by_label("Letters look wrong?").select_option("Cyrillic")
-    expect(page.get_by_role("region", name="Text of the file")).to_have_text("Привет, Ада")
+    page.get_by_label("Characters look wrong?").select_option("Cyrillic")
+    expect(page.get_by_role("region", name="File contents")).to_have_text("Привет, Ада")
 
 
 @pytest.mark.parametrize(
@@ -99,7 +99,7 @@ def test_names_of_every_kind_stay_names(
     put(client, f"{folder}/{name}", b"odd")
     go(page, f"files{folder}")
     page.get_by_title(name, exact=True).last.click()
-    expect(page.get_by_role("region", name="Text of the file")).to_have_text("odd")
+    expect(page.get_by_role("region", name="File contents")).to_have_text("odd")
     assert page.evaluate("window.hacked") is None
     assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
 
@@ -119,12 +119,12 @@ def test_what_somebody_reads_does_not_change_under_their_eyes(
     text = look_at(page, folder, "news.txt")
     expect(text).to_have_text("old")
     put(client, f"{folder}/news.txt", b"new")
-    says(page, "Changed just now.")
+    says(page, "Modified just now.")
     expect(text).to_have_text("old")
-    press(page, "Show what is new")
+    press(page, "Show latest version")
     expect(text).to_have_text("new")
     delete(client, f"{folder}/news.txt")
-    says(page, "This was deleted or moved just now.")
+    says(page, "This file was just deleted or moved.")
 
 
 def test_a_preview_is_whole_however_low_the_window_is(
@@ -133,10 +133,10 @@ def test_a_preview_is_whole_however_low_the_window_is(
     put(client, f"{folder}/long.txt", b"a line\n" * 500, **PLAIN)
     page.set_viewport_size({"width": 640, "height": 400})
     look_at(page, folder, "long.txt")
-    expect(page.get_by_role("region", name="Text of the file")).to_be_attached()
+    expect(page.get_by_role("region", name="File contents")).to_be_attached()
     hidden = """text => text.getBoundingClientRect().bottom
         - text.closest(".preview").getBoundingClientRect().bottom"""
-    assert page.get_by_role("region", name="Text of the file").evaluate(hidden) <= 0
+    assert page.get_by_role("region", name="File contents").evaluate(hidden) <= 0
 
 
 WIDTH, HEIGHT = 600, 400
@@ -209,11 +209,11 @@ def test_arrows_and_swipes_lead_through_the_pictures_and_escape_to_the_last_one(
     for key in ("ArrowLeft", "ArrowRight", "ArrowRight"):
         album.keyboard.press(key)
     shows(album, "d.png")
-    press(album, "Next picture")
-    expect(album.get_by_role("dialog")).to_contain_text("cannot show this kind of file")
+    press(album, "Next image")
+    expect(album.get_by_role("dialog")).to_contain_text("cannot display this file type")
     album.keyboard.press("ArrowLeft")
     session = album.context.new_cdp_session(album)
-    for step, places in (("Start", [300]), ("Move", [400]), ("Move", [500]), ("End", [])):
+    for step, places in (("Start", [300]), ("Move", [400]), ("Move", [500]), ("Revoke", [])):
         points = [{"x": x, "y": 300} for x in places]
         session.send("Input.dispatchTouchEvent", {"type": f"touch{step}", "touchPoints": points})
     session.detach()
@@ -224,7 +224,7 @@ def test_arrows_and_swipes_lead_through_the_pictures_and_escape_to_the_last_one(
 
 def test_a_preview_fills_the_window_and_follows(album: Page) -> None:
     album.get_by_role("row").first.press("Enter")
-    album.get_by_title("Open in full size").click()
+    album.get_by_title("Open full size").click()
     shows(album, "a.png")
     album.keyboard.press("ArrowRight")
     shows(album, "b.png")
@@ -268,5 +268,5 @@ def test_the_preview_and_the_viewer_ask_before_they_decode_too_many_pixels(
     page.get_by_role("row").filter(has_text="huge.png").press("Enter")
     expect(page.get_by_role("complementary", name="Preview")).to_contain_text("67 megapixels")
     expect(picture).to_have_count(0)
-    press(page, "Show it anyway")
+    press(page, "Show anyway")
     expect(picture).to_be_visible()

@@ -30,7 +30,7 @@ FIRST_STRETCH = re.compile(r"^8\.\d MB of 10 MB")
 def here(page: Page, folder: str) -> Page:
     """The page of that folder."""
     go(page, f"files{folder}")
-    expect(page.get_by_role("heading", name="Nothing in here")).to_be_visible()
+    expect(page.get_by_role("heading", name="This folder is empty")).to_be_visible()
     return page
 
 
@@ -111,18 +111,20 @@ def test_the_browser_cuts_as_every_client_does(
 def test_a_chosen_folder_comes_with_all_its_files_and_is_not_sent_again(
     here: Page, client: httpx.Client, folder: str, trip: Path
 ) -> None:
-    choose(here, "A folder", trip)
+    choose(here, "Upload folder", trip)
     expect(stored(here, 15)).to_be_visible()
     assert set(sizes(client, folder)) == {f"Trip/day 1/{number}.txt" for number in range(15)}
-    choose(here, "A folder", trip)
-    expect(uploads(here).get_by_role("heading", name="15 files there already")).to_be_visible()
+    choose(here, "Upload folder", trip)
+    expect(
+        uploads(here).get_by_role("heading", name="15 files already up to date")
+    ).to_be_visible()
 
 
 def test_small_files_do_not_wait_for_large_ones(here: Page, tmp_path: Path) -> None:
     here.route("**/blobs/stretches?*", lambda _: None)  # the large ones never end
     films = [large(tmp_path / f"film-{number}.bin", 4 * MIB + 1) for number in range(4)]
     choose(here, "Files", *films, large(tmp_path / "y.txt", 10), large(tmp_path / "z.txt", 20))
-    expect(uploads(here).get_by_role("heading", name="2 of 6 files stored")).to_be_visible()
+    expect(uploads(here).get_by_role("heading", name="2 of 6 files uploaded")).to_be_visible()
     press(here, "Cancel all uploads")
 
 
@@ -153,7 +155,7 @@ def mine(tmp_path: Path) -> Path:
 
 
 def answer(page: Page, what: str) -> None:
-    question = page.get_by_role("dialog", name="a.txt is there already")
+    question = page.get_by_role("dialog", name="a.txt already exists")
     press(question, what)
     expect(question).to_be_hidden()
 
@@ -185,7 +187,7 @@ def test_one_click_takes_back_that_an_upload_replaced_a_file(
     says(here, "Replaced a.txt.")
     assert (read(ada, f"{folder}/a.txt"), sizes(ada, folder)) == (b"mine!", {"a.txt": 5})
     press(here, "Undo")
-    says(here, "a.txt is as before the upload.")
+    says(here, "Restored the previous version of a.txt.")
     assert read(ada, f"{folder}/a.txt") == b"theirs"
 
 
@@ -210,11 +212,11 @@ def test_a_paused_upload_goes_on_where_it_was_and_a_cancelled_one_leaves_nothing
     here.route(SENDING, lambda _: None)  # nothing gets through
     choose(here, "Files", large(tmp_path / "film.bin", 2 * MIB), large(tmp_path / "b.bin", 1000))
     panel = uploads(here)
-    press(panel, "Pause the uploads")
+    press(panel, "Pause uploads")
     says(panel, "Paused.")
-    press(panel, "Cancel the upload of b.bin")
+    press(panel, "Cancel upload of b.bin")
     here.unroute(SENDING)
-    press(panel, "Go on with the uploads")
+    press(panel, "Resume uploads")
     expect(stored(here, 1)).to_be_visible()
     assert sizes(client, folder) == {"film.bin": 2 * MIB}
 
@@ -230,7 +232,7 @@ def test_an_upload_outlives_a_broken_connection(
 
     here.route("**/blobs/**", line)
     choose(here, "Files", large(tmp_path / "film.bin", 2 * MIB))
-    says(uploads(here), "It goes on by itself, where it was.")
+    says(uploads(here), "The upload will resume automatically.")
     broken.clear()
     expect(stored(here, 1)).to_be_visible()
     assert sizes(client, folder) == {"film.bin": 2 * MIB}
@@ -247,11 +249,11 @@ def test_after_a_reload_only_the_rest_is_sent(
     here.once("dialog", lambda dialog: dialog.accept())
     here.reload()
     here.unroute(SENDING)
-    says(panel, "film.bin did not get through")
+    says(panel, "film.bin did not finish uploading")
     look(here, "files-unfinished")
     with requests(here) as asked:
         with here.expect_file_chooser() as chooser:
-            press(panel, "Choose again")
+            press(panel, "Select again")
         chooser.value.set_files(film)
         expect(stored(here, 1)).to_be_visible()
     sent = [int(one.headers["x-aeorsync-coming"]) for one in asked if SENDING.search(one.url)]
@@ -270,7 +272,7 @@ def test_a_file_that_is_refused_keeps_no_others_back(
     drop(here, trip)
     row = uploads(here).get_by_role("listitem").filter(has_text="control character")
     expect(row).to_be_visible()
-    expect(uploads(here).get_by_role("heading", name="15 of 16 files stored")).to_be_visible()
+    expect(uploads(here).get_by_role("heading", name="15 of 16 files uploaded")).to_be_visible()
     assert len(sizes(client, folder)) == 15
 
 
@@ -300,7 +302,7 @@ def test_a_folder_that_the_browser_may_not_read_is_named_and_keeps_no_others_bac
         expect(stored(here, 15)).to_be_visible()
     expect(uploads(here).get_by_role("alert")).to_contain_text("Not uploaded")
     expect(uploads(here).get_by_role("alert")).to_contain_text("nothing yet")
-    press(uploads(here), "Close the uploads")
+    press(uploads(here), "Close upload panel")
     expect(uploads(here)).to_be_hidden()
 
 
@@ -337,7 +339,7 @@ def test_a_file_that_is_saved_anew_while_it_waits_is_named_and_not_tried_for_eve
     mine.write_bytes(os.urandom(50))
     here.route("**/blobs/check", save, times=1)
     choose(here, "Files", mine)
-    says(uploads(here), "it was changed or removed meanwhile")
+    says(uploads(here), "it was modified or removed")
 
 
 def test_an_upload_whose_worker_did_not_come_can_be_tried_again(
@@ -347,5 +349,5 @@ def test_an_upload_whose_worker_did_not_come_can_be_tried_again(
     here.reload()
     here.route("**/chunks.worker.js", lambda route: route.abort(), times=1)
     choose(here, "Files", mine)
-    press(here, "Try a.txt again")
+    press(here, "Retry a.txt")
     expect(stored(here, 1)).to_be_visible()

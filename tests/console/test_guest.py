@@ -49,8 +49,10 @@ def test_only_their_pages_are_there(page: Page) -> None:
 def test_of_keys_and_people_they_see_their_own_key(page: Page) -> None:
     go(page, "access")
     expect(page.get_by_role("row")).to_have_count(2)
-    expect(page.get_by_role("row").last).to_contain_text("Do everything in guest/mine; read guest")
-    expect(page.get_by_role("heading", name="People")).to_have_count(0)
+    expect(page.get_by_role("row").last).to_contain_text(
+        "Read, add to, edit and delete from guest/mine; read guest"
+    )
+    expect(page.get_by_role("heading", name="Users")).to_have_count(0)
 
 
 def test_they_change_files_only_where_they_may_and_find_no_others(
@@ -59,7 +61,7 @@ def test_they_change_files_only_where_they_may_and_find_no_others(
     for name in ("a.txt", "mine/c.txt"):
         put(client, f"/guest/{name}", b"x")
     go(page, "files/guest")
-    press(page, "More for a.txt")
+    press(page, "More actions for a.txt")
     expect(page.get_by_role("menuitem", name="Download")).to_be_visible()
     expect(page.get_by_role("menuitem", name="Delete")).to_be_hidden()
     page.keyboard.press("Escape")
@@ -70,8 +72,8 @@ def test_they_change_files_only_where_they_may_and_find_no_others(
     expect(page.get_by_role("link", name="c.txt")).to_be_hidden()
     press(page, "Undo")
     expect(page.get_by_role("link", name="c.txt")).to_be_visible()
-    page.get_by_label("Find by name").fill("readme")
-    expect(page.get_by_role("heading", name="Nothing is called “readme”")).to_be_visible()
+    page.get_by_label("Search by name").fill("readme")
+    expect(page.get_by_role("heading", name="No results for “readme”")).to_be_visible()
 
 
 @pytest.mark.usefixtures("no_conflicts")
@@ -81,9 +83,9 @@ def test_they_resolve_what_they_may_change_and_see_nothing_else(
     disagree(client, "/guest/mine/torn.txt")
     disagree(client, f"{folder}/secret/torn.txt")
     go(page, "conflicts")
-    expect(page.get_by_role("button", name="Combine both")).to_be_visible()
+    expect(page.get_by_role("button", name="Merge both")).to_be_visible()
     expect(page.get_by_text("secret")).to_have_count(0)
-    press(page, "Combine both")
+    press(page, "Merge both")
     expect(page.get_by_role("heading", name="No conflicts")).to_be_visible()
     assert waits(client) == [f"{folder}/secret/torn.txt"]
 
@@ -97,11 +99,13 @@ def test_they_see_the_past_of_what_they_may_read(
         put(client, path, b"Hedge, 12 m")
     go(page, "history?name=plan")
     expect(page.get_by_role("link", name="plan.md", exact=True)).to_have_count(1)
-    expect(page.get_by_role("button", name="Bring back")).to_have_count(0)
+    expect(page.get_by_role("button", name="Restore")).to_have_count(0)
     look(page, "history-limited")
     page.get_by_role("link", name="plan.md", exact=True).click()
-    press(page, "Bring back")
-    expect(page.get_by_role("alert")).to_contain_text("Your key may not write there.")
+    press(page, "Restore")
+    expect(page.get_by_role("alert")).to_contain_text(
+        "Your key does not have permission to write to that location."
+    )
 
 
 def test_dates_and_numbers_are_in_the_language_of_the_browser(

@@ -33,10 +33,10 @@ def test_the_text_before_the_last_save_is_compared_and_brought_back_and_away_aga
     go(page, f"files{folder}")
     act(page, "plan.md", "History")
     expect(versions(page)).to_have_count(2)
-    expect(versions(page).first).to_contain_text("Now")
+    expect(versions(page).first).to_contain_text("Current")
     expect(versions(page).first).to_contain_text("+14 bytes")
     expect(versions(page).last).to_contain_text("Ada · replaced")
-    lines = page.get_by_role("group", name="Both versions, line by line")
+    lines = page.get_by_role("group", name="Line-by-line comparison")
     expect(lines).to_contain_text("Hedge, 14 m")
     expect(lines).to_contain_text("<b>Tulips</b>")
     expect(lines.get_by_role("radio")).to_have_count(0)
@@ -48,12 +48,12 @@ def test_the_text_before_the_last_save_is_compared_and_brought_back_and_away_aga
     with page.expect_download() as saved:
         page.get_by_role("link", name="Download").first.click()
     assert saved.value.path().read_bytes() == b"Hedge, 14 m\nRoses\n"
-    press(page, "Bring back")
-    says(page, "plan.md is again what it was")
+    press(page, "Restore")
+    says(page, "Restored plan.md as it was")
     assert read(client, plan) == b"Hedge, 14 m\nRoses\n"
     expect(versions(page)).to_have_count(3)
     press(page, "Undo")
-    says(page, "plan.md is as it was before.")
+    says(page, "Reverted plan.md.")
     assert read(client, plan) == now
 
 
@@ -61,11 +61,11 @@ def test_nothing_is_undone_over_what_somebody_else_wrote_since(
     page: Page, ada: httpx.Client, plan: str
 ) -> None:
     go(page, f"history{plan}")
-    press(page, "Bring back")
-    says(page, "plan.md is again what it was")
+    press(page, "Restore")
+    says(page, "Restored plan.md as it was")
     put(ada, plan, b"newer")
     press(page, "Undo")
-    expect(page.get_by_role("alert")).to_contain_text("was changed again since")
+    expect(page.get_by_role("alert")).to_contain_text("has been modified since")
     assert read(ada, plan) == b"newer"
 
 
@@ -101,22 +101,22 @@ def test_a_part_of_a_name_and_a_day_lead_to_what_is_missing(
     delete(client, plan)
     go(page, "files")
     page.get_by_role("navigation", name="Pages").get_by_role("link", name="History").click()
-    expect(page.get_by_role("heading", name="What are you missing?")).to_be_visible()
-    page.get_by_label("Its name").fill("GARDEN")
-    page.get_by_label("The day").fill(time.strftime("%Y-%m-%d", time.gmtime()))
+    expect(page.get_by_role("heading", name="Find a lost file")).to_be_visible()
+    page.get_by_label("File name").fill("GARDEN")
+    page.get_by_label("Date (optional)").fill(time.strftime("%Y-%m-%d", time.gmtime()))
     page.keyboard.press("Enter")
     missing = page.get_by_role("listitem").filter(has_text=folder).filter(has_text="garden.md")
     expect(missing.first).to_contain_text("deleted")
     expect(page.get_by_role("link", name="Gardeners.txt", exact=True)).to_be_visible()
     audit(page, "history-question")
-    missing.get_by_role("button", name="Bring back garden.md").first.click()
-    says(page, "garden.md is again what it was")
+    missing.get_by_role("button", name="Restore garden.md").first.click()
+    says(page, "Restored garden.md as it was")
     assert read(client, plan) == now
     press(page, "Undo")
-    says(page, "garden.md is deleted again.")
+    says(page, "Deleted garden.md again.")
     assert read(client, plan) is None
-    missing.get_by_role("link", name="Look at garden.md").last.click()
-    expect(page.get_by_role("region", name="Text of the file")).to_contain_text("Hedge, 14 m")
+    missing.get_by_role("link", name="View garden.md").last.click()
+    expect(page.get_by_role("region", name="File contents")).to_contain_text("Hedge, 14 m")
 
 
 def test_a_folder_is_seen_as_it_was_made_so_again_and_back(
@@ -130,19 +130,19 @@ def test_a_folder_is_seen_as_it_was_made_so_again_and_back(
     delete(ada, f"{folder}/list.txt")
     put(ada, f"{folder}/new/rubbish.txt", b"rubbish")
     go(page, f"history{folder}?at={then}")
-    expect(page.get_by_role("heading", name="What would change")).to_be_visible()
+    expect(page.get_by_role("heading", name="Changes to apply")).to_be_visible()
     rows = page.get_by_role("listitem")
-    expect(rows.filter(has_text="plan.md")).to_contain_text("an older version")
-    expect(rows.filter(has_text="list.txt")).to_contain_text("comes back")
-    expect(rows.filter(has_text="rubbish.txt")).to_contain_text("goes away")
+    expect(rows.filter(has_text="plan.md")).to_contain_text("will be reverted")
+    expect(rows.filter(has_text="list.txt")).to_contain_text("will be restored")
+    expect(rows.filter(has_text="rubbish.txt")).to_contain_text("will be deleted")
     assert read(client, plan) == b"spoiled"
     audit(page, "history-folder")
-    press(page, "Make it so again")
-    expect(page.get_by_role("heading", name="Nothing would change")).to_be_visible()
+    press(page, "Restore this state")
+    expect(page.get_by_role("heading", name="Nothing to restore")).to_be_visible()
     assert (read(client, plan), read(client, f"{folder}/list.txt")) == (now, b"spade")
     assert read(client, f"{folder}/new/rubbish.txt") is None
     press(page, "Undo")
-    says(page, "everything is as it was before")
+    says(page, "the restore was undone")
     assert (read(client, plan), read(client, f"{folder}/list.txt")) == (b"spoiled", None)
     assert read(client, f"{folder}/new/rubbish.txt") == b"rubbish"
 

@@ -41,7 +41,7 @@ def here(page: Page, folder: str) -> Page:
 
 
 def offered(page: Page, name: str) -> list[str]:
-    page.get_by_role("button", name=f"More for {name}", exact=True).first.click()
+    page.get_by_role("button", name=f"More actions for {name}", exact=True).first.click()
     expect(page.get_by_role("menuitem", name="Open")).to_be_visible()
     return page.get_by_role("menuitem").all_inner_texts()
 
@@ -54,7 +54,7 @@ def test_the_sign_says_what_it_is_and_how_to_open_it(
     here.get_by_role("menuitem", name="Open").click()
     expect(here.get_by_role("heading", name=HEADING)).to_be_visible()
     command = f"aeorsync sync ./diary {node.url}{folder}/diary --private"
-    expect(here.get_by_label("The command to run")).to_have_text(command)
+    expect(here.get_by_label("Command to run")).to_have_text(command)
     expect(here.locator("input[type=password]:visible")).to_have_count(0)
     audit(here, "private-sign")
 
@@ -63,12 +63,12 @@ def test_the_store_offers_no_change_and_no_search(page: Page, folder: str) -> No
     for place in "diary.private", "diary.private/BBB?show=CCC":
         go(page, f"files{folder}/{place}")
         expect(page.get_by_role("heading", name=HEADING)).to_be_visible()
-        for name in "Upload", "New folder", "Past":
+        for name in "Upload", "New folder", "Trash and versions":
             expect(page.get_by_role("button", name=name)).to_have_count(0)
     audit(page, "private-store")
     page.get_by_role("searchbox").fill("may")
     told = page.get_by_role("status").filter(has_text="nodes cannot search it")
-    expect(told).to_have_text(f"{folder}/diary is private: nodes cannot search it.")
+    expect(told).to_have_text(f"{folder}/diary is private, so nodes cannot search it.")
 
 
 def test_the_address_of_the_sign_as_a_folder_leads_to_it(
@@ -85,17 +85,17 @@ def test_no_upload_goes_over_or_into_it(
 ) -> None:
     (tmp_path / name).parent.mkdir(exist_ok=True)
     (tmp_path / name).write_text("plain")
-    choose(here, "Files" if name == "diary" else "A folder", tmp_path / name.partition("/")[0])
-    expect(
-        here.get_by_text(f"{folder}/diary is private: only aeorsync changes it")
-    ).to_be_visible()
+    choose(
+        here, "Files" if name == "diary" else "Upload folder", tmp_path / name.partition("/")[0]
+    )
+    expect(here.get_by_text(f"{folder}/diary is private and can be modified only")).to_be_visible()
     assert sizes(client, folder).keys() == TREE.keys()
 
 
 def test_nothing_is_moved_into_the_store_and_it_is_not_renamed(
     here: Page, client: httpx.Client, folder: str
 ) -> None:
-    refused = here.get_by_role("dialog").get_by_text("is private: only aeorsync changes it")
+    refused = here.get_by_role("dialog").get_by_text("is private and can be modified only")
     act(here, "plain.txt", "Move")
     press(here.get_by_role("dialog"), "diary.private")
     expect(here.get_by_role("dialog").get_by_role("button", name="BBB")).to_be_visible()
@@ -121,8 +121,8 @@ def test_deleting_one_half_takes_both_and_both_come_back(
     wait_until(lambda: sizes(client, folder).keys() == TREE.keys())
     act(here, "diary.private", "Delete")
     wait_until(lambda: sizes(client, folder).keys() == {"plain.txt"})
-    press(here, "Past")
-    here.get_by_role("menuitem", name="Deleted files").click()
+    press(here, "Trash and versions")
+    here.get_by_role("menuitem", name="Trash").click()
     press(here.get_by_role("dialog"), "Restore")
     wait_until(lambda: sizes(client, folder).keys() == TREE.keys())
 
@@ -133,10 +133,12 @@ def test_a_restore_says_that_it_stays(page: Page, client: httpx.Client, folder: 
         delete(client, f"{folder}/{name}")
     go(page, f"files{folder.removesuffix('/own')}?at={made['id']}")
     act(page, "own", "Restore")
-    expect(page.get_by_text(f"Private, and left unchanged: {folder}/diary.").first).to_be_visible()
+    expect(
+        page.get_by_text(f"Private folders left unchanged: {folder}/diary.").first
+    ).to_be_visible()
     assert sizes(client, folder).keys() == TREE.keys() - {"diary.private/AAA"}
     press(page, "Undo")  # what stayed is not taken for somebody's change
-    says(page, "own is as it was before.")
+    says(page, "Reverted own.")
 
 
 @pytest.mark.usefixtures("no_conflicts")
@@ -146,9 +148,9 @@ def test_a_conflict_in_it_is_left_to_aeorsync(
     disagree(client, f"{folder}/plain.txt")
     disagree(client, f"{folder}/diary.private/DDD")
     go(page, f"conflicts{folder}/diary.private/DDD")
-    says(page, "is private: settle it with aeorsync")
+    says(page, "is private. Resolve this conflict with the aeorsync client")
     expect(page.get_by_role("button", name="Keep")).to_have_count(0)
-    page.get_by_role("checkbox", name="Choose all").check()
-    says(page, "1 chosen")  # the plain one
-    expect(page.get_by_role("checkbox", name="Choose DDD")).not_to_be_checked()
+    page.get_by_role("checkbox", name="Select all").check()
+    says(page, "1 selected")  # the plain one
+    expect(page.get_by_role("checkbox", name="Select DDD")).not_to_be_checked()
     look(page, "private-conflict")

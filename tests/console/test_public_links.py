@@ -56,7 +56,7 @@ def test_a_long_list_is_said_to_be_on_its_way_and_no_file_waits_for_it(
         lambda way: way.continue_() if way.request.is_navigation_request() else held.append(way),
     )
     stranger.goto(url)
-    says(stranger, "Looking what is here")
+    says(stranger, "Loading…")
     stranger.goto(f"{url}/shopping.txt")
     expect(stranger.get_by_role("button", name="Download")).to_be_visible()
 
@@ -72,7 +72,7 @@ def test_the_first_names_of_a_long_folder_are_shown_while_the_others_come(
         stranger.goto(share(folder))
     expect(stranger.get_by_role("link", name="0.txt", exact=True)).to_be_visible()
     says(stranger, "1,000 names so far")
-    stranger.get_by_label("Find a name").fill("999")
+    stranger.get_by_label("Search by name").fill("999")
     held[0].continue_()
     says(stranger, "1,010 files")
     expect(stranger.get_by_role("listitem")).to_have_text([re.compile(r"999\.txt")])
@@ -86,7 +86,7 @@ def test_a_password_opens_the_page_for_a_day(
     expect(stranger).to_have_title("Shared files")
     stranger.get_by_label("Password").fill("no")
     press(stranger, "Open")
-    says(stranger, "That is not the password.")
+    says(stranger, "Incorrect password.")
     audit(stranger, "public-link-password")
     stranger.get_by_label("Password").fill("süß")
     press(stranger, "Open")
@@ -102,7 +102,7 @@ def test_files_are_handed_in(
     stranger.get_by_label("Your name").fill("Noor")
     files = [{"name": "a.jpg", "mimeType": "image/jpeg", "buffer": text} for text in (b"1", b"2")]
     stranger.get_by_label("Drop files or folders here").set_input_files(files)  # type: ignore[arg-type]
-    expect(stranger.get_by_text("Handed in", exact=True)).to_have_count(2)
+    expect(stranger.get_by_text("Uploaded", exact=True)).to_have_count(2)
     says(stranger, "The folder’s owner decides who else can see them.")  # noqa: RUF001
     audit(stranger, "public-link-hand-in")
     assert set(sizes(client, folder)) == {"Noor/a.jpg", "Noor/a (2).jpg"}
@@ -114,36 +114,36 @@ def test_the_maker_of_an_upload_link_is_told_who_can_read_the_uploads(
     put(client, f"{folder}/inbox/a.txt", b"a")
     share(folder)
     go(page, f"files{folder}")
-    page.get_by_role("checkbox", name="Choose inbox").check()
+    page.get_by_role("checkbox", name="Select inbox").check()
     page.get_by_role("button", name="Share", exact=True).click()
     asked = page.get_by_role("dialog", name="Share “inbox”")
-    asked.get_by_role("radio", name="Hand in files").check()
+    asked.get_by_role("radio", name="Upload files").check()
     audit(page, "share-upload")
-    press(asked, "Copy a link")
+    press(asked, "Create and copy link")
     says(page, "Anyone with the download link to")
     audit(page, "share-upload-made")
 
 
 def test_a_link_is_made_copied_and_ended(page: Page, client: httpx.Client) -> None:
     go(page, "files")
-    page.get_by_role("checkbox", name="Choose Photos").check()
+    page.get_by_role("checkbox", name="Select Photos").check()
     page.get_by_role("button", name="Share", exact=True).click()
     asked = page.get_by_role("dialog", name="Share “Photos”")
-    expect(asked.get_by_role("radio", name="Look and download")).to_be_checked()
+    expect(asked.get_by_role("radio", name="View and download")).to_be_checked()
     audit(page, "share")
-    asked.get_by_label("Title on the page").fill("For the grandparents")
+    asked.get_by_label("Page title").fill("For the grandparents")
     last = datetime.now(UTC).replace(hour=23, minute=59, second=0) + timedelta(days=3)
-    asked.get_by_label("Works").select_option("until a day…")
-    asked.get_by_label("Last day").fill(last.date().isoformat())
-    press(asked, "Copy a link")
-    ready = page.get_by_role("dialog", name="The link is")
-    expect(ready.get_by_label("The link", exact=True)).to_contain_text("/s/")
+    asked.get_by_label("Expires").select_option("on a date…")
+    asked.get_by_label("Expiration date").fill(last.date().isoformat())
+    press(asked, "Create and copy link")
+    ready = page.get_by_role("dialog", name=re.compile("^Link (copied|created)"))
+    expect(ready.get_by_label("Public link", exact=True)).to_contain_text("/s/")
     expect(ready.get_by_text("until", exact=False).first).to_be_visible()
     audit(page, "share-made")
     made = max(client.get("/auth/keys/admin").json()["items"], key=lambda key: key["created_at"])
     assert made["expires_at"] / 1000 == pytest.approx(last.timestamp(), abs=120)
-    press(ready, "End For the grandparents")
-    press(page.get_by_role("dialog", name="End “For the grandparents”?"), "End")
+    press(ready, "Revoke For the grandparents")
+    press(page.get_by_role("dialog", name="Revoke “For the grandparents”?"), "Revoke")
     expect(ready.get_by_text("For the grandparents")).to_have_count(0)
 
 
@@ -154,7 +154,7 @@ def test_a_file_that_was_refused_is_not_said_to_be_handed_in(
     stranger.goto(share(folder, hand_in=True, space=10))
     file = {"name": "a.jpg", "mimeType": "image/jpeg", "buffer": bytes(100)}
     stranger.get_by_label("Drop files or folders here").set_input_files(file)  # type: ignore[arg-type]
-    expect(stranger.locator("#said")).to_have_text("Not handed in: 1 file.")
+    expect(stranger.locator("#said")).to_have_text("Not uploaded: 1 file.")
 
 
 def test_a_name_cannot_pass_for_another_by_turning_its_end(

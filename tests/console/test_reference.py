@@ -17,7 +17,7 @@ def test_an_address_leads_into_a_page_with_all_that_the_openapi_document_says(
     stranger.get_by_role("link", name="CopyRequest").click()
     expect(stranger.get_by_role("heading", name="CopyRequest")).to_be_in_viewport()
     expect(stranger.locator("#CopyRequest")).to_contain_text(re.compile(r"paths \[string\]"))
-    expect(stranger.get_by_role("heading", name="Bodies")).to_be_visible()
+    expect(stranger.get_by_role("heading", name="Schemas")).to_be_visible()
     shown = stranger.evaluate(
         "Object.fromEntries([...document.querySelectorAll('section')]"
         ".map((one) => [one.id, one.textContent]))"

@@ -41,16 +41,16 @@ def alter_responses(page: Page, url: str, alter: Callable[[Any], object]) -> Non
 def test_a_comparison_reports_the_nodes_that_it_skipped(page: Page) -> None:
     alter_responses(page, "**/sync/repair", lambda body: body["skipped"].append({"node_id": 7}))
     arrive(page, "upkeep")
-    press(page, "Compare: Compare with the other nodes")
-    says(page, "1 node could not be asked.")
-    expect(page.get_by_text("This one lacks nothing.")).to_have_count(0)
+    press(page, "Compare: Compare with other nodes")
+    says(page, "1 node could not be contacted.")
+    expect(page.get_by_text("No files are missing from this node.")).to_have_count(0)
 
 
 def test_a_peer_with_another_tree_is_not_reported_as_identical(page: Page) -> None:
     alter_responses(page, "**/sync/repair?*", lambda body: body["results"][0].update(equal=False))
     arrive(page, "cluster")
-    page.get_by_role("button", name="More for").first.click()
-    page.get_by_role("menuitem", name="Compare everything").click()
+    page.get_by_role("button", name="More actions for").first.click()
+    page.get_by_role("menuitem", name="Compare all files").click()
     says(page, "but the two nodes still differ")
 
 
@@ -73,8 +73,8 @@ def test_a_check_reports_all_damage_that_it_found(
     alter_responses(page, "**/system/tasks*", add_damage)
     arrive(page, "upkeep")
     expect(page.get_by_text(text).first).to_be_visible()
-    expect(page.get_by_text("Everything is sound")).to_have_count(0)
-    expect(page.get_by_text("All is well")).to_have_count(0)
+    expect(page.get_by_text("No damage found")).to_have_count(0)
+    expect(page.get_by_text("Healthy")).to_have_count(0)
 
 
 def test_undoing_a_deletion_reports_files_that_did_not_come_back(
@@ -85,7 +85,7 @@ def test_undoing_a_deletion_reports_files_that_did_not_come_back(
     arrive(page, f"files{folder}")
     act(page, "inner", "Delete")
     press(page, "Undo")
-    says(page, "inner is back, without 1 file that no node in reach has.")
+    says(page, "Restored inner, except for 1 file not available on any reachable node.")
 
 
 def test_undoing_a_restore_reports_files_that_did_not_come_back(
@@ -100,8 +100,8 @@ def test_undoing_a_restore_reports_files_that_did_not_come_back(
     wait_until(lambda: time.time_ns() // 10**6 > then + 2)
     put(client, f"{folder}/plan", b"second")
     go(page, f"history{folder}?at={then}")
-    press(page, "Make it so again")
-    expect(page.get_by_role("heading", name="Nothing would change")).to_be_visible()
+    press(page, "Restore this state")
+    expect(page.get_by_role("heading", name="Nothing to restore")).to_be_visible()
     alter_responses(page, "**/versions/restore/**", leave_one_out)
     press(page, "Undo")
     says(page, "Could not restore lost.txt.")

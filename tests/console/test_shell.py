@@ -12,7 +12,16 @@ from tests.console.conftest import press, put, says
 from tests.support.browser import PHONE, Troubles, audit, go, sign_in
 from tests.support.nodes import NodeProcess, wait_until
 
-PAGES = ["Overview", "Files", "History", "Conflicts", "Cluster", "Snapshots", "Access", "Upkeep"]
+PAGES = [
+    "Overview",
+    "Files",
+    "History",
+    "Conflicts",
+    "Cluster",
+    "Snapshots",
+    "Access",
+    "Maintenance",
+]
 
 
 @pytest.fixture
@@ -36,10 +45,10 @@ def test_somebody_signs_in_with_a_key_and_out_again(
     audit(stranger, "sign-in")
     key.fill("aeor_k_wrong")
     key.press("Enter")
-    expect(stranger.get_by_role("alert")).to_contain_text("does not know that key")
+    expect(stranger.get_by_role("alert")).to_contain_text("key is invalid or has been revoked")
     key.fill(f"  {node.key} ")
     key.press("Enter")
-    heading(stranger, "Everything is on this node, and only here.")
+    heading(stranger, "Your files are stored only on this node.")
     press(stranger, "Sign out")
     expect(key).to_be_visible()
     stranger.reload()
@@ -52,12 +61,14 @@ def test_a_link_signs_in_once_and_leaves_no_trace_in_the_address(
     troubles.expect("401")
     link = client.post("/console/links").raise_for_status().json()["url"]
     stranger.goto(link)
-    heading(stranger, "Everything is on this node, and only here.")
+    heading(stranger, "Your files are stored only on this node.")
     expect(stranger).to_have_url(f"{node.url}/console/")
     press(stranger, "Sign out")
     expect(stranger.get_by_label("Key")).to_be_visible()
     stranger.goto(link)
-    expect(stranger.get_by_role("alert")).to_contain_text("This link was used before")
+    expect(stranger.get_by_role("alert")).to_contain_text(
+        "This link has expired or was already used"
+    )
 
 
 def test_every_page_has_a_title_and_a_heading(page: Page) -> None:
@@ -72,9 +83,9 @@ def test_every_page_has_a_title_and_a_heading(page: Page) -> None:
 def test_the_keyboard_is_enough(page: Page) -> None:
     go(page, "")
     page.reload()
-    heading(page, "Everything is on this node, and only here.")
+    heading(page, "Your files are stored only on this node.")
     page.keyboard.press("Tab")
-    expect(page.get_by_role("link", name="Skip to the content")).to_be_focused()
+    expect(page.get_by_role("link", name="Skip to content")).to_be_focused()
     page.keyboard.press("Enter")
     expect(page.get_by_role("main")).to_be_focused()
     expect(page).to_have_title(re.compile("Overview"))
@@ -89,7 +100,7 @@ def test_colours_are_those_of_the_system_until_somebody_wants_others(page: Page)
     scheme = "getComputedStyle(document.documentElement).colorScheme"
     page.emulate_media(color_scheme="dark")
     assert page.evaluate(scheme) == "dark"
-    switch = page.get_by_role("button", name="Light or dark colours")
+    switch = page.get_by_role("button", name="Toggle theme")
     switch.click()
     assert page.evaluate(scheme) == "light"
     page.reload()
@@ -116,15 +127,15 @@ def test_a_node_that_restarts_brings_the_page_that_was_opened_and_loses_nothing_
 ) -> None:
     troubles.expect("ERR_|503|502")
     sign_in(stranger, mortal)
-    heading(stranger, "Everything is on this node, and only here.")
-    away = stranger.get_by_text("The node does not answer")
+    heading(stranger, "Your files are stored only on this node.")
+    away = stranger.get_by_text("The node is not responding")
     mortal.kill()
     expect(away).to_be_visible()
     stranger.get_by_role("link", name="Cluster").click()
     mortal.start()
-    says(stranger, "Fingerprint of all files")
+    says(stranger, "Root hash")
     go(stranger, "cluster?add")
-    address = stranger.get_by_label("Address of this node, as the new one reaches it")
+    address = stranger.get_by_label("Address the new node uses to reach this node")
     address.fill("https://files.example")
     expect(away).to_be_hidden()
     mortal.kill()
@@ -145,8 +156,8 @@ def test_a_key_that_ends_asks_for_another_and_keeps_the_page(
     troubles.expect("401")
     made = client.post("/auth/keys/admin", json={"label": "Short"}).raise_for_status().json()
     sign_in(stranger, node, made["api_key"])
-    stranger.get_by_role("link", name="Add a node").click()
-    address = stranger.get_by_label("Address of this node, as the new one reaches it")
+    stranger.get_by_role("link", name="Add node").click()
+    address = stranger.get_by_label("Address the new node uses to reach this node")
     address.fill("https://files.example")
     client.delete(f"/auth/keys/admin/{made['key_id']}").raise_for_status()
     again = stranger.get_by_role("dialog", name="Sign in again")
@@ -166,7 +177,7 @@ def test_whoever_signs_in_again_is_signed_in_in_all_windows(
     sign_in(stranger, node)
     other = stranger.context.new_page()
     other.goto(f"{node.url}/console/#/cluster?add")
-    address = other.get_by_label("Address of this node, as the new one reaches it")
+    address = other.get_by_label("Address the new node uses to reach this node")
     address.fill("https://files.example")
     press(stranger, "Sign out")
     again = other.get_by_role("dialog", name="Sign in again")
@@ -206,4 +217,4 @@ def test_signing_out_on_a_phone_says_when_it_failed(page: Page, troubles: Troubl
     page.route("**/console/session", lambda route: route.abort())
     page.get_by_role("button", name="More", exact=True).click()
     page.get_by_role("menuitem", name="Sign out").click()
-    expect(page.get_by_role("alert")).to_contain_text("this may not be done")
+    expect(page.get_by_role("alert")).to_contain_text("the action may not have completed")

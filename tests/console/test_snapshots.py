@@ -25,11 +25,11 @@ def take(client: httpx.Client, name: str) -> None:
 
 def test_a_snapshot_is_taken_named_renamed_and_deleted(page: Page) -> None:
     go(page, "snapshots")
-    press(page, "Take the first")
+    press(page, "Create the first snapshot")
     name = page.get_by_role("textbox", name="Name")
     expect(name).not_to_have_value("")
     name.fill("Before the <i>move")
-    press(page, "Take it")
+    press(page, "Create")
     expect(page.get_by_role("cell", name="Before the <i>move", exact=True)).to_be_visible()
     audit(page, "snapshots")
     act(page, "Before", "Rename")
@@ -37,7 +37,7 @@ def test_a_snapshot_is_taken_named_renamed_and_deleted(page: Page) -> None:
     press(page, "Rename")
     act(page, "auto-repair day", "Delete")
     press(page.get_by_role("dialog"), "Delete")
-    expect(page.get_by_role("heading", name="No snapshot yet")).to_be_visible()
+    expect(page.get_by_role("heading", name="No snapshots yet")).to_be_visible()
 
 
 def test_what_changed_since_is_brought_back_file_by_file_and_away_again(
@@ -48,17 +48,17 @@ def test_what_changed_since_is_brought_back_file_by_file_and_away_again(
     delete(client, "/trip/list.txt")
     put(client, "/trip/new.txt", b"new")
     go(page, "snapshots")
-    page.get_by_role("link", name="What changed since Monday").click()
+    page.get_by_role("link", name="Changes since Monday").click()
     says(page, "1 changed, 1 deleted and 1 new")
     audit(page, "snapshots-since")
-    press(page, "Bring back: plan.txt")
-    says(page, "plan.txt is back.")
+    press(page, "Restore: plan.txt")
+    says(page, "Restored plan.txt.")
     assert client.get("/files/trip/plan.txt").content == b"before"
     press(page, "Undo")
-    says(page, "plan.txt is as it was before.")
+    says(page, "Reverted plan.txt.")
     assert client.get("/files/trip/plan.txt").content == b"after"
-    press(page, "Bring this folder back: trip")
-    says(page, "Nothing changed since")
+    press(page, "Restore this folder: trip")
+    says(page, "No changes since this snapshot")
     assert client.get("/files/trip/list.txt").content == b"before"
 
 
@@ -68,19 +68,19 @@ def test_everything_comes_back_after_a_question_by_keyboard_alone(
     take(client, "Tuesday")
     delete(client, "/trip")
     arrive(page, "snapshots")
-    page.get_by_role("button", name="More for Tuesday").focus()
+    page.get_by_role("button", name="More actions for Tuesday").focus()
     page.keyboard.press("Enter")
     for _ in range(2):
         page.keyboard.press("ArrowDown")
     page.keyboard.press("Enter")
-    expect(page.get_by_role("dialog", name="Bring back “Tuesday”?")).to_be_visible()
+    expect(page.get_by_role("dialog", name="Restore “Tuesday”?")).to_be_visible()
     page.keyboard.press("Enter")
-    says(page, "brought back.")
+    expect(page.get_by_text(re.compile(r"Restored \d+ files?\."))).to_be_visible()
     assert client.get("/files/trip/list.txt").content == b"before"
-    expect(page.get_by_role("heading", name="Taken automatically")).to_be_visible()
+    expect(page.get_by_role("heading", name="Automatic snapshots")).to_be_visible()
     expect(page.get_by_role("cell", name="Before a restore", exact=True)).to_be_visible()
     press(page, "Undo")
-    says(page, "Everything is as it was before.")
+    says(page, "The restore was undone.")
     assert client.get("/files/trip/list.txt").status_code == 404
 
 
@@ -90,7 +90,7 @@ def test_looking_into_a_snapshot_leads_to_the_files_of_then(
     take(client, "Friday")
     delete(client, "/trip")
     go(page, "snapshots")
-    page.get_by_role("link", name="Look into Friday").click()
+    page.get_by_role("link", name="Browse Friday").click()
     expect(page.get_by_text("trip", exact=True).first).to_be_visible()
 
 
@@ -100,14 +100,14 @@ def test_taking_a_restore_back_takes_nothing_unseen_that_others_wrote_since(
     take(client, "Saturday")
     put(client, "/trip/plan.txt", b"after")
     go(page, "snapshots")
-    page.get_by_role("link", name="What changed since Saturday").click()
-    press(page, "Bring this folder back: trip")
-    says(page, "trip is back.")
+    page.get_by_role("link", name="Changes since Saturday").click()
+    press(page, "Restore this folder: trip")
+    says(page, "Restored trip.")
     put(client, "/trip/theirs.txt", b"of somebody else")
     press(page, "Undo")
     expect(page.get_by_text(re.compile("as it was before|here since"))).to_be_visible()
     assert client.get("/files/trip/theirs.txt").content == b"of somebody else"
-    expect(page.get_by_role("heading", name="Since “Before a restore”")).to_be_visible()
+    expect(page.get_by_role("heading", name="Changes since “Before a restore”")).to_be_visible()
     expect(page.get_by_role("link", name="theirs.txt")).to_be_visible()
 
 

@@ -29,11 +29,11 @@ def test_damage_is_marked_previewed_and_undone(
     expect(upload).to_contain_text("12 added")
     expect(upload.get_by_role("link")).to_have_count(0)
     audit(page, "history-timeline")
-    burst.get_by_role("link", name="Go back to before this").click()
-    expect(page.get_by_role("listitem").filter(has_text="comes back")).to_have_count(12)
+    burst.get_by_role("link", name="Restore to before this").click()
+    expect(page.get_by_role("listitem").filter(has_text="will be restored")).to_have_count(12)
     assert read(client, paths[0]) is None
-    press(page, "Make it so again")
-    says(page, "docs is again what it was")
+    press(page, "Restore this state")
+    says(page, "Restored docs as it was")
     assert [read(client, path) for path in paths] == [path.encode() for path in paths]
     assert read(client, f"{paths[0]}.locked") is None
     page.get_by_role("link", name="Timeline").click()
@@ -60,9 +60,9 @@ def test_a_time_before_the_first_upload_offers_no_restore(
     go(page, f"history{folder}?timeline")
     page.get_by_role("link", name="Choose a time").click()
     expect(page.get_by_role("heading", name="No files yet")).to_be_visible()
-    expect(page.get_by_role("button", name="Make it so again")).to_have_count(0)
+    expect(page.get_by_role("button", name="Restore this state")).to_have_count(0)
     page.get_by_role("link", name="Show the earliest state").click()
-    expect(page.get_by_role("heading", name="Nothing would change")).to_be_visible()
+    expect(page.get_by_role("heading", name="Nothing to restore")).to_be_visible()
 
 
 def test_a_restore_that_leaves_a_file_out_says_so(
@@ -72,8 +72,8 @@ def test_a_restore_that_leaves_a_file_out_says_so(
     put(ada, f"{folder}/plan.txt", b"bad")
     go(page, f"history{folder}?timeline")
     entries(page).first.get_by_role("link").click()
-    expect(page.get_by_role("heading", name="What would change")).to_be_visible()
+    expect(page.get_by_role("heading", name="Changes to apply")).to_be_visible()
     result = {"changed": 1, "unknown": [f"{folder}/lost.txt"], "stays": 1, "before": None}
     page.route("**/versions/restore/**", lambda route: route.fulfill(json=result), times=1)
-    press(page, "Make it so again")
-    says(page, "Only partly restored: 1 change. Could not restore lost.txt.")
+    press(page, "Restore this state")
+    says(page, "Partially restored: 1 change. Could not restore lost.txt.")

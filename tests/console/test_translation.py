@@ -77,14 +77,14 @@ def test_all_texts_stand_in_the_one_file() -> None:
 def test_no_page_and_no_dialog_has_an_english_word_left(page: Page) -> None:
     left = {}
     for place, awaited, buttons in (
-        ("", "Everything is on this node", ()),
-        ("history?name=5", "as it is now", ()),
-        ("conflicts", "shown for now", ()),
-        ("cluster", "Fingerprint of all files", ()),
-        ("snapshots", "Taken", ("Take a snapshot",)),
-        ("access", "Ends", ()),
-        ("upkeep", "Each day at", ()),
-        ("files/1?show=0", "Kind", ("New folder", "Past", "More for 1")),
+        ("", "Your files are stored only on this node", ()),
+        ("history?name=5", "current version", ()),
+        ("conflicts", "current", ()),
+        ("cluster", "Root hash", ()),
+        ("snapshots", "Created", ("Create snapshot",)),
+        ("access", "Expires", ()),
+        ("upkeep", "Daily at", ()),
+        ("files/1?show=0", "Type", ("New folder", "Trash and versions", "More actions for 1")),
     ):
         go(page, place)
         left[place] = english(page, awaited)

@@ -21,8 +21,8 @@ export function decisions(absence, waiting) {
   if (!absence && !conflicts.length) return null;
   const all = waiting && (conflicts.length > SHOWN || waiting.more);
   return section(
-    t`Needs a decision`,
-    [all && h("a", { class: "button quiet", href: "#/conflicts" }, t`All ${counted(waiting)}`)],
+    t`Unresolved conflicts`,
+    [all && h("a", { class: "button quiet", href: "#/conflicts" }, t`View all ${counted(waiting)}`)],
     h("ul", { class: "lines" }, absence && returned(absence), conflicts.slice(0, SHOWN).map(conflict)),
   );
 }
@@ -33,16 +33,16 @@ const returned = (absence) =>
     "li",
     null,
     icon("alert"),
-    h("div", { class: "grow" }, h("strong", null, t`Deleted while this node was away`), h("small", null, missed(absence))),
-    h("button", { "data-key": "absence", onclick: () => askAboutAbsence(absence) }, t`Decide`),
+    h("div", { class: "grow" }, h("strong", null, t`Deleted while this node was offline`), h("small", null, missed(absence))),
+    h("button", { "data-key": "absence", onclick: () => askAboutAbsence(absence) }, t`Review`),
   );
 
 /** Who is at odds with whom; often it is one person at two machines. @param {import("./shapes.js").Version[]} versions */
 function writers(versions) {
   const people = new Set(versions.map((version) => personOf(version) ?? nodeOf(version)));
   const nodes = new Set(versions.map(nodeOf));
-  if (people.size > 1) return t`changed by ${list([...people])}`;
-  return nodes.size > 1 ? t`changed on ${list([...nodes])}` : t`changed twice by ${[...people][0]}`;
+  if (people.size > 1) return t`modified by ${list([...people])}`;
+  return nodes.size > 1 ? t`modified on ${list([...nodes])}` : t`modified twice by ${[...people][0]}`;
 }
 
 /** @param {import("./shapes.js").Conflict} conflict */

@@ -22,7 +22,7 @@ export const PAGES = {
   cluster: { name: t`Cluster`, icon: "cluster", onlyRoot: true, load: () => import("./cluster/page.js") },
   snapshots: { name: t`Snapshots`, icon: "snapshots", onlyRoot: true, load: () => import("./snapshots.js") },
   access: { name: t`Access`, icon: "access", onlyRoot: false, load: () => import("./access/page.js") },
-  upkeep: { name: t`Upkeep`, icon: "upkeep", onlyRoot: true, load: () => import("./upkeep/page.js") },
+  upkeep: { name: t`Maintenance`, icon: "upkeep", onlyRoot: true, load: () => import("./upkeep/page.js") },
 };
 
 /** What somebody may see of that. @param {boolean} isRoot */

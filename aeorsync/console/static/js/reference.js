@@ -56,7 +56,7 @@ function request(title, operation) {
     list(t`Query`, given("query")),
     list(t`Headers`, given("header")),
     list(t`Body`, operation.requestBody ? [h("li", null, contentOf(operation.requestBody.content))] : []),
-    list(t`Answer`, [
+    list(t`Response`, [
       ...good.map(([status, { content }]) => row(status, contentOf(content))),
       ...told.map(([name, { schema, description }]) => row(name, typeOf(schema), description)),
     ]),
@@ -80,12 +80,12 @@ function reference(api) {
     .flatMap((path) => Object.entries(api.paths[path]).map(([method, operation]) => ({ title: `${method.toUpperCase()} ${path}`, operation })));
   const links = requests.map(({ title, operation }) => h("li", null, h("a", { href: `#${operation.operationId}` }, title)));
   return [
-    h("h1", null, t`API of aeorsync ${api.info.version}`),
-    h("p", null, t`Every request that this node answers. Programs read the same from `, h("a", { href: DOCUMENT }, DOCUMENT), "."),
+    h("h1", null, t`aeorsync ${api.info.version} API`),
+    h("p", null, t`All endpoints of this node. A machine-readable specification is available at `, h("a", { href: DOCUMENT }, DOCUMENT), "."),
     h("nav", null, h("ul", null, links)),
-    h("h2", null, t`Requests`),
+    h("h2", null, t`Endpoints`),
     ...requests.map(({ title, operation }) => request(title, operation)),
-    h("h2", null, t`Bodies`),
+    h("h2", null, t`Schemas`),
     ...Object.entries(api.components.schemas).map(([name, schema]) => body(name, schema)),
   ];
 }
@@ -96,5 +96,5 @@ if (answer?.ok) {
   // The browser looked for the place of the address before it was there.
   if (location.hash) location.replace(location.hash);
 } else {
-  find("main").append(h("p", { role: "alert" }, t`The node does not answer now. Load this page again in a moment.`));
+  find("main").append(h("p", { role: "alert" }, t`The node is not responding. Reload this page in a moment.`));
 }

@@ -16,7 +16,7 @@ export async function addDevice(came) {
   const place = h("div", { class: "stack" });
   let stop = () => {};
   const picker = folderPicker("/");
-  const may = h("select", { name: "may" }, h("option", { value: "write" }, t`Read and change`), h("option", { value: "read" }, t`Only read`));
+  const may = h("select", { name: "may" }, h("option", { value: "write" }, t`Read and write`), h("option", { value: "read" }, t`Read only`));
   const user = h(
     "select",
     { name: "user" },
@@ -26,13 +26,13 @@ export async function addDevice(came) {
     const made = await invite({ path: picker.path(), may_write: may.value === "write", user_id: user.value });
     refill(
       place,
-      ...instructions(made, t`Run this on the other computer, where aeorsync is installed. It keeps the folder equal from then on:`),
+      ...instructions(made, t`Install aeorsync on the other computer, then run this command there to keep the folder in sync:`),
       await qrCode(
         `${made.url}/console/#sign-in=${made.code}`,
-        t`The code for a phone`,
-        t`Or let a phone look at this. It signs in here, for this folder. You can also type `,
+        t`QR code for a phone`,
+        t`Or scan this code with a phone to sign in with access to this folder. You can also enter `,
         h("code", null, made.code),
-        t` where it asks for a key.`,
+        t` in the key field of the sign-in page.`,
       ),
       waiting(t`the device`),
     );
@@ -40,7 +40,7 @@ export async function addDevice(came) {
     place.querySelector("button")?.focus();
     stop = follow(made, ({ state, label }) => {
       dialog.close();
-      note(state === "used" ? t`“${label}” is here. Revoke its key to shut it out.` : t`The code has ended, and nobody came.`);
+      note(state === "used" ? t`“${label}” is connected. Revoke its key to remove its access.` : t`The code expired before it was used.`);
       came();
     });
   };
@@ -50,14 +50,14 @@ export async function addDevice(came) {
   };
   refill(
     place,
-    h("p", null, t`A computer or a phone gets a key of its own, for one folder.`),
+    h("p", null, t`Each computer or phone gets its own key, limited to one folder.`),
     h(
       "form",
       { onsubmit: submit },
       picker.element,
-      h("div", { class: "two" }, field(t`What may it do there?`, may), users.length > 1 && field(t`For whom`, user)),
-      h("footer", null, h("button", { class: "primary", type: "submit" }, t`Make a code`)),
+      h("div", { class: "two" }, field(t`Access level`, may), users.length > 1 && field(t`User`, user)),
+      h("footer", null, h("button", { class: "primary", type: "submit" }, t`Create code`)),
     ),
   );
-  const dialog = open(t`Add a device`, () => [place], { wide: true, onclose: () => stop() });
+  const dialog = open(t`Add device`, () => [place], { wide: true, onclose: () => stop() });
 }

@@ -25,28 +25,28 @@ export function showKey(key, label, rules) {
   /** @type {[string, () => Promise<Child[]>][]} */
   const ways = [
     [t`In a browser`, async () => browser(await signedIn)],
-    [t`A folder on a computer`, async () => folder(url, path)],
-    [t`A program`, async () => program(url, path, key)],
+    [t`Sync a folder`, async () => folder(url, path)],
+    [t`From a program`, async () => program(url, path, key)],
   ];
   const choose = async (/** @type {number} */ way) => refill(place, ...(await ways[way][1]()), isLocal(url) && onlyHere());
-  const looking = h("details", null, h("summary", null, t`What this key sees`));
+  const looking = h("details", null, h("summary", null, t`Files visible to this key`));
   looking.addEventListener(
     "toggle",
     () =>
       signedIn
-        .then((fields) => sight(fields, rules.length ? inWords(rules) : t`do what its owner may do`))
+        .then((fields) => sight(fields, rules.length ? inWords(rules) : t`do everything its owner can do`))
         .then((seen) => looking.append(seen), problem),
     { once: true },
   );
   open(
     t`The key “${label}” is ready`,
     (close) => [
-      copyable(key, t`The new key`),
+      copyable(key, t`New API key`),
       h(
         "p",
         { class: "hint" },
         icon("alert"),
-        t`This is the only time it is shown. The node itself keeps no more than a hash of it.`,
+        t`Copy the key now. It will not be shown again, because the node stores only its hash.`,
       ),
       h(
         "fieldset",
@@ -63,7 +63,7 @@ export function showKey(key, label, rules) {
       ),
       place,
       looking,
-      h("footer", null, h("button", { class: "primary", onclick: close }, t`I have kept it`)),
+      h("footer", null, h("button", { class: "primary", onclick: close }, t`I have saved the key`)),
     ],
     { wide: true },
   );
@@ -75,15 +75,15 @@ const onlyHere = () =>
     "p",
     { class: "hint" },
     icon("alert"),
-    t`${location.hostname} leads to this machine alone. For another one, put the name or address of this machine there.`,
+    t`${location.hostname} works only on this machine. On another machine, replace it with this machine's hostname or IP address.`,
   );
 
 /** @param {{Authorization: string}} fields */
 async function browser(fields) {
   const { url, expires_at: end } = await call("POST", "/console/links", { fields });
   return [
-    copyable(url, t`A link that signs in`),
-    h("p", { class: "soft" }, t`Send this link. It signs in once, until ${date(end)}. Later the key itself does.`),
+    copyable(url, t`Sign-in link`),
+    h("p", { class: "soft" }, t`Send this link. It can be used once and expires ${date(end)}. After that, sign in with the key.`),
   ];
 }
 
@@ -93,10 +93,10 @@ async function folder(url, path) {
   return [
     copyable(
       `aeorsync login ${quoted(url)}\naeorsync sync ${local} ${quoted(`${url}${encoded(path)}`)} --watch`,
-      t`Commands for a folder`,
+      t`Sync commands`,
     ),
-    h("p", { class: "soft" }, t`The first command asks for the key. The second keeps the folder and the server equal.`),
-    h("p", { class: "hint" }, icon("alert"), t`Files that are in ${local} already are uploaded. To keep them to yourself, name an empty folder.`),
+    h("p", { class: "soft" }, t`The first command prompts for the key. The second keeps the folder in sync with the server.`),
+    h("p", { class: "hint" }, icon("alert"), t`Existing files in ${local} will be uploaded. To avoid uploading them, specify an empty folder.`),
   ];
 }
 
@@ -104,7 +104,7 @@ async function folder(url, path) {
 async function program(url, path, key) {
   const listing = `${url}/files${path === "/" ? "" : encoded(path)}/`;
   return [
-    copyable(`curl -H "Authorization: Bearer ${key}" ${quoted(listing)}`, t`A request`),
-    h("p", { class: "soft" }, t`It lists what is there. Whatever speaks HTTP can use the key like this.`),
+    copyable(`curl -H "Authorization: Bearer ${key}" ${quoted(listing)}`, t`Example request`),
+    h("p", { class: "soft" }, t`This request lists the files. Any HTTP client can use the key in the same way.`),
   ];
 }

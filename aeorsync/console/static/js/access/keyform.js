@@ -12,15 +12,15 @@ import { showKey } from "./handing-over.js";
 /** @typedef {import("../shapes.js").Key} Key */
 
 const LIVES = /** @type {[number, string][]} */ ([
-  [1, t`A day`],
-  [7, t`A week`],
-  [30, t`A month`],
-  [365, t`A year`],
-  [730, t`Two years`],
-  [3650, t`Ten years`],
+  [1, t`1 day`],
+  [7, t`1 week`],
+  [30, t`1 month`],
+  [365, t`1 year`],
+  [730, t`2 years`],
+  [3650, t`10 years`],
 ]);
 const A_YEAR = 365;
-const SOMEBODY = t`somebody`;
+const SOMEBODY = t`the new user`;
 
 /** @param {string} [value] */
 const labelInput = (value) =>
@@ -54,10 +54,10 @@ export async function newKey(made, userId) {
     "select",
     { name: "user" },
     users.map(({ user_id: id, username }) => h("option", { value: id, selected: id === userId }, username)),
-    who().is_root && h("option", { value: SOMEBODY }, t`Somebody new`),
+    who().is_root && h("option", { value: SOMEBODY }, t`New user`),
   );
   const name = nameInput();
-  const person = field(t`Their name`, name, NAMES);
+  const person = field(t`Username`, name, NAMES);
   const life = h("select", { name: "days" }, lives(A_YEAR));
   const whole = h("input", { type: "checkbox", name: "whole", checked: !!userId });
   const wholeLabel = h("span");
@@ -69,8 +69,8 @@ export async function newKey(made, userId) {
     if (isNew) whole.checked = false;
     wholeLabel.textContent =
       owner === "root"
-        ? t`Everything, also making keys and changing the cluster`
-        : t`Whatever ${owner} may do, also when that changes`;
+        ? t`Full access, including key and cluster management`
+        : t`Same permissions as ${owner}, including future changes`;
     wholeRow.hidden = isNew;
     builder.element.hidden = whole.checked;
   };
@@ -80,13 +80,13 @@ export async function newKey(made, userId) {
   form(
     t`New key`,
     [
-      field(t`What is it for?`, labelInput()),
-      h("div", { class: "two" }, field(t`For whom`, user), field(t`Good for`, life)),
+      field(t`Key name`, labelInput()),
+      h("div", { class: "two" }, field(t`User`, user), field(t`Valid for`, life)),
       person,
       wholeRow,
       builder.element,
     ],
-    t`Make the key`,
+    t`Create key`,
     async (given) => {
       if (user.value === SOMEBODY) {
         const made = await call("POST", "/system/users", { json: { username: name.value } });
@@ -112,12 +112,12 @@ export async function newKey(made, userId) {
 export function changeKey({ key_id: id, label, expires_at: end, rules, public_link: link }, changed) {
   const isRoot = who().is_root;
   const limit = isRoot && !link ? ruleChanger(rules) : null; // what a public link may do follows from its path
-  const life = h("select", null, h("option", { value: "" }, t`Until ${date(end)}, as it is`), lives());
+  const life = h("select", null, h("option", { value: "" }, t`Until ${date(end)} (unchanged)`), lives());
   form(
-    t`Change the key`,
+    t`Edit key`,
     [
-      field(t`What is it for?`, labelInput(label ?? "")),
-      isRoot && field(t`Good for`, life, t`Counted from now.`),
+      field(t`Key name`, labelInput(label ?? "")),
+      isRoot && field(t`Valid for`, life, t`Starting now.`),
       ...(limit?.parts ?? []),
     ],
     t`Save`,

@@ -18,14 +18,14 @@ export async function sight(fields, may) {
     const { items, total } = await call("GET", at(folder, { limit: MOST }), { fields });
     refill(
       place,
-      h("p", null, h("strong", null, folder === "/" ? t`May ${may}` : folder)),
+      h("p", null, h("strong", null, folder === "/" ? t`Can ${may}` : folder)),
       h(
         "ul",
         { class: "lines folders" },
         folder !== "/" && h("li", null, step(folderOf(folder), "back", t`Up from ${nameOf(folder)}`)),
         items.map((entry) => row(entry)),
-        !items.length && h("li", { class: "soft" }, t`Nothing`),
-        total > MOST && h("li", { class: "soft" }, t`And ${some(total - MOST, "other thing")}`),
+        !items.length && h("li", { class: "soft" }, t`No files`),
+        total > MOST && h("li", { class: "soft" }, t`And ${some(total - MOST, "other item")}`),
       ),
     );
   };

@@ -12,17 +12,17 @@ import { date, some } from "../parts/words.js";
 /** How many files it is about. @param {Absence} absence */
 export const missed = ({ since, files }) =>
   files === null
-    ? t`Away since ${date(since)}. Another node has to answer before anybody can tell what was deleted.`
+    ? t`Offline since ${date(since)}. Another node must respond before the deleted files can be identified.`
     : files === 1
-      ? t`Away since ${date(since)}. 1 file that the others deleted is still here.`
-      : t`Away since ${date(since)}. ${some(files, "file")} that the others deleted are still here.`;
+      ? t`Offline since ${date(since)}. 1 file that was deleted on other nodes is still on this node.`
+      : t`Offline since ${date(since)}. ${some(files, "file")} that were deleted on other nodes are still on this node.`;
 
 /** @param {Absence} absence */
 export function askAboutAbsence(absence) {
   const { examples, files } = absence;
   const more = (files ?? 0) - examples.length;
   open(
-    t`Deleted while this node was away`,
+    t`Deleted while this node was offline`,
     (close) => {
       const decide = (/** @type {"keep" | "delete"} */ choice) =>
         doing(async () => {
@@ -30,8 +30,8 @@ export function askAboutAbsence(absence) {
           close();
           note(
             choice === "keep"
-              ? t`The files stay, and come back on all nodes.`
-              : t`${some(deleted, "file")} deleted here, too. Each can be restored under Files.`,
+              ? t`The files are kept and will be restored on all nodes.`
+              : t`Deleted ${some(deleted, "file")} on this node. You can restore deleted files on the Files page.`,
           );
           dispatchEvent(new Event(CHANGED));
         });
@@ -39,12 +39,12 @@ export function askAboutAbsence(absence) {
         h("p", null, missed(absence)),
         examples.length > 0 && h("ul", { class: "paths", tabindex: 0 }, examples.map((path) => h("li", null, path))),
         more > 0 && examples.length > 0 && h("p", { class: "soft" }, t`and ${some(more, "other")}`),
-        h("p", { class: "soft" }, t`Until you decide, this node exchanges nothing. What was edited here meanwhile stays in any case.`),
+        h("p", { class: "soft" }, t`This node will not sync until you decide. Files edited on this node in the meantime are kept either way.`),
         h(
           "footer",
           null,
           h("button", { onclick: decide("keep") }, t`Keep them on all nodes`),
-          h("button", { class: "primary", disabled: files === null, onclick: decide("delete") }, t`Delete them here, too`),
+          h("button", { class: "primary", disabled: files === null, onclick: decide("delete") }, t`Delete them on this node`),
         ),
       ];
     },

@@ -21,8 +21,8 @@ export async function exchange(direction, peer) {
   const failed = results.find((result) => !result.ok);
   if (failed) throw new Error(failed.error);
   const applied = results.reduce((sum, result) => sum + (result.operations_applied ?? 0), 0);
-  const moved = applied ? `${some(applied, "change")} ${direction === "pull" ? t`taken over` : t`sent`}.` : "";
-  const missing = skipped.length ? t`${some(skipped.length, "node")} could not be asked.` : "";
+  const moved = applied ? `${some(applied, "change")} ${direction === "pull" ? t`received` : t`sent`}.` : "";
+  const missing = skipped.length ? t`${some(skipped.length, "node")} could not be contacted.` : "";
   note([moved || (results.length ? t`Nothing was missing.` : ""), missing].filter(Boolean).join(" "));
 }
 
@@ -33,7 +33,7 @@ export async function compareAll(peer) {
     throw new Error(t`${peerName(peer)} could not be compared: ${skipped[0]?.reason ?? results[0]?.error}.`);
   const [{ keys_repaired: repaired, equal }] = results;
   if (repaired) note(t`${some(repaired, "difference")} repaired.`);
-  else if (equal) note(t`${peerName(peer)} has exactly what is here.`);
+  else if (equal) note(t`${peerName(peer)} is identical to this node.`);
   else note(t`Nothing had to be fetched from ${peerName(peer)}, but the two nodes still differ.`);
 }
 
@@ -45,21 +45,21 @@ export async function stop(peer) {
     await call("PATCH", `/sync/peers/${peer.node_id}`, { json: { enabled: false } });
     changed();
   };
-  note(t`Stopped. It goes on by itself in half a minute.`, { label: t`Pause it`, go: pause });
+  note(t`Stopped. Syncing will resume automatically in 30 seconds.`, { label: t`Pause syncing`, go: pause });
 }
 
 /** @param {Peer} peer */
 export async function unlink(peer) {
   const name = peerName(peer);
   const isSure = await ask({
-    title: t`Unlink ${name}?`,
-    text: t`These two nodes keep all their files, but exchange nothing any more, except through others. They can be linked again.`,
-    yes: t`Unlink`,
+    title: t`Disconnect ${name}?`,
+    text: t`Both nodes keep all their files, but will sync only through other nodes. You can reconnect them later.`,
+    yes: t`Disconnect`,
     danger: true,
   });
   if (!isSure) return;
   const { peer_told: isTold } = await call("DELETE", `/sync/peers/${peer.node_id}`);
-  note(isTold ? t`${name} is unlinked.` : t`${name} is unlinked here. It did not answer: unlink this node there, too.`);
+  note(isTold ? t`Disconnected ${name}.` : t`Disconnected ${name} on this node, but the peer did not respond. Disconnect this node there too.`);
   changed();
 }
 
@@ -67,13 +67,13 @@ export async function unlink(peer) {
 export async function remove(node) {
   const name = peerName(node);
   const isSure = await ask({
-    title: t`Remove ${name} for good?`,
-    text: t`For a machine that is lost, sold or broken. All nodes refuse it from then on, and it keeps the files that it has. It can only come back as a new node, with an empty folder.`,
-    yes: t`Remove for good`,
+    title: t`Remove ${name} permanently?`,
+    text: t`Use this for a machine that is lost, sold or broken. All nodes will reject it, but its files are not erased. It can rejoin only as a new node with an empty data folder.`,
+    yes: t`Remove permanently`,
     danger: true,
   });
   if (!isSure) return;
   await call("DELETE", `/sync/members/${node.node_id}`);
-  note(t`${name} is removed. Other nodes refuse it once they have synced.`);
+  note(t`Removed ${name}. Other nodes will reject it once they have synced.`);
   changed();
 }

@@ -29,19 +29,19 @@ export const brief = (globs) =>
 /** What a pattern means. @param {string} glob */
 export function worded(glob) {
   const [, folder] = /^(\/.+)\/\*\*$/.exec(glob) ?? [];
-  if (folder && !WILD.test(folder)) return t`what is in ${folder}`;
+  if (folder && !WILD.test(folder)) return t`files in ${folder}`;
   const [, ending] = /^\*\*\/\*(\.[^*?[\]{}/]+)$/.exec(glob) ?? [];
-  if (ending) return t`files that end in ${ending}`;
+  if (ending) return t`files ending in ${ending}`;
   const [, name] = /^\*\*\/([^*?[\]{}/]+)$/.exec(glob) ?? [];
-  if (name) return t`everything called ${name}`;
-  return WILD.test(glob) || glob.startsWith("!") ? t`what fits ${glob}` : glob;
+  if (name) return t`anything named ${name}`;
+  return WILD.test(glob) || glob.startsWith("!") ? t`paths matching ${glob}` : glob;
 }
 
 /** Why the node would refuse some patterns; empty if it takes them. @param {string[]} globs */
 export function mistake(globs) {
-  if (globs.length > AT_MOST) return t`At most ${AT_MOST} lines, please.`;
+  if (globs.length > AT_MOST) return t`Enter at most ${AT_MOST} lines.`;
   const wrong = globs.find((glob) => /\*\*\*|\/\/|\/\.\.?(\/|$)/.test(glob) || !isClosed(glob));
-  return wrong ? t`“${wrong}” can match nothing: look at its stars, slashes and brackets.` : "";
+  return wrong ? t`“${wrong}” cannot match any path. Check its asterisks, slashes and brackets.` : "";
 }
 
 /** @param {string} glob */
@@ -51,17 +51,17 @@ const isClosed = (glob) =>
 /** What goes over a link, in one sentence. @param {string[]} only @param {string[]} excludes */
 export function exchanged(only, excludes) {
   const what = only.length ? t`Only ${list(only.map(worded))}` : EVERYTHING;
-  return `${what}${excludes.length ? t`, but not ${list(excludes.map(worded))}` : ""}.`;
+  return `${what}${excludes.length ? t`, except ${list(excludes.map(worded))}` : ""}.`;
 }
 
 /** What goes over a link as it is set here and there, without a full stop. @param {import("../shapes.js").Peer} peer */
 export const terms = (peer) =>
   [
     exchanged(brief(peer.sync_paths), brief(peer.excludes)).slice(0, -1),
-    peer.direction === "pull" && t`this node only takes`,
+    peer.direction === "pull" && t`this node only receives`,
     peer.direction === "push" && t`this node only sends`,
-    peer.start_time && t`nothing last written before ${date(peer.start_time)}`,
-    (peer.given_paths || peer.given_excludes) && t`it keeps some files to itself`,
+    peer.start_time && t`no files last modified before ${date(peer.start_time)}`,
+    (peer.given_paths || peer.given_excludes) && t`the peer does not share all of its files`,
   ]
     .filter(Boolean)
     .join("; ");

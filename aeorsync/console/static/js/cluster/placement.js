@@ -29,7 +29,7 @@ export function placement(signal) {
       list(rules.map((rule) => share(rule, node))) || t`Everything`,
       doing(work.get(node), told.failed.includes(node)),
     ]);
-    refill(place, section(t`Who keeps what`, [], table([t`Node`, t`Keeps`, t`How far it is`], rows, t`Who keeps what`)));
+    refill(place, section(t`Data placement`, [], table([t`Node`, t`Stores`, t`Status`], rows, t`Data placement`)));
   };
   const soon = gathered(250, () => look().catch(problem));
   listen(signal, ({ type }) => /^(placement|reset)/.test(type) && soon());
@@ -41,26 +41,26 @@ export function placement(signal) {
 /** @param {Placement["items"][0]} rule @param {number} node */
 function share({ folders, nodes, partitions }, node) {
   const held = nodes.find((one) => one.node_id === node)?.copies ?? 0;
-  return t`${Math.round((100 * held) / partitions.length)} % of ${list(folders.map((folder) => folder.replace(/\/\*\*$/, "") || "/"))}`;
+  return t`${Math.round((100 * held) / partitions.length)}% of ${list(folders.map((folder) => folder.replace(/\/\*\*$/, "") || "/"))}`;
 }
 
 /** @param {Work | undefined} work @param {boolean} isReplaced */
 function doing(work, isReplaced) {
-  if (isReplaced) return [state("bad", t`Away`), small(t`Others keep its copies now.`)];
-  if (!work) return [state("off", t`Not heard`)];
+  if (isReplaced) return [state("bad", t`Offline`), small(t`Other nodes now store its copies.`)];
+  if (!work) return [state("off", t`No response`)];
   const { moves, leaving } = work;
   if (leaving.done && leaving.deleted)
-    return [state("bad", t`Leaving`), small(t`Some deleted files or earlier versions are on no other node.`)];
-  if (leaving.done) return [state("good", t`May be switched off`)];
+    return [state("bad", t`Leaving`), small(t`Some deleted files or previous versions exist only on this node.`)];
+  if (leaving.done) return [state("good", t`Safe to shut down`)];
   if (leaving.leaving) {
-    const left = leaving.files ? t`${some(leaving.files, "file")} (${size(leaving.bytes)}) to hand over.` : "";
+    const left = leaving.files ? t`${some(leaving.files, "file")} (${size(leaving.bytes)}) left to transfer.` : "";
     return [state("waiting", t`Leaving`), small(leaving.problem ? `${capital(leaving.problem)}.` : left)];
   }
-  if (!moves.lacking) return [state("good", t`Has all of it`)];
+  if (!moves.lacking) return [state("good", t`Up to date`)];
   const seconds = moves.bytes_per_s ? moves.lacking_bytes / moves.bytes_per_s : 0;
   const time = seconds > 1 ? t`, about ${long(seconds * 1000)} left` : "";
-  const text = t`${some(moves.lacking, "file")} (${size(moves.lacking_bytes)}) to fetch${time}.`;
-  return [state(moves.problem ? "bad" : "waiting", t`Fetching`), small(text), moves.problem && small(`${capital(moves.problem)}.`)];
+  const text = t`${some(moves.lacking, "file")} (${size(moves.lacking_bytes)}) to download${time}.`;
+  return [state(moves.problem ? "bad" : "waiting", t`Downloading`), small(text), moves.problem && small(`${capital(moves.problem)}.`)];
 }
 
 /** @param {string} text */

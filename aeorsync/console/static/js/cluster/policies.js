@@ -13,18 +13,18 @@ import { t } from "../parts/texts.js";
 /** @typedef {import("../shapes.js").Policy} Policy @typedef {import("../shapes.js").Member} Member */
 
 const ABOVE = "";
-const SAME = t`As in the folder above`;
+const SAME = t`Inherit from parent folder`;
 /** @type {[string, string][]} */
 const CONFLICTS = [
   [ABOVE, SAME],
-  ["keep", t`Both stay until somebody decides`],
-  ["newest", t`The newest holds; others can be restored`],
+  ["keep", t`Keep both until resolved`],
+  ["newest", t`Newest wins (others can be restored)`],
 ];
 /** @type {[string, string][]} */
 const LEVELS = [
   [ABOVE, SAME],
   ["eventual", t`This node`],
-  ["quorum", t`Most nodes`],
+  ["quorum", t`Majority of nodes`],
   ["strong", t`All nodes`],
 ];
 /** @type {[string, string][]} */
@@ -40,13 +40,13 @@ const SOME = "some";
 const WRITERS = [
   [ABOVE, SAME],
   ["all", t`All nodes`],
-  [SOME, t`Only these nodes`],
+  [SOME, t`Selected nodes`],
 ];
 /** @type {[string, string][]} */
 const ZONES = [
   [ABOVE, SAME],
   ["all", t`All zones`],
-  [SOME, t`Only these zones`],
+  [SOME, t`Selected zones`],
 ];
 
 /** @param {AbortSignal} signal */
@@ -60,22 +60,22 @@ export function policies(signal) {
     refill(
       place,
       items.length
-        ? table([t`Folder`, t`Who changes files`, t`Two edits at once`, t`Saved when it is on`, t`Kept on`, ""], items.map(row), t`Rules for folders`)
-        : h("p", { class: "soft" }, t`None: on every node, files can be changed everywhere, and two edits at once wait for somebody to decide.`),
+        ? table([t`Folder`, t`Writable on`, t`Concurrent edits`, t`Write quorum`, t`Stored on`, ""], items.map(row), t`Folder policies`)
+        : h("p", { class: "soft" }, t`No policies. All folders are writable on every node, and concurrent edits are kept as conflicts until resolved.`),
     );
   };
   /** @param {Policy} policy */
   const row = (policy) => {
     const folder = shown(policy.path);
     const remove = async () => {
-      const text = t`The folder above it decides from then on. Files stay as they are.`;
-      if (!(await ask({ title: t`Remove the rules for ${folder}?`, text, yes: t`Remove` }))) return;
+      const text = t`The folder will inherit its parent's policy. Files are not changed.`;
+      if (!(await ask({ title: t`Remove the policy for ${folder}?`, text, yes: t`Remove` }))) return;
       await call("DELETE", `/sync/policies?path=${encodeURIComponent(policy.path)}`);
       await look();
     };
     /** @type {() => import("../parts/menus.js").Choice[]} */
     const choices = () => [
-      { label: t`Change`, icon: "upkeep", go: () => edit(policy) },
+      { label: t`Edit`, icon: "upkeep", go: () => edit(policy) },
       { label: t`Remove`, icon: "trash", danger: true, go: () => remove() },
     ];
     return [
@@ -84,25 +84,25 @@ export function policies(signal) {
       worded(CONFLICTS, policy.conflicts),
       worded(LEVELS, policy.consistency),
       [kept(policy), ...policy.warnings.map((text) => h("p", { class: "soft" }, text))],
-      h("div", { class: "row" }, menuButton(t`More for ${folder}`, choices, `policy ${policy.path}`)),
+      h("div", { class: "row" }, menuButton(t`More actions for ${folder}`, choices, `policy ${policy.path}`)),
     ];
   };
   /** @param {Policy} [policy] */
   const edit = (policy) => {
     const places = [...new Set([...nodes.map((node) => node.zone ?? ""), ...(policy?.zones ?? [])])].filter(Boolean).sort();
-    const writers = choice("writers", WRITERS, [t`These nodes`, t`Choose at least one node.`], new Map(nodes.map((node) => [String(node.node_id), peerName(node)])), policy?.writers?.map(String));
-    const zones = choice("zones", ZONES, [t`These zones`, t`Choose at least one zone.`], new Map(places.map((zone) => [zone, zone])), policy?.zones);
+    const writers = choice("writers", WRITERS, [t`Allowed nodes`, t`Select at least one node.`], new Map(nodes.map((node) => [String(node.node_id), peerName(node)])), policy?.writers?.map(String));
+    const zones = choice("zones", ZONES, [t`Allowed zones`, t`Select at least one zone.`], new Map(places.map((zone) => [zone, zone])), policy?.zones);
     const path = h("input", { name: "path", required: true, spellcheck: "false", placeholder: "/Photos", value: policy ? shown(policy.path) : "", readonly: Boolean(policy) });
     form(
-      policy ? t`Rules for ${shown(policy.path)}` : t`Rules for a folder`,
+      policy ? t`Policy for ${shown(policy.path)}` : t`New folder policy`,
       [
-        field(t`Folder`, path, t`With all that is in it; / for everything.`),
-        field(t`Who changes files there`, writers.input, t`What is changed on another node stays on that node.`),
+        field(t`Folder`, path, t`Includes subfolders. Enter / for all files.`),
+        field(t`Writable on`, writers.input, t`Changes made on any other node stay on that node.`),
         writers.some,
-        field(t`Two edits at once`, select("conflicts", CONFLICTS, policy?.conflicts)),
-        field(t`A change is saved when it is on`, select("consistency", LEVELS, policy?.consistency)),
-        field(t`The content of files is kept on`, select("copies", COPIES, policy?.copies?.toString()), t`If it is on one node only, files are lost when its disk breaks.`),
-        ...(places.length ? [field(t`In which zones`, zones.input), zones.some] : []),
+        field(t`Concurrent edits`, select("conflicts", CONFLICTS, policy?.conflicts)),
+        field(t`Confirm a write once it reaches`, select("consistency", LEVELS, policy?.consistency)),
+        field(t`Store file contents on`, select("copies", COPIES, policy?.copies?.toString()), t`Files stored on only one node are lost if its disk fails.`),
+        ...(places.length ? [field(t`Storage zones`, zones.input), zones.some] : []),
       ],
       t`Save`,
       async (said) => {
@@ -116,14 +116,14 @@ export function policies(signal) {
   const roles = () => {
     const rows = nodes.map((node) => [
       h("strong", null, peerName(node)),
-      box(`replica ${node.node_id}`, t`Only keeps copies`, node.replica_only),
-      box(`reject ${node.node_id}`, t`Refuses changes by people`, node.reject_local_writes),
+      box(`replica ${node.node_id}`, t`Replica only`, node.replica_only),
+      box(`reject ${node.node_id}`, t`Rejects local writes`, node.reject_local_writes),
     ]);
     form(
-      t`What nodes are for`,
+      t`Node roles`,
       [
-        h("p", null, t`A node that only keeps copies takes all files and gives none. One that refuses changes still gets those of the others.`),
-        table([t`Node`, t`Gives nothing`, t`Takes no changes`], rows, t`Nodes`),
+        h("p", null, t`A replica-only node receives all files but sends none. A node that rejects local writes still receives changes from other nodes.`),
+        table([t`Node`, t`Replica only`, t`Rejects local writes`], rows, t`Nodes`),
       ],
       t`Save`,
       async (said) => {
@@ -140,11 +140,11 @@ export function policies(signal) {
   // Somebody else has said how many copies a folder has.
   listen(signal, ({ type }) => type === "placement_changed" && look().catch(problem));
   // Which nodes there are to choose from is known a moment later.
-  const add = h("button", { class: "quiet", hidden: true, onclick: () => edit() }, icon("plus"), t`Add rules`);
-  const purpose = h("button", { class: "quiet", onclick: roles }, icon("upkeep"), t`What nodes are for`);
+  const add = h("button", { class: "quiet", hidden: true, onclick: () => edit() }, icon("plus"), t`Add policy`);
+  const purpose = h("button", { class: "quiet", onclick: roles }, icon("upkeep"), t`Node roles`);
   const foot = h("footer", { class: "row foot", hidden: true }, purpose);
   return {
-    element: section(t`Rules for folders`, [add], place, foot),
+    element: section(t`Folder policies`, [add], place, foot),
     /** @param {Member[]} members */
     async draw(members) {
       nodes = members.filter((member) => !member.removed_at);

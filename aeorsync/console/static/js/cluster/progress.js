@@ -27,7 +27,7 @@ export function progress(
   return h(
     "div",
     { class: "running" },
-    bar(direction === "push" ? t`Sending` : t`Taking over`, part),
+    bar(direction === "push" ? t`Sending` : t`Receiving`, part),
     h(
       "div",
       { class: "row" },

@@ -31,20 +31,20 @@ export async function facts(path, sides, signal) {
 /** @param {string} path @param {Side} side @param {AbortSignal} signal */
 async function view(path, { name, version }, signal) {
   const { href, content_type: type, size: bytes } = version;
-  if (!href) return h("div", { class: "nothing" }, icon("trash"), h("p", null, t`Deleted here`));
+  if (!href) return h("div", { class: "nothing" }, icon("trash"), h("p", null, t`Deleted in this version`));
   return preview({ url: href, name: `${nameOf(path)}, ${name}`, type: type ?? "", size: bytes ?? 0 }, signal);
 }
 
 /** What a person should know who cannot see the difference. @param {Version[]} sides */
 function difference([left, right]) {
-  if (left.deleted || right.deleted) return t`One version is deleted, the other can be downloaded to have a look.`;
-  if (left.kind !== right.kind) return t`One is a file, the other a link to another place.`;
-  if (left.kind === "symlink") return t`One points to ${left.target}, the other to ${right.target}.`;
+  if (left.deleted || right.deleted) return t`One version is a deletion. Download the other version to review it.`;
+  if (left.kind !== right.kind) return t`One version is a file and the other is a symbolic link.`;
+  if (left.kind === "symlink") return t`One link points to ${left.target}, the other to ${right.target}.`;
   if (left.content_hash === right.content_hash)
     return left.executable === right.executable
-      ? t`Both have the same content, so it does not matter which one stays.`
-      : t`Both have the same content, but only one may be run as a program.`;
+      ? t`Both versions have the same content, so you can keep either.`
+      : t`Both versions have the same content, but only one is executable.`;
   const more = (left.size ?? 0) - (right.size ?? 0);
-  const sizes = more ? t`One is ${size(Math.abs(more))} larger.` : t`Both are of the same size.`;
-  return t`${sizes} Download them to see what differs.`;
+  const sizes = more ? t`One version is ${size(Math.abs(more))} larger.` : t`Both versions are the same size.`;
+  return t`${sizes} Download them to see the differences.`;
 }

@@ -17,17 +17,17 @@ export async function fileAndFolder(conflict, signal) {
   /** @type {import("../shapes.js").Page} */
   const { items, total } = await get(`${at(path)}/?limit=${SHOWN}`, signal);
   const file = versions.find(({ kind }) => kind !== "directory");
-  const inside = t`${some(total, "thing")} in it: ${items.map(({ name }) => name).join(", ")}`;
+  const inside = t`Contains ${some(total, "item")}: ${items.map(({ name }) => name).join(", ")}`;
   return [
     h(
       "div",
       { class: "combine" },
       icon("conflicts"),
-      h("p", null, t`Both can stay, if the file gets another name.`),
+      h("p", null, t`You can keep both by renaming the file.`),
       h(
         "button",
         { class: "primary", "data-key": "both", onclick: doing(() => keepBoth(conflict)) },
-        t`Keep both, rename the file`,
+        t`Keep both and rename the file`,
       ),
     ),
     h(

@@ -36,7 +36,7 @@ export function conflictList(folder, link, changed, isPrivate) {
   const label = h("span");
   const where = h("select", { "aria-label": t`Folder`, onchange: () => (location.hash = link("", where.value)) });
   const resolve = h("button", { "aria-haspopup": "menu" }, t`Resolve…`);
-  const lately = h("section", { class: "lately", "aria-label": t`Resolved lately` });
+  const lately = h("section", { class: "lately", "aria-label": t`Recently resolved` });
   const element = h(
     "section",
     { class: "card list", "aria-label": t`Files in conflict` },
@@ -51,7 +51,7 @@ export function conflictList(folder, link, changed, isPrivate) {
     box.checked = chosen.size > 0 && chosen.size === items.length;
     box.indeterminate = chosen.size > 0 && !box.checked;
     resolve.disabled = !chosen.size;
-    label.textContent = chosen.size ? t`${count(chosen.size)} chosen` : t`Choose all`;
+    label.textContent = chosen.size ? t`${count(chosen.size)} selected` : t`Select all`;
   };
   box.onchange = () => {
     chosen.clear();
@@ -69,10 +69,10 @@ export function conflictList(folder, link, changed, isPrivate) {
     openMenu(
       resolve.getBoundingClientRect(),
       [
-        { label: t`Keep both of each, as two files`, icon: "copy", go: go(() => "both") },
-        { label: t`Keep what is shown for now`, icon: "check", go: go(({ versions }) => versions[0]) },
+        { label: t`Keep both versions of each file`, icon: "copy", go: go(() => "both") },
+        { label: t`Keep the current versions`, icon: "check", go: go(({ versions }) => versions[0]) },
         ...people.slice(0, MOST_PEOPLE).map((name) => ({
-          label: t`Keep what ${name} left`,
+          label: t`Keep the versions from ${name}`,
           icon: /** @type {const} */ ("access"),
           go: go(({ versions }) => versions.find((version) => authorOf(version) === name) ?? versions[0]),
         })),
@@ -105,11 +105,11 @@ export function conflictList(folder, link, changed, isPrivate) {
       refill(
         rows,
         shownItems.map((item) => row(item, item.path === shown, chosen.has(item.path), link, isPrivate(item.path) ? null : choose)),
-        !shownItems.length && items.length > 0 && h("li", { class: "soft" }, t`No conflict is left in this folder.`),
+        !shownItems.length && items.length > 0 && h("li", { class: "soft" }, t`No conflicts remain in this folder.`),
       );
       refill(
         lately,
-        decisions.length > 0 && h("h2", null, t`Resolved lately`),
+        decisions.length > 0 && h("h2", null, t`Recently resolved`),
         decisions
           .slice(0, MOST_LATELY)
           .map((decision) =>
@@ -148,7 +148,7 @@ function row({ path, versions, created_at: at }, isShown, isChosen, link, choose
     type: "checkbox",
     checked: isChosen,
     disabled: !choose,
-    "aria-label": t`Choose ${visible(nameOf(path))}`,
+    "aria-label": t`Select ${visible(nameOf(path))}`,
     "data-key": `box ${path}`,
     onchange: () => choose?.(path, box.checked),
   });

@@ -39,7 +39,7 @@ export function namesOf(versions) {
     (/** @type {Version} */ version) => person(version) ?? nodeOf(version),
     (/** @type {Version} */ version) => on(version, version.author?.label),
     (/** @type {Version} */ version) => on(version, nodeOf(version)),
-    (/** @type {Version} */ version) => t`the version of ${date(timeOf(version))}`,
+    (/** @type {Version} */ version) => t`the version from ${date(timeOf(version))}`,
   ];
   for (const way of ways) {
     const names = versions.map(way);

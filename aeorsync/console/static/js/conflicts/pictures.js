@@ -24,7 +24,7 @@ export function pictures(path, sides) {
     min: 0,
     max: 100,
     value: 50,
-    "aria-label": t`How much is seen of ${sides[0].name}`,
+    "aria-label": t`Visibility of ${sides[0].name}`,
   });
   const stage = h("div", { class: "pictures" }, ...figures);
   const slider = h(
@@ -53,9 +53,9 @@ export function pictures(path, sides) {
   const ways = h(
     "fieldset",
     { class: "ways" },
-    h("legend", { class: "unseen" }, t`How the pictures lie`),
-    choice(false, t`Beside each other`),
-    choice(true, t`Over each other`),
+    h("legend", { class: "unseen" }, t`Comparison mode`),
+    choice(false, t`Side by side`),
+    choice(true, t`Overlay`),
   );
   return [ways, stage, slider];
 }

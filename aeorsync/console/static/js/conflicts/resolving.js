@@ -41,12 +41,12 @@ export async function undo(decision) {
         json: { undo: Object.fromEntries(paths.slice(from, from + MOST)) },
       });
       const left = items.filter((item) => !item.resolved);
-      if (left.length) throw new Error(`${some(left.length, "file")} ${t`stay as they are`}: ${left[0].error}.`);
+      if (left.length) throw new Error(`${some(left.length, "file")} ${t`left unchanged`}: ${left[0].error}.`);
     }
   }
   decisions.splice(decisions.indexOf(decision), 1);
   retain("decisions", decisions);
-  note(paths.length === 1 ? t`${visible(nameOf(paths[0][0]))} waits for a choice again.` : t`They wait for a choice again.`);
+  note(paths.length === 1 ? t`${visible(nameOf(paths[0][0]))} is in conflict again.` : t`The files are in conflict again.`);
 }
 
 /** @param {Conflict} conflict @param {object} json */
@@ -60,7 +60,7 @@ function resolve({ path, etag }, json) {
 function overtaken(error, path) {
   ours.delete(path);
   const isOver = error instanceof Refusal && (error.status === 404 || error.status === 412);
-  throw isOver ? new Error(t`Somebody was faster: the file has changed. Nothing was done.`) : error;
+  throw isOver ? new Error(t`Someone else modified the file first. No changes were made.`) : error;
 }
 
 /** @param {Conflict} conflict @param {Version} version */
@@ -82,7 +82,7 @@ export async function keep(conflict, version) {
 export async function keepBoth(conflict) {
   const { version, copies } = await resolve(conflict, { keep_both: "" });
   const names = copies.map((/** @type {{path: string}} */ copy) => `“${visible(nameOf(copy.path))}”`);
-  tell(t`Kept ${visible(nameOf(conflict.path))}, and beside it ${list(names)}.`, { [conflict.path]: version });
+  tell(t`Kept ${visible(nameOf(conflict.path))} and saved ${list(names)} next to it.`, { [conflict.path]: version });
 }
 
 /** Stores a text that somebody put together from all versions. @param {Conflict} conflict @param {Uint8Array<ArrayBuffer>} bytes */
@@ -93,7 +93,7 @@ export async function combine({ path, etag, versions }, bytes) {
   const stored = await answer.json();
   const now = (await send("HEAD", at(path))).headers;
   const isOurs = now.get("ETag") === stored.etag;
-  tell(t`${visible(nameOf(path))} has the changes of both.`, isOurs ? { [path]: String(now.get("X-AeorSync-Version")) } : {});
+  tell(t`Merged both versions of ${visible(nameOf(path))}.`, isOurs ? { [path]: String(now.get("X-AeorSync-Version")) } : {});
 }
 
 /** @param {Conflict[]} conflicts @param {(conflict: Conflict) => Version | "both"} choose */

@@ -73,7 +73,7 @@ export function browse(bar, place, here, signal) {
       else if (last.path !== here.shown) open(last);
     });
   const rows = rowList({
-    label: found ? t`Found for ${found}` : t`Files in ${path}`,
+    label: found ? t`Search results for ${found}` : t`Files in ${path}`,
     listing,
     spot,
     draw: (entry) =>
@@ -134,7 +134,7 @@ export function browse(bar, place, here, signal) {
   };
   const nothing = document.createElement("div");
   const tickAll = () => (everything.checked ? chosen.all() : clear());
-  const everything = h("input", { type: "checkbox", "aria-label": t`Choose all`, onclick: tickAll });
+  const everything = h("input", { type: "checkbox", "aria-label": t`Select all`, onclick: tickAll });
   const sorted = () => {
     localStorage.setItem("order", `${order.sort} ${order.order}`);
     rows.top();
@@ -213,10 +213,10 @@ function concerns({ type, payload }, folder) {
 const notHere = ({ path, snapshot, link }) =>
   empty(
     "files",
-    snapshot ? t`This folder was not there then` : t`This folder is not here any more`,
-    who().is_root ? t`It was deleted or moved, or never had this name.` : t`It was deleted or moved, or your key does not open it.`,
+    snapshot ? t`This folder did not exist at that time` : t`Folder not found`,
+    who().is_root ? t`The folder was deleted or moved, or never existed.` : t`The folder was deleted or moved, or your key does not have access to it.`,
     h("a", { class: "button", href: link(folderOf(path)) }, t`Up to ${nameOf(folderOf(path)) || t`All files`}`),
-    !snapshot && h("button", { onclick: doing(() => showDeleted(path)) }, t`Deleted files`),
+    !snapshot && h("button", { onclick: doing(() => showDeleted(path)) }, t`Trash`),
   );
 
 /** @param {Here} here @param {Listing} listing */
@@ -224,17 +224,17 @@ const nothingIn = ({ found, snapshot }, { isInTexts, indexed }) =>
   found
     ? empty(
         "search",
-        t`Nothing is called “${found}”`,
+        t`No results for “${found}”`,
         isInTexts && indexed < 1
-          ? t`Not all texts are read yet. What has it comes up here by itself.`
-          : t`${isInTexts ? t`No text has it either. ` : ""}Parts of a name are enough, in any order and any folder.`,
+          ? t`File contents are still being indexed. New matches will appear automatically.`
+          : t`${isInTexts ? t`No file contents match either. ` : ""}You can search all folders by parts of a name, in any order.`,
         !snapshot &&
-          h("a", { class: "button", href: `#/history?${new URLSearchParams({ name: found })}` }, t`Was it deleted?`),
+          h("a", { class: "button", href: `#/history?${new URLSearchParams({ name: found })}` }, t`Search deleted files`),
       )
     : empty(
         "files",
-        t`Nothing in here`,
-        snapshot ? t`This folder was empty then.` : t`Drop files or whole folders anywhere on this page.`,
+        t`This folder is empty`,
+        snapshot ? t`This folder was empty at that time.` : t`Drop files or folders anywhere on this page to upload them.`,
       );
 
 /** @param {Entry} entry @param {string | null} snapshot @param {() => unknown} open @param {Here["link"]} link @returns {Choice[]} */

@@ -12,18 +12,18 @@ import { who } from "../session.js";
 
 /** @type {[string, (url: string) => [string, string]][]} */
 const SYSTEMS = [
-  ["Mac", (url) => [url, t`In the Finder: Go, Connect to Server. Paste this address.`]],
+  ["Mac", (url) => [url, t`In Finder, choose Go > Connect to Server and paste this address.`]],
   ["Windows", (url) => [`net use * ${url} /user:me *`, windows(url)]],
-  ["Linux", (url) => [url.replace("http", "dav"), t`In Files: Other Locations. In Dolphin, write webdav for dav.`]],
-  ["rclone", (url) => [`rclone config create node webdav url=${quoted(url)} vendor=owncloud user=me`, t`Then: rclone config password node pass KEY`]],
-  [t`An app`, (url) => [url, t`Choose WebDAV in the settings of the app, and give it this address.`]],
+  ["Linux", (url) => [url.replace("http", "dav"), t`In Files, open Other Locations. In Dolphin, replace dav with webdav.`]],
+  ["rclone", (url) => [`rclone config create node webdav url=${quoted(url)} vendor=owncloud user=me`, t`Then run: rclone config password node pass KEY`]],
+  [t`Other app`, (url) => [url, t`Select WebDAV in the app's settings and enter this address.`]],
 ];
 
 /** @param {string} url */
 const windows = (url) =>
   url.startsWith("https:")
-    ? t`In a command prompt. Windows has to trust the certificate, and takes files of up to 50 MB.`
-    : t`Windows sends no password without HTTPS: start this node with --tls auto first.`;
+    ? t`Run this in a command prompt. Windows must trust the certificate, and limits files to 50 MB.`
+    : t`Windows does not send passwords without HTTPS. Start this node with --tls auto first.`;
 
 /** @param {string} path */
 export function showConnect(path) {
@@ -32,16 +32,16 @@ export function showConnect(path) {
   const place = h("div", { class: "stack" });
   const choose = (/** @type {number} */ at) => {
     const [text, about] = SYSTEMS[at][1](url);
-    refill(place, copyable(text, t`What to paste`), h("p", { class: "soft" }, about));
+    refill(place, copyable(text, t`Address or command`), h("p", { class: "soft" }, about));
   };
   choose(0);
   open(
-    t`Connect another program`,
+    t`Connect with WebDAV`,
     (close) => [
       h(
         "fieldset",
         { class: "ways" },
-        h("legend", null, t`Which one?`),
+        h("legend", null, t`Client`),
         SYSTEMS.map(([name], at) =>
           h("label", null, h("input", { type: "radio", name: "way", checked: at === 0, onchange: () => choose(at) }), name),
         ),
@@ -50,8 +50,8 @@ export function showConnect(path) {
       h(
         "p",
         null,
-        t`It asks for a name and a password. Any name will do. The password is a key; `,
-        h("a", { href: "#/access", onclick: close }, t`make one for it`),
+        t`When prompted, enter any username and use an API key as the password. You can `,
+        h("a", { href: "#/access", onclick: close }, t`create a key`),
         ".",
       ),
       isLocal(url) &&
@@ -59,7 +59,7 @@ export function showConnect(path) {
           "p",
           { class: "hint" },
           icon("alert"),
-          t`${location.hostname} leads to this machine alone. For another one, put the name or address of this machine there.`,
+          t`${location.hostname} works only on this machine. On another machine, replace it with this machine's hostname or IP address.`,
         ),
       h("footer", null, h("button", { class: "primary", onclick: close }, t`Done`)),
     ],

@@ -65,6 +65,6 @@ export async function each(things, work, atOnce = AT_ONCE) {
   }
   shown.end();
   const left = things.length - done.length;
-  if (left) problem(new Error(t`Not done: ${count(left)} of ${count(things.length)}. ${why}`));
+  if (left) problem(new Error(t`Not completed: ${count(left)} of ${count(things.length)}. ${why}`));
   return done;
 }

@@ -11,12 +11,12 @@ export function visible(name) {
 }
 
 const KINDS = /** @type {[RegExp, string][]} */ ([
-  [/^image\//, t`Picture`],
-  [/^audio\//, t`Sound`],
-  [/^video\//, t`Film`],
+  [/^image\//, t`Image`],
+  [/^audio\//, t`Audio`],
+  [/^video\//, t`Video`],
   [/pdf$/, t`PDF`],
   [/json$/, t`JSON`],
-  [/csv|spreadsheet|excel/, t`Table`],
+  [/csv|spreadsheet|excel/, t`Spreadsheet`],
   [/wordprocessing|msword|opendocument\.text|rtf/, t`Document`],
   [/presentation|powerpoint/, t`Presentation`],
   [/zip|x-tar|gzip|x-7z|x-xz|zstd|compressed/, t`Archive`],

@@ -34,8 +34,8 @@ export function withPixelLimit(image, shown = image) {
     if (pixels <= MAX_PIXELS) return show();
     const megapixels = Math.round(pixels / 1_000_000);
     place.append(
-      h("p", null, t`This picture has ${megapixels} megapixels. Showing it may use up your browser's memory.`),
-      h("button", { onclick: show }, t`Show it anyway`),
+      h("p", null, t`This image has ${megapixels} megapixels. Displaying it may exhaust your browser's memory.`),
+      h("button", { onclick: show }, t`Show anyway`),
     );
   });
   return place;

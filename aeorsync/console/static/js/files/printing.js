@@ -15,8 +15,8 @@ export function printWhole(place, listing, signal) {
       return type === 3 ? [`${shown}/`, "", ""] : [shown, dated(mtime), size(bytes)];
     });
     const isPart = listing.isOpen || entries.length < listing.length;
-    paper.replaceChildren(table([t`Name`, t`Changed`, t`Size`], rows, t`Files`));
-    if (isPart) paper.prepend(h("p", null, t`Only ${count(entries.length)} rows were read. There are more.`));
+    paper.replaceChildren(table([t`Name`, t`Modified`, t`Size`], rows, t`Files`));
+    if (isPart) paper.prepend(h("p", null, t`This list is incomplete. Only ${count(entries.length)} rows were loaded.`));
     place.append(paper);
   };
   addEventListener("beforeprint", fill, { signal });

@@ -55,7 +55,7 @@ export async function refuseStores(paths) {
 }
 
 /** @param {string} root */
-export const refusal = (root) => new Error(t`${root} is private: only aeorsync changes it. Nothing was changed.`);
+export const refusal = (root) => new Error(t`${root} is private and can be modified only with the aeorsync client. Nothing was changed.`);
 
 /**
  * Entries, with the other half of each private folder among them, signs first. What is inside a store is refused.
@@ -86,16 +86,16 @@ export const isSignAt = (path, snapshot) =>
   );
 
 /** What to add to the news of a restore. @param {string[]} [roots] */
-export const stayed = (roots = []) => (roots.length ? ` ${t`Private, and left unchanged: ${list(roots)}.`}` : "");
+export const stayed = (roots = []) => (roots.length ? ` ${t`Private folders left unchanged: ${list(roots)}.`}` : "");
 
 /** @param {string} root */
-export const unsearched = (root) => t`${root} is private: nodes cannot search it.`;
+export const unsearched = (root) => t`${root} is private, so nodes cannot search it.`;
 
 /** What stands in place of its contents. @param {string} root @param {string | null} snapshot @param {AbortSignal} signal */
 export function privateFolder(root, snapshot, signal) {
   const command = `aeorsync sync ${quoted(`./${nameOf(root)}`)} ${quoted(location.origin + encoded(root))} --private`;
-  const text = `${t`Open it with aeorsync. The console never asks for its passphrase.`} ${unsearched(root)}`;
-  const card = empty("lock", t`Private folder`, text, copyable(command, t`The command to run`));
+  const text = `${t`Open this folder with the aeorsync client. The console never asks for its passphrase.`} ${unsearched(root)}`;
+  const card = empty("lock", t`Private folder`, text, copyable(command, t`Command to run`));
   const tell = (/** @type {{files: number, bytes: number}} */ { files, bytes }) =>
     card.querySelector("h2")?.replaceChildren(t`Private folder: ${some(files, "file")}, ${size(bytes)}`);
   // A key may see the sign, and not the store.
@@ -126,6 +126,6 @@ export const privateConflict = (root) =>
   empty(
     "lock",
     t`In a private folder`,
-    t`${root} is private: settle it with aeorsync. A choice made without the key counts as forged wherever the folder is synced.`,
-    copyable(`aeorsync conflicts list ${quoted(location.origin + encoded(root))}`, t`The command to run`),
+    t`${root} is private. Resolve this conflict with the aeorsync client. A resolution made without the folder's key is treated as forged wherever the folder is synced.`,
+    copyable(`aeorsync conflicts list ${quoted(location.origin + encoded(root))}`, t`Command to run`),
   );

@@ -21,24 +21,24 @@ export async function share({ path, name, entry_type: kind }) {
   const links = await linksTo(path);
   const isFolder = kind === 3;
   const title = h("input", { name: "title", maxlength: 128, value: name, autocomplete: "off", dir: "auto" });
-  const last = h("input", { name: "last", type: "date", min: day(1), max: day(3649), "aria-label": t`Last day`, hidden: true });
+  const last = h("input", { name: "last", type: "date", min: day(1), max: day(3649), "aria-label": t`Expiration date`, hidden: true });
   const life = h(
     "select",
     { name: "days" },
-    h("option", { value: 7 }, t`for a week`),
-    h("option", { value: 30, selected: true }, t`for 30 days`),
-    h("option", { value: 365 }, t`for a year`),
-    h("option", { value: "" }, t`until a day…`),
+    h("option", { value: 7 }, t`in 1 week`),
+    h("option", { value: 30, selected: true }, t`in 30 days`),
+    h("option", { value: 365 }, t`in 1 year`),
+    h("option", { value: "" }, t`on a date…`),
   );
   life.onchange = () => {
     last.hidden = life.value !== "";
     last.required = !last.hidden;
   };
   const password = h("input", { name: "password", placeholder: t`none`, maxlength: 256, autocomplete: "off" });
-  const most = h("input", { name: "downloads", type: "number", min: 1, placeholder: t`any number` });
+  const most = h("input", { name: "downloads", type: "number", min: 1, placeholder: t`unlimited` });
   const space = h("input", { name: "space", type: "number", min: 1, value: 10 });
-  const perDownload = field(t`Downloads at most`, most, t`With a limit there is no preview: to look is to have.`);
-  const perSpace = field(t`GB at most`, space);
+  const perDownload = field(t`Maximum downloads`, most, t`A download limit disables previews, because a preview is also a download.`);
+  const perSpace = field(t`Maximum size (GB)`, space);
   perSpace.hidden = true;
   const purpose = (/** @type {boolean} */ handsIn) => () => {
     perSpace.hidden = !handsIn;
@@ -53,16 +53,16 @@ export async function share({ path, name, entry_type: kind }) {
         h(
           "fieldset",
           { class: "purpose" },
-          h("legend", { class: "unseen" }, t`What is it for?`),
-          choice("look", t`Look and download`, t`Everything in this folder, also what comes later`, purpose(false), true),
-          choice("hand-in", t`Hand in files`, t`This link does not show what is here`, purpose(true)),
+          h("legend", { class: "unseen" }, t`Key name`),
+          choice("look", t`View and download`, t`Everything in this folder, including files added later`, purpose(false), true),
+          choice("hand-in", t`Upload files`, t`The link does not reveal the folder's contents`, purpose(true)),
         ),
-      field(t`Title on the page`, title),
-      h("div", { class: "two" }, h("div", null, field(t`Works`, life), last), field(t`Password`, password)),
+      field(t`Page title`, title),
+      h("div", { class: "two" }, h("div", null, field(t`Expires`, life), last), field(t`Password`, password)),
       h("details", { class: "limits" }, h("summary", null, t`Limits`), perDownload, perSpace),
       made,
     ],
-    t`Copy a link`,
+    t`Create and copy link`,
     async (given) => {
       const handsIn = given.get("purpose") === "hand-in";
       const lasts = Number(life.value) * A_DAY || Date.parse(`${last.value}T23:59`) - Date.now();
@@ -93,16 +93,16 @@ async function ready(url, end, handsIn, isFolder, path, warnings) {
   // Some browsers copy only while a button is pressed; the address can be copied by its own.
   const isCopied = await copy(url).then(() => true, () => false);
   const until = dayOf(end);
-  const what = handsIn ? t`hand in files here` : isFolder ? t`see and download everything in the folder` : t`see and download the file`;
+  const what = handsIn ? t`upload files to this folder` : isFolder ? t`view and download everything in the folder` : t`view and download the file`;
   const made = h("div", { class: "made" });
   drawLinks(made, await linksTo(path), isFolder);
-  const page = h("a", { href: url, target: "_blank", rel: "noopener" }, t`See the page as others do`);
-  const scan = await qrCode(url, t`The link as a QR code`, t`Or let a phone look at this.`, h("br"), page);
-  open(isCopied ? t`The link is copied` : t`The link is ready`, (close) => [
-    copyable(url, t`The link`),
-    h("p", null, t`Whoever has this link can ${what} until ${until}. No account is needed.`),
+  const page = h("a", { href: url, target: "_blank", rel: "noopener" }, t`Preview the shared page`);
+  const scan = await qrCode(url, t`QR code for the link`, t`Or scan this code with a phone.`, h("br"), page);
+  open(isCopied ? t`Link copied` : t`Link created`, (close) => [
+    copyable(url, t`Public link`),
+    h("p", null, t`Anyone with this link can ${what} until ${until}. No account is needed.`),
     ...warnings.map((text) => h("p", { class: "hint" }, icon("alert"), text)),
-    reach(url) && h("p", { class: "hint" }, icon("alert"), t`It works only ${reach(url)}.`),
+    reach(url) && h("p", { class: "hint" }, icon("alert"), t`The link works only ${reach(url)}.`),
     scan,
     made,
     h("footer", null, h("button", { class: "primary", onclick: close }, t`Done`)),
@@ -112,7 +112,7 @@ async function ready(url, end, handsIn, isFolder, path, warnings) {
 /** From where alone an address can be reached. @param {string} url */
 function reach(url) {
   const { hostname } = new URL(url);
-  return ONLY_HERE.test(hostname) ? t`on this machine` : IN_NETWORK.test(hostname) ? t`in your network` : "";
+  return ONLY_HERE.test(hostname) ? t`on this machine` : IN_NETWORK.test(hostname) ? t`on your network` : "";
 }
 
 /** The links to a path that have not ended. @param {string} path @returns {Promise<Key[]>} */
@@ -139,7 +139,7 @@ function drawLinks(place, keys, isFolder) {
       null,
       h("span", { class: "grow" }, h("strong", { dir: "auto" }, link.title), h("small", null, used(key, link))),
       link.url && h("button", { type: "button", class: "quiet", "aria-label": t`Copy ${link.title}`, onclick: doing(take) }, t`Copy`),
-      h("button", { type: "button", class: "quiet", "aria-label": t`End ${link.title}`, onclick: doing(end(key)) }, t`End`),
+      h("button", { type: "button", class: "quiet", "aria-label": t`Revoke ${link.title}`, onclick: doing(end(key)) }, t`Revoke`),
     );
   };
   place.hidden = !keys.length;
@@ -148,14 +148,14 @@ function drawLinks(place, keys, isFolder) {
 
 /** "password, until 3 Mar, 4 downloads, last yesterday". @param {Key} key @param {PublicLink} link */
 export function used(key, link) {
-  const times = link.hand_in ? link.handed_in && t`${some(link.handed_in, "file")} handed in` : link.downloads && some(link.downloads, "download");
+  const times = link.hand_in ? link.handed_in && t`${some(link.handed_in, "file")} uploaded` : link.downloads && some(link.downloads, "download");
   return [
-    link.hand_in ? t`takes files, up to ${size(link.space)}` : "",
+    link.hand_in ? t`accepts uploads up to ${size(link.space)}` : "",
     link.has_password && t`password`,
-    t`until ${dayOf(key.expires_at)}`,
+    t`expires ${dayOf(key.expires_at)}`,
     times || t`not used yet`,
-    link.last_used_at && t`last ${when(link.last_used_at)}`,
-    link.state === "resting" && t`rests, since nothing is there now`,
+    link.last_used_at && t`last used ${when(link.last_used_at)}`,
+    link.state === "resting" && t`suspended because the path no longer exists`,
   ]
     .filter(Boolean)
     .join(", ");
@@ -163,8 +163,8 @@ export function used(key, link) {
 
 /** @param {Key} key @returns {Promise<boolean>} whether somebody wanted it */
 async function endLink({ key_id: id, public_link: link }) {
-  const text = t`Whoever has it gets nothing any more, on all nodes. This cannot be taken back.`;
-  if (!(await ask({ title: t`End “${link?.title}”?`, text, yes: t`End`, danger: true }))) return false;
+  const text = t`The link will stop working on all nodes. This cannot be undone.`;
+  if (!(await ask({ title: t`Revoke “${link?.title}”?`, text, yes: t`Revoke`, danger: true }))) return false;
   await call("DELETE", `/auth/keys/${who().is_root ? "admin/" : ""}${id}`);
   return true;
 }

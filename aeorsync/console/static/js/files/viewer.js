@@ -21,7 +21,7 @@ export function showPictures(entry, listing, closed) {
   const stage = h("div", { class: "stage" });
   const arrow = (/** @type {"back" | "next"} */ way, /** @type {string} */ label, /** @type {1 | -1} */ step) =>
     h("button", { class: `only-icon ${way}`, "aria-label": label, onclick: () => go(step) }, icon(way));
-  const arrows = [arrow("back", t`Picture before`, -1), arrow("next", t`Next picture`, 1)];
+  const arrows = [arrow("back", t`Previous image`, -1), arrow("next", t`Next image`, 1)];
   const save = () => download([entry], snapshot).catch(problem);
   const dialog = open("", () => [stage, ...arrows], { onclose: () => closed(entry) });
   const title = find("h2", dialog);
@@ -35,7 +35,7 @@ export function showPictures(entry, listing, closed) {
   const draw = async () => {
     const image = picture(entry);
     const frame = h("div", null, withPixelLimit(image));
-    image.onerror = () => frame.replaceChildren(h("p", null, t`Your browser cannot show this kind of file`));
+    image.onerror = () => frame.replaceChildren(h("p", null, t`Your browser cannot display this file type`));
     stage.replaceChildren(frame);
     title.replaceChildren(h("bdi", null, visible(entry.name)));
     const others = [await beside(-1), await beside(1)];

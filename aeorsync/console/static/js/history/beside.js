@@ -25,11 +25,11 @@ export async function beside(path, old, now, signal) {
     const [name, type] = [nameOf(path), one.content_type ?? ""];
     return [h("div", { class: "preview" }, await preview({ url: one.href ?? "", name, type, size: old.size }, signal))];
   }
-  if (old.hash === now.hash) return [h("p", { class: "soft" }, t`The content is the same as now.`)];
+  if (old.hash === now.hash) return [h("p", { class: "soft" }, t`The content is identical to the current version.`)];
   const other = await described(path, now, signal);
   const sides = [
-    { name: t`the version of ${date(old.written)}`, version: one },
-    { name: t`the present one`, version: other },
+    { name: t`the version from ${date(old.written)}`, version: one },
+    { name: t`the current version`, version: other },
   ];
   if (sides.every(({ version }) => /^image\//.test(version.content_type ?? ""))) return pictures(path, sides);
   const [before, after] = await Promise.all(sides.map(({ version }) => textOf(version, signal)));

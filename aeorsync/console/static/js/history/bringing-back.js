@@ -35,7 +35,7 @@ async function present(path) {
 export async function takeBack({ path, version, before, hasResolved }) {
   const now = await present(path);
   if (now?.version !== version)
-    throw new Error(t`${nameOf(path)} was changed again since, so it stays as it is. Its history has all versions.`);
+    throw new Error(t`${nameOf(path)} has been modified since, so it was left unchanged. All versions are in its history.`);
   if (hasResolved) await call("POST", `/sync/conflicts${encoded(path)}`, { json: { undo: version } });
   else if (before) await restore(path, before);
   else await call("DELETE", at(path), { fields: { "If-Match": now.etag } });
@@ -51,10 +51,10 @@ export async function bringBack(path, old) {
   const { changed, kept, auto_snapshot: snapshot } = await restore(path, { version: old.version }).catch((error) =>
     Promise.reject(who().is_root ? error : forbidden(error)),
   );
-  if (!changed) return note(t`${nameOf(path)} is like that already.`);
+  if (!changed) return note(t`${nameOf(path)} already matches that version.`);
   const before = !now ? null : snapshot ? { snapshot } : kept[0] && { version: kept[0].version };
   const done = await present(path);
-  const text = t`${nameOf(path)} is again what it was ${spoken(old.written)}.`;
+  const text = t`Restored ${nameOf(path)} as it was ${spoken(old.written)}.`;
   if (!done || before === undefined) return note(text);
   offer(text, import.meta.url, undo, { path, version: done.version, before, hasResolved: !!now && kept.length > 1 });
 }
@@ -62,5 +62,5 @@ export async function bringBack(path, old) {
 /** @param {Change} change */
 export async function undo(change) {
   await takeBack(change);
-  note(change.before ? t`${nameOf(change.path)} is as it was before.` : t`${nameOf(change.path)} is deleted again.`);
+  note(change.before ? t`Reverted ${nameOf(change.path)}.` : t`Deleted ${nameOf(change.path)} again.`);
 }

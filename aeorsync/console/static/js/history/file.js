@@ -26,8 +26,8 @@ export async function showFile(main, path, chosen, signal) {
       if (error instanceof Refusal && error.status === 404) return null;
       throw error;
     });
-    const back = h("a", { class: "button", href: "#/history" }, t`Look for something else`);
-    if (!past) return refill(main, empty("history", t`Nothing is known of that`, t`No file was at ${path}.`, back));
+    const back = h("a", { class: "button", href: "#/history" }, t`New search`);
+    if (!past) return refill(main, empty("history", t`No history found`, t`No file is known at ${path}.`, back));
     const { now, olds, isCut } = past;
     const all = now ? [now, ...olds] : olds;
     const shown = all.find(({ version }) => version === chosen) ?? olds[0] ?? now;
@@ -49,7 +49,7 @@ export async function showFile(main, path, chosen, signal) {
         "a",
         { class: "hint", href: `#/conflicts${encoded(path)}` },
         icon("conflicts"),
-        t`There is another version of this file. Compare them`,
+        t`This file has a conflicting version. Compare versions`,
       );
     refill(main, head(path, past), others, h("div", { class: `chooser${chosen ? " one" : ""}` }, versions, body));
     if (scrolled.path === path) versions.scrollTop = scrolled.top;
@@ -66,7 +66,7 @@ export async function showFile(main, path, chosen, signal) {
 function head(path, { now, olds }) {
   const folder = folderOf(path);
   const place = `#/files${folder === "/" ? "" : encoded(folder)}`;
-  const many = olds.length ? some(olds.length, "earlier version") : t`No earlier version is kept`;
+  const many = olds.length ? some(olds.length, "previous version") : t`No previous versions`;
   return heading(
     visible(nameOf(path)),
     [now && h("a", { class: "button", href: `${place}?show=${encodeURIComponent(nameOf(path))}` }, icon("file"), t`Open`)],
@@ -83,8 +83,8 @@ export function fate({ end, written, until, by, snapshots }) {
     end === "deleted" || !by ? [] : [by],
     end === "replaced" ? [t`replaced `, moment(until)] : [],
     end === "deleted" ? [t`deleted `, moment(until), by && t` by ${by}`] : [],
-    end === "given up" ? [t`given up in a conflict `, moment(until)] : [],
-    end === "in conflict" ? [t`in conflict with the present version`] : [],
+    end === "given up" ? [t`discarded in a conflict `, moment(until)] : [],
+    end === "in conflict" ? [t`in conflict with the current version`] : [],
     kept ? [kept] : [],
   ];
   return parts.filter((part) => part.length).flatMap((part, at) => (at ? [" · ", ...part] : part));
@@ -102,7 +102,7 @@ function row(path, one, older, isShown) {
         ...{ class: "grow", href: historyLink(path, one.version), "data-key": one.version },
         "aria-current": isShown ? "true" : null,
       },
-      h("strong", null, one.end === "now" ? t`Now` : moment(one.written)),
+      h("strong", null, one.end === "now" ? t`Current` : moment(one.written)),
       h("small", null, fate(one)),
     ),
     h(
@@ -116,25 +116,25 @@ function row(path, one, older, isShown) {
 
 /** @param {string} path @param {Old | null} shown @param {Old | null} now what it is compared with @param {AbortSignal} signal */
 async function comparison(path, shown, now, signal) {
-  if (!shown) return h("article", { class: "card comparison" }, h("p", { class: "soft" }, t`Nothing is kept of it.`));
+  if (!shown) return h("article", { class: "card comparison" }, h("p", { class: "soft" }, t`This version's content is no longer stored.`));
   const contents = await beside(path, shown, now, signal).catch((error) => {
     if (error instanceof Refusal) return [h("p", { class: "refused" }, error.message)];
     throw error;
   });
   const heading = now
-    ? t`What changed since ${date(shown.written)}`
+    ? t`Changes since ${date(shown.written)}`
     : shown.end === "now"
-      ? t`As it is now`
+      ? t`Current version`
       : t`As it was ${spoken(shown.written)}`;
   return h(
     "article",
-    { class: "card comparison", "aria-label": t`What differs` },
+    { class: "card comparison", "aria-label": t`Differences` },
     h(
       "header",
       { class: "conflict-head" },
       h(
         "a",
-        { class: "button quiet only-icon to-list", href: historyLink(path), "aria-label": t`Back to the versions` },
+        { class: "button quiet only-icon to-list", href: historyLink(path), "aria-label": t`Back to versions` },
         icon("back"),
       ),
       h(
@@ -155,7 +155,7 @@ async function comparison(path, shown, now, signal) {
 
 /** @param {string} path @param {Old} one @param {"left" | "right" | ""} side */
 function card(path, one, side) {
-  const title = one.end === "now" ? t`Now` : capital(date(one.written));
+  const title = one.end === "now" ? t`Current` : capital(date(one.written));
   const by = one.end === "deleted" ? "" : one.by;
   return h(
     "section",
@@ -177,7 +177,7 @@ function card(path, one, side) {
           "button",
           { class: "primary", "data-key": "back", onclick: doing(() => bringBack(path, one)) },
           icon("undo"),
-          t`Bring back`,
+          t`Restore`,
         ),
     ),
   );

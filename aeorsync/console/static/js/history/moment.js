@@ -21,7 +21,7 @@ import { historyLink, momentLink, timelineLink } from "./links.js";
  */
 
 const DAY = 86_400_000;
-const WORDS = { back: t`comes back`, older: t`an older version`, gone: t`goes away` };
+const WORDS = { back: t`will be restored`, older: t`will be reverted`, gone: t`will be deleted` };
 
 /** @param {string} path @param {{at: number, dry_run?: boolean, check_content?: boolean}} json @returns {Promise<Then>} */
 const restore = (path, json) =>
@@ -47,13 +47,13 @@ export async function showMoment(main, path, given, signal) {
     heading(
       path === "/" ? t`All files as they were ${spoken(at)}` : t`${name} as it was ${spoken(at)}`,
       [h("a", { class: "button", href: timelineLink(path) }, icon("history"), t`Timeline`)],
-      t`Nothing is changed before you have seen what would be.`,
+      t`You can preview the changes before restoring.`,
     ),
     h(
       "form",
       { class: "card asked", onsubmit: choose },
-      field(t`Day and time`, when),
-      h("button", { type: "submit" }, t`Look at that time`),
+      field(t`Date and time`, when),
+      h("button", { type: "submit" }, t`Preview restore`),
     ),
     place,
   );
@@ -74,16 +74,16 @@ function named(paths, total) {
 /** @param {string} path @param {number} at @param {Then} then */
 function found(path, at, { changed, changes, unknown, stays, earliest, private: left = [] }) {
   const root = left.find((one) => path === one || `${path}/`.startsWith(`${storeOf(one)}/`));
-  if (root) return [empty("lock", t`In a private folder`, t`${root} is private: only aeorsync restores what is in it.`)];
+  if (root) return [empty("lock", t`In a private folder`, t`${root} is private. Use the aeorsync client to restore its files.`)];
   if (earliest) {
     const later = h("a", { class: "button", href: momentLink(path, earliest) }, t`Show the earliest state`);
-    return [empty("history", t`No files yet`, t`The first files arrived ${spoken(earliest)}.`, later)];
+    return [empty("history", t`No files yet`, t`The first files were added ${spoken(earliest)}.`, later)];
   }
-  const text = t`Nothing from that time is kept of ${named(unknown, stays)}. That stays as it is now.`;
+  const text = t`No version from that time is available for ${named(unknown, stays)}. Those files will be left unchanged.`;
   const warning = `${unknown.length ? text : ""}${stayed(left)}`;
   const told = !!warning && h("p", { class: "hint" }, icon("alert"), h("span", null, warning));
-  const same = left.length ? "" : t`All that is known of that time is like that now.`;
-  if (!changed) return [told, empty("check", t`Nothing would change`, same)];
+  const same = left.length ? "" : t`All files with a version from that time already match it.`;
+  if (!changed) return [told, empty("check", t`Nothing to restore`, same)];
   // A folder goes without saying where something in it is told.
   const folders = new Set(changes.map((change) => folderOf(change.path)));
   const rows = changes.filter((change) => !folders.has(change.path)).map(row);
@@ -91,10 +91,10 @@ function found(path, at, { changed, changes, unknown, stays, earliest, private: 
   return [
     told,
     section(
-      t`What would change`,
-      [h("button", { class: "primary", onclick: act }, icon("undo"), t`Make it so again`)],
+      t`Changes to apply`,
+      [h("button", { class: "primary", onclick: act }, icon("undo"), t`Restore this state`)],
       h("ul", { class: "lines" }, rows),
-      changed > changes.length && h("p", { class: "soft" }, t`These are the first of ${some(changed, "change")}.`),
+      changed > changes.length && h("p", { class: "soft" }, t`Showing the first of ${some(changed, "change")}.`),
     ),
   ];
 }
@@ -118,9 +118,9 @@ async function bringBackAll(path, at) {
   const { changed, before, stays, unknown, private: left } = await restore(path, { at });
   const complete =
     path === "/"
-      ? t`All files are again what they were ${spoken(at)}: ${some(changed, "change")}.`
-      : t`${nameOf(path)} is again what it was ${spoken(at)}: ${some(changed, "change")}.`;
-  const partial = t`Only partly restored: ${some(changed, "change")}. Could not restore ${named(unknown, stays)}.`;
+      ? t`Restored all files as they were ${spoken(at)}: ${some(changed, "change")}.`
+      : t`Restored ${nameOf(path)} as it was ${spoken(at)}: ${some(changed, "change")}.`;
+  const partial = t`Partially restored: ${some(changed, "change")}. Could not restore ${named(unknown, stays)}.`;
   const text = stays ? partial : complete;
   if (before && changed) offer(text + stayed(left), import.meta.url, undo, path, before);
   else note(text + stayed(left));
@@ -132,9 +132,9 @@ export async function undo(path, before) {
   const since = await restore(path, { at: before + 1, dry_run: true });
   if (since.changed || since.unknown.length) {
     location.hash = momentLink(path, before);
-    return note(t`Somebody has changed something here since. Look at what would change.`);
+    return note(t`Files have changed since the preview. Review the updated changes.`);
   }
   const { stays, unknown } = await restore(path, { at: before });
-  if (stays) throw new Error(t`Only partly undone. Could not restore ${named(unknown, stays)}.`);
-  note(t`${nameOf(path) || t`All files`}: everything is as it was before.`);
+  if (stays) throw new Error(t`Partially undone. Could not restore ${named(unknown, stays)}.`);
+  note(t`${nameOf(path) || t`All files`}: the restore was undone.`);
 }

@@ -47,7 +47,7 @@ export async function pastOf(path, signal) {
 const ofStep = ({ version = "", entry_type: type, size = 0, content_hash: hash = "", timestamp, ...step }) => ({
   ...{ version, kind: type === 8 ? "symlink" : "file", size, hash: hash || version, end: "unknown", until: timestamp },
   written: step.updated_at ?? timestamp,
-  by: [personOf(step), step.node_name].filter(Boolean).join(t` at `),
+  by: [personOf(step), step.node_name].filter(Boolean).join(t` on `),
   snapshots: step.snapshot === "HEAD" || step.snapshot === step.id ? [] : [snapshotName(step.snapshot)],
 });
 

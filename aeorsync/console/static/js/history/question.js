@@ -22,7 +22,7 @@ import { pastOf } from "./past.js";
 const DAY = 86_400_000;
 const MOST = 20;
 const VERSIONS = 3;
-const NOTHING = t`Try a shorter part of the name, or look at the whole folder where it was.`;
+const NOTHING = t`Try a shorter part of the name, or browse the history of the folder that contained the file.`;
 
 /** @param {HTMLElement} main @param {URLSearchParams} query @param {AbortSignal} signal */
 export async function showQuestion(main, query, signal) {
@@ -39,16 +39,16 @@ export async function showQuestion(main, query, signal) {
   refill(
     main,
     heading(
-      t`What are you missing?`,
-      [h("button", { onclick: chooseFolder }, icon("files"), t`A whole folder`)],
-      t`Deleted files and earlier versions stay for a while.`,
+      t`Find a lost file`,
+      [h("button", { onclick: chooseFolder }, icon("files"), t`Restore a folder`)],
+      t`Deleted files and previous versions are kept for a limited time.`,
     ),
     h(
       "form",
       { class: "card asked", onsubmit: ask, role: "search" },
-      field(t`Its name, or a part of it`, h("input", { name: "name", required: true, value: name, ...plain })),
-      field(t`The day, if you know it`, h("input", { name: "day", type: "date", value: day, max: today })),
-      h("button", { class: "primary", type: "submit" }, icon("search"), t`Find it`),
+      field(t`File name or part of it`, h("input", { name: "name", required: true, value: name, ...plain })),
+      field(t`Date (optional)`, h("input", { name: "day", type: "date", value: day, max: today })),
+      h("button", { class: "primary", type: "submit" }, icon("search"), t`Search`),
     ),
     place,
   );
@@ -71,14 +71,14 @@ export async function showQuestion(main, query, signal) {
         title,
         [],
         h("ul", { class: "lines missing" }, found),
-        hasMore && h("p", { class: "soft" }, t`There are more. Write more of the name.`),
+        hasMore && h("p", { class: "soft" }, t`There are more results. Enter more of the name to narrow the search.`),
       );
     refill(
       place,
       h("p", { class: "unseen", role: "status" }, some(all.length, "match", "matches")),
       group(t`Deleted`, rows.slice(0, gone.items.length), gone.total > MOST),
-      group(t`There now`, rows.slice(gone.items.length), !!there.next),
-      !all.length && empty("search", t`Nothing is known of “${name}”`, NOTHING),
+      group(t`Existing files`, rows.slice(gone.items.length), !!there.next),
+      !all.length && empty("search", t`No results for “${name}”`, NOTHING),
     );
   };
   const soon = gathered(500, () => draw().catch(problem));
@@ -88,7 +88,7 @@ export async function showQuestion(main, query, signal) {
 
 function chooseFolder() {
   const picker = folderPicker("/");
-  form(t`Which folder?`, [picker.element], t`Show its history`, async () => {
+  form(t`Select a folder`, [picker.element], t`Show history`, async () => {
     location.hash = timelineLink(picker.path());
   });
 }
@@ -154,15 +154,15 @@ function version(path, old, mayWrite) {
       "span",
       { class: "grow" },
       moment(old.written),
-      h("small", null, `${size(old.size)} · `, old.end === "now" ? t`as it is now` : fate(old)),
+      h("small", null, `${size(old.size)} · `, old.end === "now" ? t`current version` : fate(old)),
     ),
     h(
       "div",
       { class: "row" },
-      h("a", { class: "button quiet", href: historyLink(path, old.version), "aria-label": t`Look at ${of}` }, t`Look`),
+      h("a", { class: "button quiet", href: historyLink(path, old.version), "aria-label": t`View ${of}` }, t`View`),
       mayWrite &&
         mayReturn(old) &&
-        h("button", { onclick: doing(() => bringBack(path, old)), "aria-label": t`Bring back ${of}` }, t`Bring back`),
+        h("button", { onclick: doing(() => bringBack(path, old)), "aria-label": t`Restore ${of}` }, t`Restore`),
     ),
   );
 }

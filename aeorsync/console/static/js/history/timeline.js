@@ -30,10 +30,10 @@ import { momentLink } from "./links.js";
 /** @type {Record<string, string>} */
 const DAMAGE = {
   overwritten: t`Many files were overwritten.`,
-  backdated: t`Many files were replaced by older ones.`,
+  backdated: t`Many files were replaced with older versions.`,
   renamed: t`Many files were rewritten or given another extension.`,
   deleted: t`Many files were deleted.`,
-  duplicated: t`Many files got an altered copy with another extension.`,
+  duplicated: t`Modified copies of many files were created with a different extension.`,
 };
 const REFRESH_MS = 2000;
 
@@ -45,7 +45,7 @@ export async function showTimeline(main, path, signal) {
     heading(
       path === "/" ? t`History of all files` : t`History of ${visible(nameOf(path))}`,
       [h("a", { class: "button", href: momentLink(path) }, icon("history"), t`Choose a time`)],
-      t`Going back undoes a change and all later ones. You see a preview first.`,
+      t`Restoring undoes a change and all later changes. You will see a preview first.`,
     ),
     place,
   );
@@ -88,7 +88,7 @@ async function load(path, before, signal) {
 
 /** @param {string} path @param {Page} page @param {(event: Event) => unknown} loadEarlier */
 function content(path, { entries, next }, loadEarlier) {
-  if (!entries.length) return [empty("history", t`No changes`, t`No changes to files in this folder are known.`)];
+  if (!entries.length) return [empty("history", t`No changes`, t`No changes have been recorded for this folder.`)];
   const rows = entries.map((entry) => row(path, entry));
   return [
     h("section", { class: "card", "aria-label": t`Timeline` }, h("ul", { class: "lines timeline" }, rows)),
@@ -101,7 +101,7 @@ const summary = ({ restored, added, changed, renamed, deleted }) =>
   [
     restored && t`${count(restored)} restored`,
     added && t`${count(added)} added`,
-    changed && t`${count(changed)} changed`,
+    changed && t`${count(changed)} modified`,
     renamed && t`${count(renamed)} renamed`,
     deleted && t`${count(deleted)} deleted`,
   ]
@@ -131,10 +131,10 @@ function row(path, entry) {
         {
           class: damage ? "button primary" : "button",
           href: momentLink(path, at),
-          "aria-label": t`Go back to before this: ${summary(entry)}, ${dated(began)}`,
+          "aria-label": t`Restore to before this: ${summary(entry)}, ${dated(began)}`,
         },
         icon("undo"),
-        t`Go back to before this`,
+        t`Restore to before this`,
       ),
   );
 }

@@ -15,5 +15,5 @@ export async function copy(text) {
   const isCopied = document.execCommand("copy");
   area.remove();
   focused?.focus();
-  if (!isCopied) throw new Error(t`This browser copies nothing without TLS. Select the text, and copy it yourself.`);
+  if (!isCopied) throw new Error(t`This browser cannot copy to the clipboard without HTTPS. Select the text and copy it manually.`);
 }

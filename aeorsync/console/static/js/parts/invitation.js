@@ -15,8 +15,8 @@ export const invite = (asked) => call("POST", "/invitations", { json: asked });
 /** @param {Invitation} made @param {string} where @param {string} [command] */
 export const instructions = ({ expires_at: end, command: usual }, where, command = usual) => [
   h("p", null, where),
-  copyable(command, t`The command to run`),
-  h("p", { class: "soft" }, t`The code in it works once, until ${new Date(end).toLocaleTimeString([], { timeStyle: "short" })}.`),
+  copyable(command, t`Command to run`),
+  h("p", { class: "soft" }, t`The code can be used once and expires at ${new Date(end).toLocaleTimeString([], { timeStyle: "short" })}.`),
 ];
 
 /** @param {string} whom */

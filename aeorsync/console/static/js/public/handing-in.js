@@ -29,7 +29,7 @@ export function handIn(shown) {
     running -= 1;
     if (!running && !waiting.length) {
       const refused = rows.querySelectorAll(".bad").length;
-      say(refused ? t`Not handed in: ${some(refused, "file")}.` : t`All files are handed in.`);
+      say(refused ? t`Not uploaded: ${some(refused, "file")}.` : t`All files uploaded.`);
     }
     next();
   };
@@ -67,7 +67,7 @@ export function handIn(shown) {
     icon("upload"),
     h("strong", null, t`Drop files or folders here`),
     shown.space && h("span", { class: "soft" }, t`up to ${size(shown.space)}`),
-    h("span", { class: "button" }, t`Choose files`),
+    h("span", { class: "button" }, t`Select files`),
     input,
   );
   return [
@@ -78,7 +78,7 @@ export function handIn(shown) {
         "div",
         null,
         h("h1", { dir: "auto" }, shown.title),
-        h("p", { class: "soft" }, t`Hand in files, also many at once. This link shows them to nobody. The folder’s owner decides who else can see them.`),
+        h("p", { class: "soft" }, t`Upload one or more files. Uploaded files are not visible through this link. The folder’s owner decides who else can see them.`),
       ),
     ),
     h("div", { class: "field" }, h("label", { for: "who" }, t`Your name`), who),
@@ -89,10 +89,10 @@ export function handIn(shown) {
 
 /** One file, its row, and what sends it. @param {File} file @param {string} path */
 function sending(file, path) {
-  const bar = h("progress", { max: file.size || 1, value: 0, "aria-label": t`Sending ${file.name}` });
+  const bar = h("progress", { max: file.size || 1, value: 0, "aria-label": t`Uploading ${file.name}` });
   const figure = h("span", { class: "size" }, size(file.size));
   const name = h("span", { class: "grow" }, h("strong", { class: "clip", dir: "auto" }, file.name), bar);
-  const stop = h("button", { type: "button", class: "quiet only-icon", "aria-label": t`Stop ${file.name}` }, icon("close"));
+  const stop = h("button", { type: "button", class: "quiet only-icon", "aria-label": t`Cancel ${file.name}` }, icon("close"));
   const element = h("li", null, icon(iconOf({ entry_type: 2, content_type: file.type })), name, figure, stop);
   // Sent again under it, the file is not stored again. Pages without TLS have no `randomUUID`.
   const id = [...crypto.getRandomValues(new Uint8Array(16))].map((byte) => byte.toString(16).padStart(2, "0")).join("");
@@ -107,7 +107,7 @@ function sending(file, path) {
   };
   const end = (/** @type {string} */ refusal) => {
     bar.remove();
-    const word = refusal || t`Handed in`;
+    const word = refusal || t`Uploaded`;
     figure.replaceWith(h("span", { class: `state ${refusal ? "bad" : "good"}`, role: "status" }, icon(refusal ? "alert" : "check"), word));
     if (!refusal) stop.remove();
   };
@@ -118,8 +118,8 @@ function sending(file, path) {
       if (status === 201) return end("");
       // Without an answer, or if the node is busy, the same again may work.
       const isPassing = status === 0 || status === 429 || status === 503;
-      if (!isPassing || !pause) return end(error || t`Not sent: the connection is gone`);
-      figure.textContent = t`Goes on in a moment`;
+      if (!isPassing || !pause) return end(error || t`Not uploaded: connection lost`);
+      figure.textContent = t`Retrying shortly`;
       await new Promise((resolve) => setTimeout(resolve, pause * 1000));
     }
   };

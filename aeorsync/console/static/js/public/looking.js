@@ -34,15 +34,15 @@ function folder(shown, names, signal) {
   const rows = h("ul", { class: "lines" });
   const facts = h("span");
   const end = h("p", { class: "soft", role: "status" });
-  const find = h("input", { type: "search", "aria-label": t`Find a name`, placeholder: t`Find a name`, autocomplete: "off" });
+  const find = h("input", { type: "search", "aria-label": t`Search by name`, placeholder: t`Search by name`, autocomplete: "off" });
   const more = (count = AT_ONCE) => rows.append(...found.slice(rows.childElementCount, rows.childElementCount + count).map((item) => row(item, names)));
-  const tell = () => (facts.textContent = shown.next ? t`${some(shown.items.length, "name")} so far…` : total(items));
+  const tell = () => (facts.textContent = shown.next ? t`${some(shown.items.length, "item")} so far…` : total(items));
   const draw = (count = AT_ONCE) => {
     const text = find.value.trim().toLowerCase();
     found = items.filter(({ name }) => name.toLowerCase().includes(text));
     rows.replaceChildren();
     more(count);
-    end.textContent = found.length || !text ? "" : shown.next ? t`Looking what is here…` : t`No name here has this in it.`;
+    end.textContent = found.length || !text ? "" : shown.next ? t`Loading…` : t`No matching names.`;
     tell();
   };
   draw();
@@ -56,11 +56,11 @@ function folder(shown, names, signal) {
     items = sorted(shown.items);
     draw(Math.max(AT_ONCE, rows.childElementCount));
   };
-  if (shown.next) finish().catch((error) => isAbort(error) || (facts.textContent = t`Not all names have come. Load the page again.`));
+  if (shown.next) finish().catch((error) => isAbort(error) || (facts.textContent = t`The list is incomplete. Reload the page.`));
   return [
     head(names, shown.title, facts, items.length ? t`Download all` : ""),
     items.length > MANY && h("div", { class: "field" }, find),
-    items.length ? h("div", { class: "card" }, rows) : h("p", { class: "soft" }, t`Nothing is in here yet.`),
+    items.length ? h("div", { class: "card" }, rows) : h("p", { class: "soft" }, t`This folder is empty.`),
     end,
   ];
 }
@@ -70,7 +70,7 @@ function total(items) {
   const isWhole = items.every((item) => item.entry_type !== FOLDER || item.files !== null);
   const files = items.reduce((sum, item) => sum + (item.entry_type === FOLDER ? (item.files ?? 0) : 1), 0);
   const bytes = items.reduce((sum, item) => sum + (item.size ?? 0), 0);
-  return isWhole ? `${some(files, "file")}, ${size(bytes)}` : some(items.length, "name");
+  return isWhole ? `${some(files, "file")}, ${size(bytes)}` : some(items.length, "item");
 }
 
 /** @param {Item} item @param {string[]} names where it is */
@@ -108,7 +108,7 @@ async function file(shown, names, signal) {
   const facts = [size(item.size), item.mtime ? date(item.mtime) : ""].filter(Boolean).join(", ");
   return [
     head(names, names.length ? item.name : shown.title, facts, t`Download`),
-    seen ? h("figure", { class: "preview" }, seen) : h("p", { class: "soft" }, t`It can be downloaded, but not looked at here.`),
+    seen ? h("figure", { class: "preview" }, seen) : h("p", { class: "soft" }, t`No preview is available, but you can download the file.`),
     names.length > 0 && later(others(names, signal)),
   ];
 }

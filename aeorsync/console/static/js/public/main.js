@@ -18,13 +18,13 @@ async function show() {
   leaving.abort();
   const { signal } = (leaving = new AbortController());
   const names = below();
-  const waiting = setTimeout(() => signal.aborted || fill([h("p", { class: "soft", role: "status" }, t`Looking what is here…`)]), PATIENCE);
+  const waiting = setTimeout(() => signal.aborted || fill([h("p", { class: "soft", role: "status" }, t`Loading…`)]), PATIENCE);
   try {
     const shown = await shared(names);
     if (signal.aborted) return;
     document.title = visible(names.at(-1) ?? shown.title);
     const content = shown.hand_in ? handIn(shown) : await looked(shown, names, signal);
-    if (!signal.aborted) fill(content, t`Open until ${dayOf(shown.expires_at)}`);
+    if (!signal.aborted) fill(content, t`Available until ${dayOf(shown.expires_at)}`);
   } catch (error) {
     if (isAbort(error)) return;
     if (error instanceof Refusal && error.status === 401) fill([question()]);
@@ -44,12 +44,12 @@ function fill(content, until = "") {
 function refuse(status) {
   const [title, text] =
     status === 410
-      ? [t`This link has ended`, t`Ask whoever sent it for a new one.`]
+      ? [t`This link is no longer valid`, t`Ask the sender for a new link.`]
       : status === 404
-        ? [t`There is nothing here`, t`Perhaps the address was not copied whole, or what was shared is gone. Ask whoever sent it.`]
+        ? [t`Link not found`, t`The address may be incomplete, or the shared item may have been removed. Contact the sender.`]
         : status === 413
-          ? [t`This folder has too many names`, t`Ask whoever sent the link for one to a part of it.`]
-          : [t`This did not work`, t`Look again in a moment.`];
+          ? [t`This folder has too many items`, t`Ask the sender for a link to a subfolder.`]
+          : [t`Something went wrong`, t`Try again in a moment.`];
   document.title = title;
   fill([h("div", { class: "empty ended" }, icon("link"), h("h1", null, title), h("p", null, text))]);
 }
@@ -68,7 +68,7 @@ function question() {
     } catch (error) {
       if (!(error instanceof Refusal)) throw error;
       const isWrong = error.status === 401;
-      refused.textContent = isWrong ? t`That is not the password.` : error.message;
+      refused.textContent = isWrong ? t`Incorrect password.` : error.message;
       word.select();
     }
   };
@@ -79,7 +79,7 @@ function question() {
     h(
       "div",
       { class: "stack" },
-      h("div", null, h("h1", null, t`Password, please`), h("p", { class: "soft" }, t`Whoever sent you the link knows it.`)),
+      h("div", null, h("h1", null, t`Password required`), h("p", { class: "soft" }, t`Ask the sender of the link for the password.`)),
       h("div", { class: "field" }, h("label", { for: "word" }, t`Password`), word),
       refused,
       h("button", { class: "primary" }, t`Open`),

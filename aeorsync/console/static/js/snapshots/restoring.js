@@ -12,19 +12,19 @@ import { nameOf, snapshotName, some, spoken } from "../parts/words.js";
 
 /** @param {Snapshot} snapshot */
 export async function restoreAll({ id, name, created_at: at }) {
-  const text = t`All files, on all nodes, become what they were ${spoken(at)}. What is there now is kept in a snapshot of its own, so you can come back.`;
-  if (!(await ask({ title: t`Bring back “${snapshotName(name)}”?`, text, yes: t`Bring everything back` }))) return;
+  const text = t`All files on all nodes will be restored as they were ${spoken(at)}. The current state is saved in a new snapshot first, so you can undo this.`;
+  if (!(await ask({ title: t`Restore “${snapshotName(name)}”?`, text, yes: t`Restore all files` }))) return;
   const { changed, auto_snapshot: before, private: left } = await call("POST", "/versions/restore", { json: { id } });
-  const same = left?.length ? t`Nothing was changed.` : t`Everything was like that already.`;
-  const done = (changed ? t`${some(changed, "file")} brought back.` : same) + stayed(left);
+  const same = left?.length ? t`Nothing was changed.` : t`All files already match the snapshot.`;
+  const done = (changed ? t`Restored ${some(changed, "file")}.` : same) + stayed(left);
   offerUndo(done, id, [["/", before]], left);
 }
 
 /** @param {Snapshot} snapshot @param {string} path */
 export async function restorePath({ id }, path) {
   const { changed, auto_snapshot: before, private: left } = await call("POST", `/versions/restore${encoded(path)}`, { json: { id } });
-  const back = changed > 1 ? t`${nameOf(path)} is back, ${some(changed, "file")} in all.` : t`${nameOf(path)} is back.`;
-  const done = (changed ? back : left?.length ? t`Nothing was changed.` : t`It was like that already.`) + stayed(left);
+  const back = changed > 1 ? t`Restored ${nameOf(path)} (${some(changed, "file")}).` : t`Restored ${nameOf(path)}.`;
+  const done = (changed ? back : left?.length ? t`Nothing was changed.` : t`This item already matches the snapshot.`) + stayed(left);
   offerUndo(done, id, [[path, before]], left);
 }
 
@@ -49,7 +49,7 @@ export async function undo(id, changed, left) {
     const touched = changed.find(([top]) => items.some(({ path }) => isIn(path, top) && !isPrivate(path)));
     if (touched) {
       location.hash = `#/snapshots/${encodeURIComponent(touched[1])}`;
-      return note(t`Somebody has changed something here since. Look at what would change.`);
+      return note(t`Files have changed since the preview. Review the updated changes.`);
     }
     after = next;
   }
@@ -58,6 +58,6 @@ export async function undo(id, changed, left) {
       ? call("POST", "/versions/restore", { json: { name } })
       : call("POST", `/versions/restore${encoded(path)}`, { json: { snapshot: name } }),
   );
-  if (done.length > 1) note(t`${some(done.length, "item")} are as they were before.`);
-  else for (const [path] of done) note(path === "/" ? t`Everything is as it was before.` : t`${nameOf(path)} is as it was before.`);
+  if (done.length > 1) note(t`Reverted ${some(done.length, "item")}.`);
+  else for (const [path] of done) note(path === "/" ? t`The restore was undone.` : t`Reverted ${nameOf(path)}.`);
 }

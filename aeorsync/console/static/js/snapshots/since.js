@@ -14,7 +14,7 @@ import { restoreAll, restorePath } from "./restoring.js";
 
 const MOST = 1000;
 const WORDS = /** @type {const} */ ([
-  ["modified", t`changed`],
+  ["modified", t`modified`],
   ["deleted", t`deleted`],
   ["added", t`new`],
 ]);
@@ -26,22 +26,22 @@ export async function showSince(main, which, signal) {
   const snapshot = items.find((item) => item.id === which || item.name === which);
   if (!snapshot) {
     const back = h("a", { class: "button", href: "#/snapshots" }, t`All snapshots`);
-    return refill(main, empty("snapshots", t`This snapshot is gone`, t`It was deleted, or had outlived its time.`, back));
+    return refill(main, empty("snapshots", t`Snapshot not found`, t`The snapshot was deleted or has expired.`, back));
   }
   const [id, name] = [snapshot.id, snapshotName(snapshot.name)];
   const place = h("div");
-  const told = h("span", null, t`Looking what changed…`);
+  const told = h("span", null, t`Loading changes…`);
   refill(
     main,
     heading(
-      t`Since “${name}”`,
+      t`Changes since “${name}”`,
       [
-        h("a", { class: "button", href: `#/files?at=${id}` }, icon("files"), t`Look into it`),
+        h("a", { class: "button", href: `#/files?at=${id}` }, icon("files"), t`Browse`),
         h(
           "button",
           { class: "primary", onclick: doing(() => restoreAll(snapshot)) },
           icon("undo"),
-          t`Bring everything back`,
+          t`Restore all files`,
         ),
       ],
       h("span", null, h("a", { href: "#/snapshots" }, t`Snapshots`), ` · ${date(snapshot.created_at)} · `, told),
@@ -68,19 +68,19 @@ function summary(changes) {
     const many = changes.filter((change) => change.change_type === type).length;
     return many ? `${many} ${word}` : [];
   });
-  return list(parts) || t`nothing changed`;
+  return list(parts) || t`no changes`;
 }
 
 /** @param {Snapshot} snapshot @param {Change[]} changes @param {boolean} hasMore */
 function content(snapshot, changes, hasMore) {
-  if (!changes.length) return [empty("check", t`Nothing changed since`, t`All files are what they were then.`)];
+  if (!changes.length) return [empty("check", t`No changes since this snapshot`, t`All files match the snapshot.`)];
   const old = changes.filter(({ change_type: type }) => type !== "added");
   const fresh = changes.filter(({ change_type: type }) => type === "added");
   return [
-    old.length > 0 && card(snapshot, t`Changed or deleted since`, old, true),
-    fresh.length > 0 && card(snapshot, t`New since`, fresh, false),
+    old.length > 0 && card(snapshot, t`Modified or deleted`, old, true),
+    fresh.length > 0 && card(snapshot, t`Added`, fresh, false),
     hasMore &&
-      h("p", { class: "soft" }, t`More has changed than can be listed here. Look into the snapshot for the rest.`),
+      h("p", { class: "soft" }, t`There are too many changes to list. Browse the snapshot to see the rest.`),
   ];
 }
 
@@ -94,8 +94,8 @@ function card(snapshot, title, changes, isOld) {
       h(
         "li",
         { class: "folder" },
-        h("h3", { class: "clip grow" }, folder === "/" ? t`In no folder` : folder),
-        isOld && folder !== "/" && back(snapshot, folder, t`Bring this folder back`),
+        h("h3", { class: "clip grow" }, folder === "/" ? t`Top level` : folder),
+        isOld && folder !== "/" && back(snapshot, folder, t`Restore this folder`),
       );
     last = folder;
     return [head, row(snapshot, change)];
@@ -126,7 +126,7 @@ function row(snapshot, { path, entry_type, content_type, change_type: type }) {
     icon(iconOf({ entry_type, content_type })),
     h("a", { class: "grow", href }, h("strong", { class: "clip" }, name)),
     type !== "added" &&
-      h("span", { class: type === "deleted" ? "tag bad" : "tag" }, type === "deleted" ? t`deleted` : t`changed`),
-    type !== "added" && back(snapshot, path, t`Bring back`),
+      h("span", { class: type === "deleted" ? "tag bad" : "tag" }, type === "deleted" ? t`deleted` : t`modified`),
+    type !== "added" && back(snapshot, path, t`Restore`),
   );
 }

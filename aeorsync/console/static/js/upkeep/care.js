@@ -13,23 +13,23 @@ import { JOBS } from "./jobs.js";
 export function care(begun) {
   const start = async (/** @type {string} */ task, /** @type {object} */ json = {}) => {
     await call("POST", `/system/tasks/${task}`, task === "gc" ? { json } : {});
-    note(t`It has begun, and goes on when you leave this page.`);
+    note(t`The task has started and will continue if you leave this page.`);
     begun();
   };
   /** @type {[string, string, string, import("../parts/icons.js").IconName, () => Promise<unknown>][]} */
   const rows = [
-    [JOBS.verify.name, JOBS.verify.why, t`Check`, "check", () => start("verify")],
-    [JOBS.gc.name, JOBS.gc.why, t`See how much`, "trash", () => preview(start)],
+    [JOBS.verify.name, JOBS.verify.why, t`Verify`, "check", () => start("verify")],
+    [JOBS.gc.name, JOBS.gc.why, t`Estimate`, "trash", () => preview(start)],
     [
-      t`Compare with the other nodes`,
-      t`Finds what one of them lacks although it was told, and brings it.`,
+      t`Compare with other nodes`,
+      t`Finds and transfers data that a node missed during syncing.`,
       t`Compare`,
       "cluster",
       compare,
     ],
   ];
   return section(
-    t`Care`,
+    t`Tools`,
     [],
     h(
       "ul",
@@ -53,11 +53,11 @@ async function compare() {
   const failed = results.filter(({ ok }) => !ok);
   const mended = results.reduce((sum, { keys_repaired: keys }) => sum + keys, 0);
   if (failed.length)
-    throw new Error(t`${some(failed.length, "node")} could not be compared. The page Cluster tells why.`);
-  if (!results.length) return note(skipped.length ? t`No other node can be reached.` : t`There is no other node.`);
-  const fetched = mended ? t`${some(mended, "file")} came that this one lacked.` : "";
-  const unasked = skipped.length ? t`${some(skipped.length, "node")} could not be asked.` : "";
-  const found = [fetched, unasked].filter(Boolean).join(" ") || t`This one lacks nothing.`;
+    throw new Error(t`${some(failed.length, "node")} could not be compared. See the Cluster page for details.`);
+  if (!results.length) return note(skipped.length ? t`No other nodes are reachable.` : t`There are no other nodes.`);
+  const fetched = mended ? t`Downloaded ${some(mended, "file")} missing from this node.` : "";
+  const unasked = skipped.length ? t`${some(skipped.length, "node")} could not be contacted.` : "";
+  const found = [fetched, unasked].filter(Boolean).join(" ") || t`No files are missing from this node.`;
   note(t`Compared with ${some(results.length, "node")}. ${found}`);
 }
 
@@ -65,26 +65,26 @@ async function compare() {
 async function preview(start) {
   const look = (/** @type {boolean} */ deleted) => call("POST", `/system/gc?dry_run=true&deleted=${deleted}`);
   const told = h("p", { role: "status" });
-  const free = h("button", { class: "primary" }, t`Free it`);
+  const free = h("button", { class: "primary" }, t`Free up now`);
   const also = h("input", { type: "checkbox" });
   const draw = async () => {
     free.disabled = true;
     const { reclaimed_bytes: bytes, held_back: why } = await look(also.checked);
     refill(
       told,
-      bytes ? h("strong", null, t`${size(bytes)} can be freed.`) : t`There is nothing to free at the moment.`,
+      bytes ? h("strong", null, t`${size(bytes)} can be freed.`) : t`There is no space to free right now.`,
       why && ` ${why}`,
     );
     free.disabled = !bytes;
   };
   also.onchange = () => draw().catch(problem);
   await draw();
-  open(t`Free space`, (close) => {
+  open(t`Free up space`, (close) => {
     free.onclick = doing(() => start("gc", { deleted: also.checked }).then(close));
     return [
       told,
-      h("label", { class: "check" }, also, t`Also deleted files and earlier versions`),
-      h("p", { class: "soft" }, t`They can then be brought back only from snapshots and other nodes.`),
+      h("label", { class: "check" }, also, t`Also purge deleted files and previous versions`),
+      h("p", { class: "soft" }, t`Purged files can be restored only from snapshots or other nodes.`),
       h("footer", null, h("button", { onclick: close }, t`Cancel`), free),
     ];
   });

@@ -26,7 +26,7 @@ export function health(stats, tasks) {
       "header",
       null,
       h("h2", null, t`This node`),
-      reasons.length ? state(isFull ? "bad" : "waiting", t`Needs a look`) : state("good", t`All is well`),
+      reasons.length ? state(isFull ? "bad" : "waiting", t`Needs attention`) : state("good", t`Healthy`),
     ),
     reasons.map(({ text, href, label }) =>
       h("p", { class: "hint" }, icon("alert"), h("span", null, text), href && h("a", { class: "button", href }, label)),
@@ -38,7 +38,7 @@ export function health(stats, tasks) {
       fact(t`Files and folders`, count(counts.entries - counts.system_entries)),
       fact(t`Snapshots`, count(counts.snapshots)),
       fact(t`Memory`, size(memory.resident_bytes)),
-      fact(t`Running for`, long(identity.uptime_ms)),
+      fact(t`Uptime`, long(identity.uptime_ms)),
       fact(t`Version`, identity.version),
     ),
   );
@@ -48,19 +48,19 @@ export function health(stats, tasks) {
 function reasonsOf({ sizes, health: { status, unhealthy_peers: away, laggy_peers: late } }, tasks) {
   /** @type {Reason[]} */
   const reasons = [];
-  const left = t`${size(sizes.disk_free)} are left on the disk.`;
+  const left = t`${size(sizes.disk_free)} of disk space left.`;
   if (status === "unhealthy")
-    reasons.push({ text: t`${left} New files are refused soon. Free space below, or move to a larger disk.` });
-  if (status === "degraded") reasons.push({ text: t`${left} Free space below before it is full.` });
-  const cluster = { href: "#/cluster", label: t`See why` };
-  if (away) reasons.push({ text: t`${some(away, "node")} can give this one nothing at the moment.`, ...cluster });
-  if (late) reasons.push({ text: t`Changes of ${some(late, "node")} come late.`, ...cluster });
+    reasons.push({ text: t`${left} New files will soon be rejected. Free up space below, or move to a larger disk.` });
+  if (status === "degraded") reasons.push({ text: t`${left} Free up space below before the disk is full.` });
+  const cluster = { href: "#/cluster", label: t`View details` };
+  if (away) reasons.push({ text: t`This node cannot currently pull from ${some(away, "node")}.`, ...cluster });
+  if (late) reasons.push({ text: t`Changes from ${some(late, "node")} are delayed.`, ...cluster });
   const check = tasks.find((task) => task.task_type === "verify" && task.result);
   const lost = Number(check?.result?.damaged_chunks ?? 0) - Number(check?.result?.recovered_chunks ?? 0);
   const files = /** @type {string[]} */ (check?.result?.unreadable_files ?? []);
   const verify = t`For details, stop the node and run “aeorsync verify -D DATA”.`;
   if (lost) {
-    const damaged = t`${some(lost, "piece")} of files were damaged, and no other node had them.`;
+    const damaged = t`${some(lost, "damaged chunk")} could not be repaired, because no other node has a copy.`;
     const shown = files.slice(0, MAX_NAMED).map(visible);
     const more = files.length > MAX_NAMED ? [t`${count(files.length - MAX_NAMED)} more`] : [];
     const unreadable = files.length ? t`Unreadable: ${list([...shown, ...more])}.` : "";
@@ -93,9 +93,9 @@ function room(own, total, free) {
     ),
     h(
       "ul",
-      { "aria-label": t`Disk of ${size(total)}` },
-      legend("own", t`These files`, own),
-      legend("others", t`Other things`, others),
+      { "aria-label": t`${size(total)} disk` },
+      legend("own", t`aeorsync data`, own),
+      legend("others", t`Other data`, others),
       legend("free", t`Free`, free),
     ),
   );

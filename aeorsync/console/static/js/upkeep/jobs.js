@@ -4,14 +4,14 @@ import { size, some } from "../parts/words.js";
 
 /** @type {Record<string, {name: string, why: string}>} */
 export const JOBS = {
-  snapshot: { name: t`Take a snapshot`, why: t`Keeps all files as they are, if anything changed since the last.` },
-  verify: { name: t`Check every file`, why: t`Reads all that is stored, and mends damage with the help of other nodes.` },
-  gc: { name: t`Free space`, why: t`Gives back the room of what nothing refers to any more.` },
+  snapshot: { name: t`Create snapshot`, why: t`Saves the current state of all files if anything has changed since the last snapshot.` },
+  verify: { name: t`Verify all files`, why: t`Reads all stored data and repairs damage with copies from other nodes.` },
+  gc: { name: t`Free up space`, why: t`Reclaims the space used by unreferenced data.` },
   cleanup: {
-    name: t`Forget what outlived its time`,
-    why: t`Old snapshots, sign-ins and keys go when their time is over.`,
+    name: t`Remove expired items`,
+    why: t`Removes expired snapshots, sessions and keys.`,
   },
-  reindex: { name: t`Reindex`, why: t`Does nothing here. It is for programs made for AeorDB.` },
+  reindex: { name: t`Reindex`, why: t`Has no effect. Provided for compatibility with AeorDB clients.` },
 };
 
 /** @param {string} job */
@@ -23,19 +23,19 @@ export function outcome(result) {
   if (!result) return "";
   if ("damaged_chunks" in result) {
     const left = figure("damaged_chunks") - figure("recovered_chunks");
-    if (left) return t`${some(left, "damaged piece")} that no other node had`;
+    if (left) return t`${some(left, "damaged chunk")} not available on any other node`;
     if (figure("damaged_nodes")) return t`The database has damaged records (${figure("damaged_nodes")})`;
     return figure("damaged_chunks")
-      ? t`${some(figure("damaged_chunks"), "damaged piece")} mended`
-      : t`Everything is sound`;
+      ? t`${some(figure("damaged_chunks"), "damaged chunk")} repaired`
+      : t`No damage found`;
   }
   if (result.held_back) return String(result.held_back);
   if ("freed_bytes" in result)
     return figure("freed_bytes") ? t`${size(figure("freed_bytes"))} freed` : t`Nothing to free`;
   if ("snapshots_pruned" in result)
     return figure("snapshots_pruned")
-      ? t`${some(figure("snapshots_pruned"), "old snapshot")} forgotten`
-      : t`Nothing to forget`;
-  if ("snapshot" in result) return result.snapshot ? t`Taken` : t`Nothing had changed`;
+      ? t`${some(figure("snapshots_pruned"), "old snapshot")} removed`
+      : t`Nothing to remove`;
+  if ("snapshot" in result) return result.snapshot ? t`Created` : t`No changes`;
   return "";
 }

@@ -10,22 +10,22 @@ import { jobName, outcome } from "./jobs.js";
 /** @typedef {import("../shapes.js").Task} Task */
 
 const STATES = /** @type {Record<string, [import("../parts/nodes.js").Tone, string]>} */ ({
-  pending: ["waiting", t`Waits its turn`],
-  running: ["waiting", t`Runs`],
+  pending: ["waiting", t`Queued`],
+  running: ["waiting", t`Running`],
   completed: ["good", t`Done`],
   failed: ["bad", t`Failed`],
   cancelled: ["off", t`Stopped`],
-  interrupted: ["off", t`Broken off`],
+  interrupted: ["off", t`Interrupted`],
 });
 const SHOWN = 6;
 
 /** @param {Task[]} items */
 export function taskTable(items) {
   if (!items.length)
-    return h("p", { class: "soft" }, t`Nothing yet. The first task by the clock comes within the hour.`);
+    return h("p", { class: "soft" }, t`No tasks yet. The first scheduled task will run within an hour.`);
   const open = items.filter(isOpen);
   const shown = [...open, ...items.filter((task) => !isOpen(task)).slice(0, Math.max(0, SHOWN - open.length))];
-  return table([t`What`, t`When`, t`How it went`, ""], shown.map(row), t`Tasks`);
+  return table([t`Task`, t`When`, t`Result`, ""], shown.map(row), t`Tasks`);
 }
 
 /** @param {Task} task */
@@ -40,11 +40,11 @@ function row(task) {
     ? [task.checkpoint, task.eta_ms && t`${long(task.eta_ms)} left`].filter(Boolean).join(", ")
     : (task.error ?? outcome(task.result));
   return [
-    [h("strong", null, name), task.cron && h("small", null, t`By the clock`)],
+    [h("strong", null, name), task.cron && h("small", null, t`Scheduled`)],
     moment(task.completed_at ?? task.started_at ?? task.created_at),
     [
       state(...(STATES[task.status] ?? ["off", task.status])),
-      isRunning && bar(t`Progress of: ${name}`, task.progress ?? null),
+      isRunning && bar(t`Progress of ${name}`, task.progress ?? null),
       told && h("small", null, told),
     ],
     isOpen(task) &&

@@ -19,12 +19,12 @@ function worker() {
     begun.onmessage = ({ data }) => {
       const waiting = asked.get(data.number);
       asked.delete(data.number);
-      if (data.isGone) waiting?.reject(new Error(t`It cannot be read on this device, or it was changed or removed meanwhile.`));
+      if (data.isGone) waiting?.reject(new Error(t`The file cannot be read on this device, or it was modified or removed.`));
       else waiting?.resolve(data);
     };
     begun.onerror = () => {
       running = null;
-      for (const { reject } of asked.values()) reject(new Error(t`The connection broke.`));
+      for (const { reject } of asked.values()) reject(new Error(t`The connection was lost.`));
       asked.clear();
     };
     return begun;

@@ -49,7 +49,7 @@ export async function upload(into, files, folders, closed = []) {
   if (!queue.parcels.some(isOpen)) clear(queue.parcels.filter(({ state }) => state === "done"));
   const within = (/** @type {string} */ path) => path.slice(into === "/" ? 1 : into.length + 1).split("/");
   const names = [...new Set([...files.map(({ path }) => path), ...folders].map((path) => within(path)[0]))];
-  look(t`Looking what is there already…`);
+  look(t`Checking for existing files…`);
   try {
     await refuseStores([...files.map(({ path }) => path), ...folders]);
     const planned = await plan(files);
@@ -103,10 +103,10 @@ const pace = h("p", { class: "soft" });
 const conflicts = h("p", { class: "hint" });
 const gaps = h("p", { class: "hint", role: "alert" });
 const rest = h("li", { class: "soft" });
-const pause = button("pause", t`Pause the uploads`, () => queue.pause());
-const resume = button("play", t`Go on with the uploads`, () => queue.resume());
+const pause = button("pause", t`Pause uploads`, () => queue.pause());
+const resume = button("play", t`Resume uploads`, () => queue.resume());
 const cancel = button("close", t`Cancel all uploads`, () => queue.stop(queue.parcels.filter(isOpen)));
-const close = button("close", t`Close the uploads`, () => ((unread = []), clear(queue.parcels)));
+const close = button("close", t`Close upload panel`, () => ((unread = []), clear(queue.parcels)));
 const rows = h("ul", { class: "lines" });
 const panel = h(
   "section",
@@ -133,10 +133,10 @@ function paint() {
   title.textContent =
     looking ||
     (open.length || isPart ? progressOf(stored, files(parcels), open.length > 0) : "") ||
-    (parcels.length || same ? told(stored) : t`An upload is not finished`);
+    (parcels.length || same ? told(stored) : t`Unfinished upload`);
   progress.hidden = pace.hidden = !open.length;
   progress.value = sum(parcels, "size") ? sum(parcels, "sent") / sum(parcels, "size") : 0;
-  pace.textContent = queue.trouble || (queue.isPaused ? t`Paused. What is stored stays stored.` : speed(parcels));
+  pace.textContent = queue.trouble || (queue.isPaused ? t`Paused. Data already uploaded is kept.` : speed(parcels));
   pause.hidden = !open.length || queue.isPaused;
   resume.hidden = !open.length || !queue.isPaused;
   cancel.hidden = !open.length;
@@ -144,11 +144,11 @@ function paint() {
   const twice = parcels.flatMap((parcel) => parcel.conflicts);
   conflicts.hidden = !twice.length;
   conflicts.replaceChildren(
-    t`Somebody else wrote there meanwhile. Both versions are kept: `,
+    t`Someone else wrote to the same path during the upload. Both versions are kept: `,
     ...twice.slice(0, 3).map((path) => h("a", { href: `#/conflicts${encoded(path)}` }, nameOf(path))),
   );
   gaps.hidden = !unread.length;
-  gaps.textContent = t`Not uploaded, since this device does not let the browser read it: ${list(unread.slice(0, 3).map((path) => visible(nameOf(path))))}${unread.length > 3 ? t`, and ${count(unread.length - 3)} more` : ""}.`;
+  gaps.textContent = t`Not uploaded because the browser was denied read access: ${list(unread.slice(0, 3).map((path) => visible(nameOf(path))))}${unread.length > 3 ? t`, and ${count(unread.length - 3)} more` : ""}.`;
   fill(parcels, left);
   if (isDone && parcels.length + same && !leaving) finish();
 }
@@ -186,13 +186,13 @@ const files = (parcels) => parcels.reduce((all, parcel) => all + parcel.files.le
 
 /** @param {number} stored @param {number} all @param {boolean} goesOn */
 const progressOf = (stored, all, goesOn) =>
-  goesOn && all === 1 ? t`Uploading 1 file` : t`${count(stored)} of ${some(all, "file")} stored`;
+  goesOn && all === 1 ? t`Uploading 1 file` : t`${count(stored)} of ${some(all, "file")} uploaded`;
 
 /** @param {number} stored */
 const told = (stored) =>
   list([
-    ...(stored || !same ? [t`${some(stored, "file")} stored`] : []),
-    ...(same ? [t`${some(same, "file")} there already`] : []),
+    ...(stored || !same ? [t`${some(stored, "file")} uploaded`] : []),
+    ...(same ? [t`${some(same, "file")} already up to date`] : []),
   ]);
 
 /** @param {Parcel[]} parcels */

@@ -170,7 +170,7 @@ export class Queue {
         if (stopping.aborted) throw error;
         if (isAbort(error)) continue;
         if (!PASSING.has(/** @type {{status?: number}} */ (error).status ?? -1)) throw error;
-        this.trouble = t`The node does not answer. It goes on by itself, where it was.`;
+        this.trouble = t`The node is not responding. The upload will resume automatically.`;
         this.changed();
         await new Promise((resolve) => setTimeout(resolve, pause));
       }

@@ -30,6 +30,6 @@ const named = (them) => (them.length === 1 ? nameOf(them[0].path) : some(them.le
 /** @param {import("../../history/bringing-back.js").Change[]} changes */
 export async function putBack(changes) {
   const back = await each(changes, takeBack);
-  if (back.length === 1) note(t`${named(back)} is as before the upload.`);
-  else if (back.length) note(t`${named(back)} are as before the upload.`);
+  if (back.length === 1) note(t`Restored the previous version of ${named(back)}.`);
+  else if (back.length) note(t`Restored the previous versions of ${named(back)}.`);
 }

@@ -28,9 +28,9 @@ export function parcelRow(parcel, acts) {
   const update = () => {
     if (progress && all) progress.value = parcel.sent / all;
     line.textContent = {
-      waits: t`Waits · ${size(all)}`,
-      goes: parcel.sent < all ? t`${size(parcel.sent)} of ${size(all)}` : t`Being stored safely…`,
-      done: t`Stored · ${size(all)}`,
+      waits: t`Queued · ${size(all)}`,
+      goes: parcel.sent < all ? t`${size(parcel.sent)} of ${size(all)}` : t`Saving…`,
+      done: t`Uploaded · ${size(all)}`,
       failed: parcel.problem,
     }[state];
   };
@@ -40,8 +40,8 @@ export function parcelRow(parcel, acts) {
     { class: state },
     icon(state === "done" ? "check" : state === "failed" ? "alert" : "upload"),
     h("div", { class: "grow" }, h("strong", { class: "clip", dir: "auto", title: name }, name), progress, line),
-    state === "failed" && h("button", { "aria-label": t`Try ${name} again`, onclick: acts.again }, t`Try again`),
-    state !== "done" && button("close", t`Cancel the upload of ${name}`, acts.stop),
+    state === "failed" && h("button", { "aria-label": t`Retry ${name}`, onclick: acts.again }, t`Retry`),
+    state !== "done" && button("close", t`Cancel upload of ${name}`, acts.stop),
   );
   return { element, state, update };
 }
@@ -55,17 +55,17 @@ export const remainder = (kept, acts) =>
     h(
       "div",
       { class: "grow" },
-      h("strong", { dir: "auto" }, t`${list(kept.names.map(visible))} did not get through`),
+      h("strong", { dir: "auto" }, t`${list(kept.names.map(visible))} did not finish uploading`),
       h(
         "small",
         null,
-        t`${some(kept.left, "file")}, ${size(kept.bytes)}, missing in ${nameOf(kept.into) || t`all files`}. Choose the same again: what the node has is not sent twice.`,
+        t`${some(kept.left, "file")} (${size(kept.bytes)}) not yet uploaded to ${nameOf(kept.into) || t`all files`}. Select the same files to resume. Data already on the node is not uploaded again.`,
       ),
       h(
         "div",
         { class: "row" },
-        h("button", { class: "primary", onclick: acts.choose }, t`Choose again`),
-        h("button", { class: "quiet", onclick: acts.forget }, t`Forget it`),
+        h("button", { class: "primary", onclick: acts.choose }, t`Select again`),
+        h("button", { class: "quiet", onclick: acts.forget }, t`Dismiss`),
       ),
     ),
   );

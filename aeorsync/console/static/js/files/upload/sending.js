@@ -180,11 +180,11 @@ function post(url, body, size, sent, signal) {
     request.setRequestHeader("X-AeorSync-Coming", String(size));
     request.upload.onprogress = ({ loaded }) => reach(loaded / body.size);
     request.onabort = () => fail(signal.reason);
-    request.onerror = () => fail(new Refusal(0, "UNREACHABLE", t`The connection broke.`));
+    request.onerror = () => fail(new Refusal(0, "UNREACHABLE", t`The connection was lost.`));
     request.onload = () => {
       const told = request.getResponseHeader("Content-Type")?.includes("json") ? JSON.parse(request.responseText) : {};
       if (request.status === 200) return (reach(1), resolve(told));
-      fail(new Refusal(request.status, told.code ?? "", told.error ?? t`The node answered ${request.status}.`));
+      fail(new Refusal(request.status, told.code ?? "", told.error ?? t`The node responded with status ${request.status}.`));
     };
     signal.throwIfAborted();
     signal.addEventListener("abort", () => request.abort(), { once: true });

@@ -85,17 +85,17 @@ function ask({ file, path }, old, rest) {
     const facts = (/** @type {number} */ bytes, /** @type {number | undefined} */ at) =>
       h("dd", null, `${size(bytes)}${at ? `, ${date(at)}` : ""}`);
     const dialog = open(
-      t`${visible(nameOf(path))} is there already`,
+      t`${visible(nameOf(path))} already exists`,
       () => [
         h(
           "dl",
           { class: "figures" },
-          h("dt", null, t`There`),
+          h("dt", null, t`Existing file`),
           facts(old.source_size, old.mtime),
-          h("dt", null, t`Yours`),
+          h("dt", null, t`Your file`),
           facts(file.size, file.lastModified),
         ),
-        rest > 0 && h("label", { class: "check" }, all, t`The same for ${some(rest, "other file")} that differ`),
+        rest > 0 && h("label", { class: "check" }, all, t`Apply to ${some(rest, "other file")} with different content`),
         h(
           "footer",
           null,
