@@ -219,7 +219,7 @@ class App:
         )
         lending = scope.get("extensions", {}).get(long_body.EXTENSION, nullcontext)
         stack.enter_context(lending(share))
-        fields = [one for one in scope["headers"] if one[0] in match.endpoint.heard]
+        fields = [one for one in scope["headers"] if one[0] in match.endpoint.header_names]
         return Call(Request({**scope, "headers": fields}, receive), node, caller, share)
 
     def _find_endpoint(self, scope: Scope) -> Endpoint | None:

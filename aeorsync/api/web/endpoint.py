@@ -258,7 +258,7 @@ class Endpoint:
     # Whether the OpenAPI document includes it. OpenAPI does not support WebDAV methods.
     is_described: bool = True
     # Lowercase names of the headers that are passed to the handler.
-    heard: frozenset[bytes] = field(init=False)
+    header_names: frozenset[bytes] = field(init=False)
 
     def __post_init__(self) -> None:
         if ID in self.parameters and not self.is_local:
