@@ -242,7 +242,7 @@ async def _answer(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
 async def _change(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
     """Have the handler make a change, unless it was made before, and wait for other nodes."""
     refusal = await call.node.member.write_refusal()
-    heard = (one.name for one in endpoint.parameters if one.place == "header")
+    heard = (one.name for one in endpoint.parameters if one.location == "header")
     asked = IdempotentRequest(call.node, call.caller.owner, scope, heard)
     if refusal is not None and endpoint.takes_bytes and not await asked.may_be_done():
         raise ReadOnlyError(refusal)  # before the file is sent

@@ -118,7 +118,7 @@ async def refuse_ignored(call: Call, endpoint: Endpoint) -> None:
 
 def _parameters(endpoint: Endpoint) -> frozenset[str]:
     """Return the names that the query may have."""
-    own = {one.name for one in endpoint.parameters if one.place == "query"}
+    own = {one.name for one in endpoint.parameters if one.location == "query"}
     return _ANYWHERE.union(own, () if endpoint.sees is Revisions.ANYTHING else _REVISIONS)
 
 
@@ -126,6 +126,6 @@ async def _check_no_body(call: Call, endpoint: Endpoint) -> None:
     """Refuse a body with content; many programs send an empty object with each POST."""
     if (await call.bytes(MAX_JSON)).strip() in _EMPTY_BODIES:
         return
-    own = [f"?{one.name}=" for one in endpoint.parameters if one.place == "query"]
+    own = [f"?{one.name}=" for one in endpoint.parameters if one.location == "query"]
     hint = f"; say it in the URL, by {' or '.join(own)}" if own else ""
     raise InvalidFieldError(f"{endpoint.method} {endpoint.path} takes no body{hint}")

@@ -80,7 +80,7 @@ class Parameter:
     name: str
     schema: dict[str, Any]
     description: str  # one sentence
-    place: str = "query"  # ``query`` or ``header``
+    location: str = "query"  # ``query`` or ``header``
 
 
 @dataclass(frozen=True, slots=True)
@@ -270,7 +270,7 @@ class Endpoint:
             object.__setattr__(
                 self, "parameters", (*self.parameters, *READ_CONSISTENCY_PARAMETERS)
             )
-        named = {one.name.lower().encode() for one in self.parameters if one.place == "header"}
+        named = {one.name.lower().encode() for one in self.parameters if one.location == "header"}
         object.__setattr__(self, "heard", _COMMON_HEADERS | named)
 
 

@@ -223,7 +223,7 @@ def _segment(name: str) -> Json:
 def _parameter(parameter: Parameter) -> Json:
     return {
         "name": parameter.name,
-        "in": parameter.place,
+        "in": parameter.location,
         "schema": parameter.schema,
         "description": parameter.description,
     }

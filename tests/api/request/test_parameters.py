@@ -167,7 +167,7 @@ def test_a_newer_node_may_say_more_than_this_one_knows(common: Browser) -> None:
 def test_routes_that_are_one_at_heart_take_the_same_parameters() -> None:
     taken: dict[object, set[frozenset[str]]] = {}
     for row in ENDPOINTS:
-        names = frozenset(one.name for one in row.parameters if one.place == "query")
+        names = frozenset(one.name for one in row.parameters if one.location == "query")
         taken.setdefault(row.handler, set()).add(names)
     assert [handler for handler, sets in taken.items() if len(sets) > 1] == []
 
