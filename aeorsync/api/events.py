@@ -216,7 +216,7 @@ async def _stream(
         yield reader.greeting()
         for event in [reader.reset()] if position == _LOST else await reader.past(past):
             yield event
-        while (turn := await watch.turn(waits=not reader.is_behind)) is not None:
+        while (turn := await watch.next_wakeup(waits=not reader.is_behind)) is not None:
             events = chain(await reader.news(), reader.cycles(), reader.bulletins())
             if not await watch.may_send():
                 return

@@ -41,7 +41,7 @@ async def _stream(call: Call) -> AsyncGenerator[bytes, None]:
     with call.node.bus.listen(limit=1) as listener:
         watch = StreamWatcher(call, listener)
         yield _PING
-        while (turn := await watch.turn()) is not None:
+        while (turn := await watch.next_wakeup()) is not None:
             if turn.pulse is not None:
                 yield turn.pulse
             if turn.beat is not None:

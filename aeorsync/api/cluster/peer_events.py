@@ -75,7 +75,7 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
         yield format_event("hello", _encode(greeting), str(head.seq))
         given, asked = scope_of_caller(call), writers.asked
         relayed: set[int] = set()
-        while (turn := await watch.turn()) is not None:
+        while (turn := await watch.next_wakeup()) is not None:
             before, given = given, scope_of_caller(call)
             asked, is_new = writers.asked, writers.asked != asked or given != before
             via: tuple[int, ...] = ()

@@ -98,7 +98,7 @@ async def _stream(call: Call, question: Question, last: str | None) -> AsyncGene
         for event in await bridge.run(client.begin, last):
             yield event
         # A turn checks the key. Nothing is sent between it and the read: a client can delay that.
-        while (turn := await watch.turn(waits=client.is_current)) is not None:
+        while (turn := await watch.next_wakeup(waits=client.is_current)) is not None:
             client.follow(watch.access)
             events = await client.news()
             if not await watch.may_send():

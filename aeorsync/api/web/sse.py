@@ -115,7 +115,7 @@ class StreamWatcher:
         """Round a deadline to the nearest timer slot, in event loop time."""
         return round(when * self._slots) / self._slots
 
-    async def turn(self, *, waits: bool = True) -> StreamWakeup | None:
+    async def next_wakeup(self, *, waits: bool = True) -> StreamWakeup | None:
         """Wait until there is something to send. Return None if the stream must end.
 
         If ``waits`` is false, return immediately, because the caller already has data to send.

@@ -56,7 +56,9 @@ def test_a_handler_gets_no_header_that_the_document_does_not_name(still: Browser
 def test_web_pages_may_send_and_read_the_headers_that_the_document_names() -> None:
     described = [row for row in ENDPOINTS if row.is_described]
     open_to_pages = [row for row in described if row.access in {Access.OPEN, Access.USER}]
-    sent = {one.name for row in open_to_pages for one in row.parameters if one.location == "header"}
+    sent = {
+        one.name for row in open_to_pages for one in row.parameters if one.location == "header"
+    }
     # Browsers state the others themselves.
     assert sent <= {*cors._ALLOWED_HEADERS, "Accept-Encoding", "Cookie", "User-Agent"}
     assert {one.name for row in open_to_pages for one in row.tells} <= set(cors._EXPOSED_HEADERS)
