@@ -217,7 +217,7 @@ class Json(Response, Generic[T_co]):
 
 
 Handler = Callable[[Call], Awaitable[Response]]
-HandlerT = TypeVar("Answers", bound=Handler)
+HandlerT = TypeVar("HandlerT", bound=Handler)
 
 
 @dataclass(frozen=True, slots=True)
