@@ -1,8 +1,8 @@
-"""`POST /files/batch`: deletes, moves and restores many paths, each of which may fail alone.
+"""`POST /files/batch`: deletes, moves and restores many paths, which fail independently.
 
-Each change is checked and made as if it were a request of its own. Those of one group
-(`api.files.change_groups`) are prepared first, and then handed to the writer thread together, so
-that many share one commit.
+Each change is checked and applied as if it were a separate request. The changes of one group
+(`api.files.change_groups`) are prepared first and then submitted to the writer thread together, so
+that many can share one commit.
 """
 
 import asyncio
@@ -25,19 +25,20 @@ from aeorsync.wire.conflicts import Kept
 
 _Prepared: TypeAlias = Callable[[Draft], list[Kept]] | AeorError
 _AT_ONCE: Final = 4
-"""Changes that are prepared at a time, each in a thread."""
+"""Number of changes that are prepared concurrently, each in a thread."""
 
 routes = Routes()
 
 
 class BatchChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One thing to do.
+    """One change in a batch.
 
     Attributes:
-        op: ``restore`` brings back what was deleted last at the path; of a folder only itself.
-        path: With what; with a slash at its end, only a folder is deleted or moved.
-        to: Of a move: the new path.
-        recursive: Of a deletion: a folder goes with all that is in it.
+        op: The operation. ``restore`` restores the entry most recently deleted at the path. A
+            folder is restored without its contents.
+        path: The path to change. With a trailing slash, only a folder is deleted or moved.
+        to: For a move, the new path.
+        recursive: For a deletion, whether to delete a folder with all its contents.
     """
 
     op: Literal["delete", "move", "restore"]
@@ -47,23 +48,23 @@ class BatchChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class BatchRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Changes that do not depend on each other.
+    """A batch of independent changes.
 
     Attributes:
-        changes: At most 1 000.
+        changes: The changes, at most 1,000.
     """
 
     changes: list[BatchChange]
 
 
 class BatchResult(msgspec.Struct, frozen=True):
-    """What became of one change.
+    """The result of one change in a batch.
 
     Attributes:
-        status: 200, or what a request of its own would have been refused with.
-        error: Why it was not made.
-        code: The code of that error.
-        kept: Versions in conflict that a deletion gave up, and how each comes back.
+        status: 200, or the error status that a separate request would have returned.
+        error: The error message, if the change failed.
+        code: The error code, if the change failed.
+        kept: Conflicting versions that a deletion discarded, and how to restore each.
     """
 
     status: int
@@ -73,7 +74,7 @@ class BatchResult(msgspec.Struct, frozen=True):
 
 
 class BatchResults(msgspec.Struct, frozen=True):
-    """What became of each change, in the order of the request."""
+    """The result of each change, in request order."""
 
     results: list[BatchResult]
 
@@ -87,7 +88,7 @@ class BatchResults(msgspec.Struct, frozen=True):
     sees=Revisions.PRESENT,
 )
 async def batch(call: Call) -> Json[BatchResults]:
-    """Delete, move and restore many paths; each succeeds or fails alone."""
+    """Delete, move and restore multiple paths. Each change succeeds or fails independently."""
     wanted = {str(at): one for at, one in enumerate((await call.body(BatchRequest)).changes)}
     _check(list(wanted.values()))
     steps = Steps(call, list[Kept])
@@ -119,7 +120,7 @@ def _check(wanted: list[BatchChange]) -> None:
 
 
 async def _prepare(call: Call, wanted: dict[str, BatchChange]) -> dict[str, _Prepared]:
-    """Return the operation of each change by its label, or why there is none."""
+    """Return the operation, or the error, for each change by label."""
     prepared: dict[str, _Prepared] = {}
     rest = iter(wanted.items())
 
@@ -137,7 +138,7 @@ async def _prepare(call: Call, wanted: dict[str, BatchChange]) -> dict[str, _Pre
 def _begin(
     steps: Steps[list[Kept]], label: str, prepared: _Prepared | None
 ) -> "Future[list[Kept]] | AeorError":
-    """Hand a change to the writer thread; None for one that was made by an earlier request."""
+    """Submit a change to the writer thread. None means an earlier attempt committed it."""
     if prepared is None:
         return steps.replay(label)
     return prepared if isinstance(prepared, AeorError) else steps.commit(label, prepared)

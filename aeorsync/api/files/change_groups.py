@@ -1,12 +1,13 @@
-"""Bounds what a request costs that deletes, moves or copies whole directories.
+"""Limits the cost of requests that delete, move or copy whole directories.
 
-A change costs as much as the directory has entries, however short its request is. So a request
-with many changes makes them in groups, and a group begins when the one before is committed:
+The cost of a change is proportional to the number of entries in the directory, however short the
+request is. A request with many changes therefore applies them in groups, and each group starts
+after the previous one has committed:
 
-- A group goes through at most `LARGE` entries, so the writer thread soon serves others again.
-- A larger change is a group by itself. It is prepared outside the writer thread, in a turn of its
-  caller, and counts as that caller's memory (`run_apart`).
-- A change of a path that an earlier one fills begins a new group, since its size may change.
+- A group touches at most `LARGE` entries, so the writer thread is soon free for other requests.
+- A larger change forms its own group. It is prepared outside the writer thread, in a walk slot of
+  its caller, and counts toward that caller's memory (`prepare_if_large`).
+- A change to a path that an earlier change adds to starts a new group, since its size may change.
 """
 
 from collections.abc import Awaitable, Callable, Mapping
@@ -28,26 +29,26 @@ from aeorsync.wire.limits import KIB
 T = TypeVar("T")
 
 LARGE: Final = 1000
-"""Entries that one request may have the writer thread go through at a time."""
+"""Maximum number of entries that the writer thread processes for one request at a time."""
 _ENTRY_COST: Final = 3 * KIB
-"""Bytes that a prepared change holds for each entry."""
+"""Memory that a prepared change uses per entry, in bytes."""
 _MAX_CHARGED: Final = 20_000
-"""Entries that are charged at most, so that no directory is too large to be changed."""
+"""Maximum number of entries charged to the memory budget, so that any directory can be changed."""
 
 
 class Extent(NamedTuple):
-    """The paths of a change as the request gives them; empty where it has none."""
+    """The source and target paths of a change, as requested. Empty if not applicable."""
 
-    source: str = ""  # it goes through all entries below this path
-    target: str = ""  # it may add any number of entries below this one
+    source: str = ""  # the change visits all entries below this path
+    target: str = ""  # the change may add any number of entries below this path
 
 
 async def in_groups(
     call: Call, changes: Mapping[str, Extent], make: Callable[[Call, list[str]], Awaitable[None]]
 ) -> None:
-    """Call ``make`` with the labels of each group, in order; it returns when they are committed.
+    """Call ``make`` with the labels of each group in order. It must commit the group.
 
-    It gets a call whose memory is given back after the group.
+    ``make`` receives a call whose memory is released after the group.
     """
     labels, extents = list(changes), list(changes.values())
     while labels:
@@ -58,7 +59,7 @@ async def in_groups(
 
 
 async def result_or_error(change: "Future[T] | AeorError") -> T | AeorError:
-    """Wait for one change of a group, and return its result or the error that refused it.
+    """Wait for one change of a group, and return its result or error.
 
     Raises:
         ReadOnlyError: The node accepts no writes, so the whole request fails.
@@ -76,7 +77,7 @@ async def result_or_error(change: "Future[T] | AeorError") -> T | AeorError:
 async def run_apart(
     call: Call, path: TreePath, operation: Callable[[Draft], T]
 ) -> Callable[[Draft], T]:
-    """Run what changes a large directory while others go on; return what is left to commit."""
+    """Prepare a large change outside the writer thread. Return the operation to commit."""
     repository, limit = call.node.repository, _limit(call)
 
     def count(most: int) -> int:
@@ -89,12 +90,12 @@ async def run_apart(
 
     if not call.node.is_present or await bridge.run(count, limit + 1) <= limit:
         return operation
-    # It waits for the caller's turn, however many wait: it may be one step of several.
+    # Wait for a slot regardless of the queue length, because this may be one step of several.
     return await call.node.limits.walks.go_on(prepare, call.share.owner)
 
 
 def _count_first_group(call: Call, extents: list[Extent]) -> int:
-    """Return how many of the changes are made together; at least one. Blocking."""
+    """Return the number of changes in the first group, which is at least one. Blocking."""
     left, targets = _limit(call), list[TreePath]()
     with call.node.tree.view() as view:
         for count, extent in enumerate(extents):
@@ -123,7 +124,7 @@ def _overlap(one: TreePath, other: TreePath) -> bool:
 
 
 def _parse(text: str) -> TreePath | None:
-    """Return a path; None for none, and for a bad one, whose change is refused by itself."""
+    """Parse a path. Return None if it is empty, or invalid, which fails the change later."""
     try:
         return paths.parse(text) if text else None
     except AeorError:

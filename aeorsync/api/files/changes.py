@@ -1,6 +1,6 @@
 """Deletes, moves and copies files and folders under `/files`, and creates folders.
 
-Entries in a folder that the caller may not see stay where they are, as if they did not exist
+Entries in a folder that are hidden from the caller are left in place, as if they did not exist
 (`storage.changes.permissions`).
 """
 
@@ -122,7 +122,7 @@ async def prepare_delete(
     recursive: bool,
     is_folder: bool = False,
 ) -> Callable[[Draft], tuple[Kind, list[Kept]]]:
-    """Return the operation that deletes a path, and tells what it was and what it gave up."""
+    """Return an operation that deletes a path and returns its kind and discarded versions."""
     permissions.require(call, path, Op.DELETE)
     is_confirmed = call.request.headers.get(CONFIRMED) == "true"
 
@@ -160,7 +160,7 @@ async def prepare_delete(
     sees=Revisions.FORKS,
 )
 async def rename(call: Call) -> Json[RenamedReply] | Json[FileReply]:
-    """Move what is there, or merge a patch into a JSON document."""
+    """Move an entry, or apply a merge patch to a JSON document."""
     headers = call.headers()
     if json_patch.content_type(headers) == json_patch.TYPE:
         return await json_patch.merge(call)
@@ -191,7 +191,7 @@ async def prepare_move(
     replaces: bool = False,
     is_folder: bool = False,
 ) -> Callable[[Draft], tuple[Kind, int]]:
-    """Return the operation that moves a path, and tells what it is and how many links follow."""
+    """Return an operation that moves a path and returns its kind and public link count."""
     permissions.require(call, path, Op.UPDATE)
     permissions.require(call, to, Op.CREATE)
 
@@ -200,7 +200,7 @@ async def prepare_move(
         access, links = call.caller.access, call.node.accounts.public_links
         if call.node.is_present:
             return moves.move(draft, links, path, to, conditions, access=access, replaces=replaces)
-        # A fork is not what public links show.
+        # Public links never expose a fork.
         return operations.rename(draft, path, to, conditions, access=access, replaces=replaces), 0
 
     if replaces:
@@ -219,7 +219,7 @@ async def prepare_move(
     sees=Revisions.FORKS,
 )
 async def make_folder(call: Call) -> Json[MadeReply]:
-    """Make a folder and those above it; harmless where it exists."""
+    """Create a folder and its parents. Succeeds if the folder already exists."""
     path = paths.parse((await call.body(PathRequest)).path)
     access = call.caller.access
 
@@ -246,7 +246,7 @@ async def make_folder(call: Call) -> Json[MadeReply]:
     sees=Revisions.FORKS,
 )
 async def copy(call: Call) -> Json[CopiedReply]:
-    """Copy into a folder, where each source succeeds or fails alone; or one to a new path."""
+    """Copy entries into a folder, each independently, or copy one entry to a new path."""
     request = await call.body(CopyRequest)
     if request.exact:
         return await _copy_to(call, request)
@@ -280,7 +280,7 @@ async def copy(call: Call) -> Json[CopiedReply]:
 
 
 async def _copy_to(call: Call, request: CopyRequest) -> Json[CopiedReply]:
-    """Copy one path to another one."""
+    """Copy a single entry to an exact destination path."""
     if len(request.paths) != 1:
         raise BadRequestError("exact copies one path to one other; nothing was copied")
     path, to = paths.parse(request.paths[0]), paths.parse(request.destination)
@@ -303,7 +303,7 @@ async def _copy_to(call: Call, request: CopyRequest) -> Json[CopiedReply]:
 async def _begin_copy(
     call: Call, steps: Steps[list[TreePath]], label: str, text: str, folder: TreePath
 ) -> "Future[list[TreePath]] | AeorError":
-    """Hand one copy to the writer thread; return why not if that fails, which stops no other."""
+    """Submit one copy to the writer thread. Return any error, so other copies continue."""
     try:
         path = paths.parse(text)
 
@@ -317,12 +317,12 @@ async def _begin_copy(
 
 
 async def keep_before(call: Call, path: TreePath) -> None:
-    """Make a snapshot before a delete, if the settings for automatic snapshots say so."""
+    """Take a snapshot before a deletion, if automatic snapshots are enabled for that."""
     repository, access = call.node.repository, call.caller.access
     if not call.node.is_present:
         return  # in a fork nothing is lost
     if not (access.may(path, Op.DELETE) or access.may(path, Op.UPDATE)):
-        return  # it is about to be refused
+        return  # the request is about to be rejected
     if not await bridge.run(_wants_snapshot, repository, path, call.node.wall.now_ms()):
         return
     with suppress(DeniedError):  # the settings were changed a moment ago
@@ -342,7 +342,7 @@ def _wants_snapshot(repository: Repository, path: TreePath, now_ms: int) -> bool
 
 
 def _check_kind(draft: Draft, path: TreePath, *, is_folder: bool) -> None:
-    """Refuse a file or symlink if the path ended in a slash."""
+    """Reject a file or symlink if the path ended in a slash."""
     sight = draft.live(path) if is_folder else None
     if sight is not None and sight.winner.kind != Kind.DIRECTORY:
         raise NotFoundError(f"{path} is not a folder")

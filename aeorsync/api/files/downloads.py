@@ -1,9 +1,9 @@
-"""`GET` and `HEAD /files/{path}`: sends a file, a range of it, a symlink itself, or a listing.
+"""`GET` and `HEAD /files/{path}`: returns a file, a byte range, a symlink or a listing.
 
-`api.files.resolve` finds the entry and checks the caller's access to it: a folder may also be
-listed if it only leads to something that the caller may read.
+`api.files.resolve` finds the entry and checks the caller's access. A folder may also be listed if
+it merely leads to a path that the caller may read.
 
-One thread call finds the entry and reads the first batch of bytes.
+A single thread call finds the entry and reads the first batch of bytes.
 """
 
 from dataclasses import dataclass, replace
@@ -116,7 +116,7 @@ class ReadRequest:
     is_folder: bool  # whether the path ended in a slash, so that it must be a folder
     follow: bool  # whether to follow symlinks
     version: str | None  # id of one version; None for the current one
-    options: Options  # the parameters of the listing, if it is a folder
+    options: Options  # the listing parameters, used if the path is a folder
     headers: etag_headers.Headers
     is_head: bool
     access: rules.Access
@@ -160,7 +160,7 @@ def _version_id(query: Query) -> str | None:
     "GET", "/files", access=Access.USER, reply=Listing, parameters=_QUERY, sees=Revisions.ALL
 )
 async def get_root(call: Call) -> Response:
-    """List the root."""
+    """List the root folder."""
     return await get_named(call, paths.ROOT)
 
 
@@ -196,7 +196,7 @@ async def get_root(call: Call) -> Response:
     tells=FILE_FIELDS,
 )
 async def get(call: Call) -> Response:
-    """Read a file. A folder is listed, as by the same path with a slash behind it."""
+    """Download a file. A folder is listed, as if its path had a trailing slash."""
     return await _read(call.node, ReadRequest.read(call, call.raw_path))
 
 
@@ -212,10 +212,10 @@ async def get_version(call: Call, path: TreePath, version_id: str) -> Response:
 
 
 async def _read(node: Node, question: ReadRequest) -> Response:
-    """Answer a read, with chunks from peers if some are not here."""
+    """Respond to a read, fetching missing chunks from peers."""
     try:
         response = await with_recovery(node, respond, node, question)
-        # With ``nofollow``, clients ask only for attributes, which outlast the content.
+        # With ``nofollow``, clients request only metadata, which outlives the content.
         if question.is_head and question.follow and question.version is not None:
             await _require_content(node, question, question.version)
     except LostChunkError as error:
@@ -232,7 +232,7 @@ async def _read(node: Node, question: ReadRequest) -> Response:
 
 
 async def _require_content(node: Node, question: ReadRequest, version_id: str) -> None:
-    """Raise `LostChunkError` if a version was evicted, and no peer gives a chunk that it lacks."""
+    """Raise `LostChunkError` if a version was evicted and no peer has a missing chunk."""
 
     def evicted_chunks() -> list[bytes]:
         with node.tree.view() as view:
@@ -246,7 +246,7 @@ async def _require_content(node: Node, question: ReadRequest, version_id: str) -
 
 
 def _may_be_evicted(node: Node, path: TreePath, version_id: str) -> bool:
-    """Whether only the history has a version, so that missing bytes are no damage. Blocking."""
+    """Whether a version exists only in the history, so its data may be evicted. Blocking."""
     if not node.is_present or node.repository.placement.has_lost:
         return False
     with node.tree.view() as view:
@@ -258,7 +258,7 @@ def _may_be_evicted(node: Node, path: TreePath, version_id: str) -> bool:
 
 
 def respond(node: Node, question: ReadRequest) -> Response:
-    """Return the answer to a read. Blocking."""
+    """Return the response to a read. Blocking."""
     with node.tree.view() as view:
         if question.version is not None:
             node, found, version = _chosen(node, view, question, question.version)
@@ -279,7 +279,7 @@ def respond(node: Node, question: ReadRequest) -> Response:
 def respond_with(
     node: Node, found: Found, version: Version, marks: Validators, question: ReadRequest
 ) -> Response:
-    """Return the answer with one version of a file or symlink. Blocking."""
+    """Return the response for one version of a file or symlink. Blocking."""
     known = marks.judge(question.headers)
     if known is not None:
         return known
@@ -311,7 +311,7 @@ def _find(view: View, question: ReadRequest) -> Found:
 def _chosen(
     node: Node, view: View, question: ReadRequest, version_id: str
 ) -> tuple[Node, Found, Version]:
-    """Return one version of a path, visible or not, and the node at the revision that has it."""
+    """Find a version of a path, visible or not, and the node at the revision that has it."""
     path = question.path
     refusal = NotFoundError(f"{path} has no version {version_id} that could be read")
     if not question.access.may(path, Op.READ):
@@ -319,7 +319,7 @@ def _chosen(
     entry = view.live_entry(path)
     version = None if entry is None else entry.version(version_id)
     if version is not None and version.deleted:
-        version = None  # it holds the file that it deleted, which the history may list
+        version = None  # a tombstone holds the deleted file, which the history may list
     if version is None and node.is_present:
         version, snapshot = find_version(node.repository, path, version_id) or (None, None)
         version = version or find_earlier(view, path, version_id, question.access)
@@ -350,7 +350,7 @@ def _folder_fields(node: Node, found: Found) -> Fields:
 
 
 def link_reply(path: TreePath, version: Version, tag: str) -> LinkReply:
-    """Return a symlink as answers show it."""
+    """Return the response body for a symlink."""
     return LinkReply(
         path=path,
         target=version.target,
@@ -369,7 +369,7 @@ def _file(
     fields: Fields,
     part: tuple[int, int] | None,
 ) -> Response:
-    """Return the answer with a file, or with a range of it."""
+    """Return the response for a file or a byte range."""
     size = version.content.size
     start, stop = part or (0, size)
     fields.append((b"content-length", b"%d" % (stop - start)))

@@ -1,10 +1,10 @@
-"""`POST /files/fetch`: sends many files, or parts of them, in one answer.
+"""`POST /files/fetch`: returns many files, or parts of them, in one response.
 
-    plan      finds the version and the bytes of each item in one view of the tree, or its error
-    answer    sends the items in order, and reads their contents while it sends them
+    plan       finds the version and byte range, or the error, of each item in one view of the tree
+    respond    streams the items in order, reading their content as it is sent
 
-The plan decides the status of the answer. After that, the answer ends early only if bytes of a
-file are lost. Files are never held in memory as a whole.
+The plan determines the response status. After that, the response ends early only if file data is
+lost. Files are never held in memory as a whole.
 """
 
 import base64
@@ -52,21 +52,21 @@ _SEARCHED = {"lines", "json_pointer"}
 
 
 _ITEM_COST = 4096
-"""Memory that an item takes until the answer ends: the item itself, and its entry."""
+"""Memory used by an item and its entry until the response ends, in bytes."""
 _SENDING = 16 * limits.MIB
 
 routes = Routes()
 
 
 class Span(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Which part of a file.
+    """The part of a file to fetch.
 
     Attributes:
-        mode: What ``start`` and ``end`` count; with ``json_pointer`` neither does.
-        start: The first byte or line, from 0.
-        end: The first one that is left out; None for the end of the file.
-        pointer: JSON pointer (RFC 6901), of at most 32 names, to a value in a document of at most
-            10 MiB.
+        mode: The unit of ``start`` and ``end``. Both are ignored with ``json_pointer``.
+        start: The first byte or line, counted from 0.
+        end: The exclusive end. None for the end of the file.
+        pointer: A JSON pointer (RFC 6901) of at most 32 components, into a document of at most 10
+            MiB.
     """
 
     mode: Mode = "full"
@@ -79,15 +79,15 @@ FULL = Span()
 
 
 class FetchItem(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One file, or part of one.
+    """A file, or part of a file, to fetch.
 
     Attributes:
-        path: Its path; symlinks are followed.
-        id: Comes back with the answer; the path where it is left out.
-        range: Which part.
-        content_hash: BLAKE3 of the file as the caller knows it: 409 if it is another by now.
-        max_bytes: Cut what is sent of it after so many bytes.
-        encoding: How ``content`` spells the bytes. In ``utf-8`` what is none becomes U+FFFD, and
+        path: Path of the file. Symlinks are followed.
+        id: An identifier that is echoed in the response. Defaults to the path.
+        range: The part to fetch.
+        content_hash: Expected BLAKE3 hash of the file. A mismatch returns 409.
+        max_bytes: Truncate the content after this many bytes.
+        encoding: The encoding of ``content``. With ``utf-8``, invalid bytes become U+FFFD and
             ``lossy`` is true.
     """
 
@@ -100,13 +100,13 @@ class FetchItem(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class FetchRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Several files: either their paths, or items that say more.
+    """A request for multiple files, given either as paths or as items with options.
 
     Attributes:
-        paths: Whole files; the answer has them by path.
-        items: Files or parts of them, at most 10 000; the answer has them in this order.
-        max_bytes: Bytes of all contents together; 256 MiB, the default, at most.
-        continue_on_error: Whether to send what can be sent, and an error in place of the rest.
+        paths: Whole files to fetch. The response is keyed by path.
+        items: Files or parts of files, at most 10,000. The response keeps their order.
+        max_bytes: Limit on the total content size. The default and maximum is 256 MiB.
+        continue_on_error: Whether to report errors per item instead of failing the request.
     """
 
     paths: list[str] | None = None
@@ -116,10 +116,10 @@ class FetchRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class FetchedFile(msgspec.Struct, frozen=True):
-    """A file in the answer to ``paths``, all but its last fields: ``content`` and ``lossy``.
+    """A file in the response to ``paths``. The fields ``content`` and ``lossy`` follow.
 
     Attributes:
-        mtime: When the content changed, as its writer stated.
+        mtime: Modification time of the content, as reported by its writer.
     """
 
     path: str
@@ -134,24 +134,24 @@ class FetchedFile(msgspec.Struct, frozen=True):
 
 
 class FetchedItem(msgspec.Struct, frozen=True):
-    """An item of the answer, all but its last fields: ``content``, ``lossy``.
+    """An item in the response to ``items``. The fields ``content`` and ``lossy`` follow.
 
     Attributes:
-        id: As asked.
-        path: The path.
-        name: Its last component.
-        size: Bytes of ``content``, before they were spelled as text.
+        id: The id from the request.
+        path: Path of the file.
+        name: Last component of the path.
+        size: Size of ``content`` in bytes, before it was encoded as text.
         created_at: Milliseconds since the Unix epoch.
         updated_at: Milliseconds since the Unix epoch.
-        mtime: When the content changed, as its writer stated.
+        mtime: Modification time of the content, as reported by its writer.
         content_type: Media type of the file.
         content_hash: BLAKE3 of the whole file.
-        etag: What its reader has seen.
-        range: As asked; ``start`` and ``end`` are those of what is sent.
-        source_size: Bytes of the whole file.
-        encoding: As asked.
-        truncated: Whether ``max_bytes`` of the item cut it.
-        status: 200, or 206 for a part.
+        etag: The ETag of the file.
+        range: The requested range, with ``start`` and ``end`` of the returned content.
+        source_size: Size of the whole file in bytes.
+        encoding: The encoding from the request.
+        truncated: Whether the item's ``max_bytes`` truncated the content.
+        status: 200, or 206 for partial content.
     """
 
     id: str | int
@@ -172,7 +172,7 @@ class FetchedItem(msgspec.Struct, frozen=True):
 
 
 class FailedItem(msgspec.Struct, frozen=True):
-    """An item that could not be sent; ``id`` is left out in the answer to ``paths``."""
+    """An item that could not be fetched. The response to ``paths`` omits ``id``."""
 
     path: str
     status: int
@@ -188,14 +188,14 @@ def _any_of(*kinds: type) -> msgspec.Meta:
 
 
 class FetchReply(msgspec.Struct, frozen=True):
-    """The answer to ``items``, what failed among them."""
+    """The response to ``items``, including the items that failed."""
 
     items: list[Annotated[Any, _any_of(FetchedItem, FailedItem)]]
     has_errors: bool
 
 
 FetchedFiles = dict[str, Annotated[Any, _any_of(FetchedFile, FailedItem)]]
-"""The answer to ``paths``, by path."""
+"""The response to ``paths``, keyed by path."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,12 +224,12 @@ _Plan = list[_Planned | _Failed]
 
 @dataclass(slots=True)
 class _Effort:
-    """Counts the bytes that a request may still search for lines and JSON values."""
+    """The remaining number of bytes that a request may scan for lines and JSON values."""
 
     left: int
 
     def take(self, path: TreePath, size: int) -> None:
-        """Count bytes of a file that are searched."""
+        """Charge scanned bytes of a file to the budget."""
         if size > self.left:
             text = f"over {limits.MAX_FETCH} bytes would be looked through; fetch fewer at a time"
             raise TooLargeError(f"{path}: {text}")
@@ -247,7 +247,7 @@ class _Effort:
     sees=Revisions.ALL,
 )
 async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
-    """Send many files, or parts of them, in one answer."""
+    """Download multiple files, or parts of them, in one response."""
     with call.node.limits.budget.share(call.caller.payer) as share:
         body = await call.bytes(limits.MAX_FETCH_BODY, share.take)
         request, items = await bridge.run(_read, call, share, body)
@@ -312,16 +312,16 @@ def _plan(node: Node, caller: Caller, request: FetchRequest, items: list[FetchIt
 
 
 def _foresee(view: View, caller: Caller, items: list[FetchItem]) -> None:
-    """Refuse a request whose sizes tell that too much would be searched, before any of it is."""
+    """Reject a request up front if its file sizes show that it would scan too much."""
     effort = _Effort(limits.MAX_FETCH)
     for item in (item for item in items if item.range.mode in _SEARCHED):
         bridge.wait_for_end()
         sight = None
-        with suppress(AeorError):  # the plan says what is wrong with it
+        with suppress(AeorError):  # planning reports the error
             sight = resolve.find(view, paths.parse(item.path), access=caller.access).sight
         size = 0 if sight is None else sight.winner.content.size
         if item.range.mode == "lines" and item.range.end is not None:
-            size = min(size, max(0, item.range.end))  # a line has a byte at least
+            size = min(size, max(0, item.range.end))  # a line has at least one byte
         effort.take(TreePath(item.path), size)
 
 
@@ -338,7 +338,7 @@ def _plan_item(
     if item.max_bytes is not None and item.max_bytes < 0:
         raise BadRequestError("max_bytes must not be negative")
     start, stop = _span(tree, path, version, item.range, effort)
-    # A JSON value that is cut short would not be valid, so it is refused instead.
+    # A truncated JSON value would be invalid, so it is rejected instead.
     most = stop if item.max_bytes is None else start + item.max_bytes
     if item.range.mode == "json_pointer" and most < stop:
         raise TooLargeError(f"the value in {path} is over {item.max_bytes} bytes")
@@ -393,7 +393,7 @@ def _lines(
 
 
 def _behind(data: bytes, lines: int) -> int:
-    """Return the offset behind so many lines, which the bytes have."""
+    """Return the offset after the given number of lines, which ``data`` must contain."""
     low, high = 0, len(data)
     while high - low > 1:
         middle = (low + high) // 2
@@ -415,11 +415,11 @@ def _value(tree: Revision, path: TreePath, version: Version, span: Span, effort:
     return resolve_pointer(document, span.pointer or "")
 
 
-# Answering
+# Responding
 
 
 def _files(node: Node, reader: GeneratedBody, plan: _Plan) -> Generator[bytes, None, None]:
-    """Yield the answer to ``paths``: an object with one field a path."""
+    """Yield the response to ``paths``: an object with one field per path."""
     before = b"{"
     for planned in plan:
         yield before + _encode(planned.item.path) + b":"
@@ -444,7 +444,7 @@ def _files(node: Node, reader: GeneratedBody, plan: _Plan) -> Generator[bytes, N
 
 
 def _list(node: Node, reader: GeneratedBody, plan: _Plan) -> Generator[bytes, None, None]:
-    """Yield the answer to ``items``: an object with a list."""
+    """Yield the response to ``items``: an object with a list."""
     yield b'{"items":['
     for at, planned in enumerate(plan):
         if at:

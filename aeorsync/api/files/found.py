@@ -1,9 +1,9 @@
-"""Answers a search from the index of this node.
+"""Runs a search against this node's index.
 
-A caller with rules finds what it may both list and read, and the folders that lead there. The rest
-has no part in what it gets: neither in the results, nor in their order, scores or pages. How much
-of the tree the index has would tell such a caller of hidden changes, so it only learns whether the
-first pass has ended.
+A caller with rules finds only entries that it may both list and read, and the folders that lead to
+them. Hidden entries have no effect on the results, their order, their scores or the pagination.
+Indexing progress would reveal hidden changes, so such a caller learns only whether the first
+indexing pass has finished.
 """
 
 import sqlite3
@@ -34,18 +34,17 @@ from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.answers import Unanswered
 
 MAX_FOUND: Final = 100
-"""Results of one page."""
+"""Maximum number of results per page."""
 
 
 class Match(msgspec.Struct, frozen=True):
-    """Something that was found.
+    """A search result.
 
     Attributes:
-        entry: As listings show it.
-        score: How well it fits, 0 to 1; with `nodes=all` the sum of 1 / (60 + place) over all
-            nodes.
-        found_in: Whether the words are in its name or in its text.
-        snippet: The place that shows it.
+        entry: The entry, as it appears in listings.
+        score: Relevance from 0 to 1. With `nodes=all`, the sum of 1 / (60 + rank) over all nodes.
+        found_in: Whether the search terms matched the name or the content.
+        snippet: An excerpt that shows the match.
     """
 
     entry: Item
@@ -55,14 +54,14 @@ class Match(msgspec.Struct, frozen=True):
 
 
 class SearchReply(msgspec.Struct, frozen=True):
-    """What was found, the best first.
+    """Search results, best match first.
 
     Attributes:
-        items: At most as many as asked for.
-        next: What the next page goes on after; null at the end.
-        indexed: Part of the files that can be found by now, 0 to 1. A limited key gets 0 until all
-            names and texts were read once, then 1.
-        unanswered: Nodes that did not take part; absent unless all were asked.
+        items: The results, up to the requested limit.
+        next: Cursor for the next page, or null on the last page.
+        indexed: Fraction of the files that are indexed, from 0 to 1. A key with rules sees 0 until
+            all names and texts have been indexed once, then 1.
+        unanswered: Nodes that did not respond. Absent unless all nodes were queried.
     """
 
     items: list[Match]
@@ -73,16 +72,16 @@ class SearchReply(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """A search, and who asks."""
+    """The parameters of a search and the caller's permissions."""
 
-    words: str  # what to look for, as it was written
+    words: str  # the search terms, as entered
     folder: TreePath
-    looks: Looks  # whether to look at names, texts or both
-    limit: int  # most results
+    looks: Looks  # whether to search names, contents or both
+    limit: int  # maximum number of results
     access: Access
 
     def question(self, node: Node) -> Question:
-        """Return the question for the index."""
+        """Return the query for the index."""
         return Question(
             words=parse_question(self.words),
             looks=self.looks,
@@ -93,9 +92,9 @@ class Asked:
 
 
 def answer_here(node: Node, index: Search, asked: Asked, after: str | None) -> SearchReply:
-    """Return what this node finds. Blocking.
+    """Return this node's search results. Blocking.
 
-    ``after`` is ``next`` of the page before; None or empty for the first page.
+    ``after`` is ``next`` from the previous page, or None or empty for the first page.
     """
     positions = FeedPositions(node.seal_secret, asked.access)
     start = positions.open_sealed(_purpose(node), after, Place) if after else Place()
@@ -111,12 +110,12 @@ def answer_here(node: Node, index: Search, asked: Asked, after: str | None) -> S
 
 
 def _purpose(node: Node) -> bytes:
-    """Return what the places of pages are sealed for: each node has an index of its own."""
+    """Return the encryption purpose of page cursors. Each node has its own index."""
     return b"search %d" % node.member.node_id
 
 
 def may_find(node: Node, access: Access, key: bytes, found_in: FoundIn) -> bool:
-    """Whether a caller may find a path by its name or by its content; in a store, nobody."""
+    """Whether a caller may find a path by name or content. Never true in a private store."""
     wait_for_end()
     path = from_key(key)
     if SUFFIX in path:
@@ -145,7 +144,7 @@ def _page(
 
 
 def _match(node: Node, view: View, access: Access, found: Found, finder: Finder) -> Match | None:
-    """Return a result as it is now; None if it was deleted or changed meanwhile."""
+    """Return a result with its current entry, or None if it was deleted or has changed."""
     entry = entry_now(node, view, from_key(found.key), access)
     if entry is None:
         return None
@@ -160,7 +159,7 @@ def _match(node: Node, view: View, access: Access, found: Found, finder: Finder)
 
 
 def entry_now(node: Node, view: View, path: TreePath, access: Access) -> Item | None:
-    """Return an entry as listings show it; None if there is none."""
+    """Return the current listing item for a path, or None if there is no entry."""
     entry = view.live_entry(path)
     return (
         None

@@ -1,13 +1,13 @@
-"""`PATCH /files/{path}` with a merge patch: changes parts of a JSON document, and leaves the rest.
+"""`PATCH /files/{path}` with a merge patch: updates parts of a JSON document.
 
-    read the document -> merge -> commit, if the path has not changed; else start again
+    read the document -> merge -> commit if the path has not changed, otherwise retry
 
 *No write is lost*: if another client writes between the read and the commit, the new document is
-read and patched. Patches of the same path wait for each other, so only other kinds of writes, and
-other nodes, cause a new start.
+read and patched. Patches to the same path are serialized, so only other kinds of writes and other
+nodes cause a retry.
 
-If the client sends a base, the version that the base covers is patched, and later versions stay as
-a conflict.
+If the client sends a base, the version that the base covers is patched, and later versions are
+kept as a conflict.
 """
 
 import asyncio
@@ -60,7 +60,7 @@ _TRIES = 32
 _DEEPEST = -(10**9)
 _COPIES = 2
 _LONG = 256 * limits.KIB
-"""Bytes of patch and document from which on merging waits for a turn."""
+"""Combined size of patch and document in bytes above which merging queues for a walk slot."""
 _locks: WeakValueDictionary[TreePath, asyncio.Lock] = WeakValueDictionary()
 
 
@@ -107,7 +107,7 @@ async def _merged(
     node, document = call.node, None
     if old.version is not None:
         _check_document(statement.path, old.version)
-        # The document, and the patched one.
+        # Reserve memory for the original and the patched document.
         share.take(_COPIES * old.version.content.size)
         document = await with_recovery(node, _read, node.tree, old.version.content)
     work = partial(_patched, patch, depth, node.repository, document)
@@ -127,7 +127,7 @@ def _find(tree: Revision, statement: Statement, access: Access) -> _Old:
         entry = view.entry(to_key(statement.path))
     sight = None if entry is None else visible_versions(entry)
     is_there = sight is not None and sight.is_live
-    # The answer has the hash and size of the result, which tell about the document.
+    # The response includes the hash and size of the result, which reveal the document.
     ops = (Op.UPDATE, Op.READ) if is_there else (Op.CREATE,)
     if not all(access.may(statement.path, op) for op in ops):
         raise missing(statement.path)
@@ -149,7 +149,7 @@ def _find(tree: Revision, statement: Statement, access: Access) -> _Old:
 
 
 def _check_document(path: TreePath, version: Version) -> None:
-    """Refuse an entry that cannot be a JSON document, or is too long."""
+    """Reject an entry that cannot be a JSON document or is too large."""
     if version.kind == Kind.DIRECTORY:
         raise ConflictError(f"{path} is a folder")
     if version.kind != Kind.FILE:
@@ -163,7 +163,7 @@ def _read(tree: Revision, content: Content) -> bytes:
 
 
 def _plain(text: bytes, what: str) -> bytes:
-    """Return JSON in UTF-8 without a mark, in whatever Unicode encoding an editor saved it."""
+    """Convert JSON from any Unicode encoding to UTF-8 without a byte order mark."""
     plain = decode_text(text).encode()
     check_json(plain, what)
     return plain

@@ -1,14 +1,15 @@
-"""Lists a folder: filters, sorts and pages its entries.
+"""Lists a folder: filters, sorts and paginates its entries.
 
-With ``depth`` 0 the listing has the entries directly in the folder. With any other depth it has
-the files and symlinks below the folder, down to that many further levels, but no folders; -1 means
-all levels. With ``name`` it has everything at any depth whose name contains that text.
+With ``depth`` 0, the listing contains the direct children of the folder. With any other depth, it
+contains the files and symlinks down to that many further levels, but no folders. A depth of -1
+means all levels. With ``name``, it contains all entries at any depth whose name contains that
+text.
 
 A caller with rules sees the entries that it may list and the folders that lead to them. Other
-entries are not counted either. Each row says what the caller may do there.
+entries are excluded from the total too. Each row includes the caller's permissions.
 
-A page by name (`api.request.paging`) reads only its own rows. They are in the order of the tree:
-by the bytes of their names, with folders among files.
+Pagination by name (`api.request.paging`) reads only the rows of the page. Rows are then in tree
+order: sorted by the bytes of their names, with folders and files mixed.
 """
 
 import re
@@ -52,9 +53,9 @@ from aeorsync.wire.headers import NS_PER_MS
 from aeorsync.wire.limits import MAX_DEPTH, MIB
 
 HIDDEN = "/.aeordb-"
-"""Names at the root that begin like this are not listed."""
+"""Names at the root with this prefix are not listed."""
 SHORT = 1000
-"""Rows that are sorted in memory at once; a longer folder becomes a `LongListing`."""
+"""Maximum number of rows sorted immediately in memory. Larger folders use `LongListing`."""
 _NUMBERS = {
     "size": "content.size",
     "mtime": "mtime",
@@ -65,7 +66,7 @@ _SORTS = ("name", *_NUMBERS)
 _ORDERS = ("asc", "desc")
 _SORTING = ("sort", "order", "offset")
 _BEHIND = b"\0\xff"
-"""Put after the key of a folder, this sorts after all keys in it: no name begins like this."""
+"""Appended to a folder's key, this sorts after all keys in it. No name starts with it."""
 
 PARAMETERS = (
     AFTER,
@@ -99,7 +100,7 @@ MAX_WORDS: Final = 16
 
 HOLD_S: Final = 30.0
 MAX_KEYS: Final = 128 * MIB
-"""Bytes of the keys of one listing: about a million names."""
+"""Maximum total size of a listing's sort keys in bytes: about a million names."""
 _KEY_COST: Final = 48
 _SPARE: Final = 4096
 _ROWS: Final = 256
@@ -111,27 +112,27 @@ _now = SystemClock().monotonic
 
 
 class NameFilter:
-    """Chooses the entries whose names contain a text.
+    """Selects the entries whose names contain a text.
 
-    Case does not matter, nor how letters are composed. Names are judged by their keys in the tree,
-    so only the entries that are found get decoded.
+    Matching ignores case and Unicode composition. It uses the keys in the tree, so only matching
+    entries are decoded.
     """
 
     def __init__(self, text: str) -> None:
         self.text = fold(text)
 
     def _may_have(self, key: str) -> bool:
-        """Whether a folded key, or a folder above it, may be found."""
+        """Whether a folded key, or one of its parent folders, can match."""
         return self.text in key
 
     def _is_found(self, names: list[str]) -> bool:
-        """Whether a path is found, by its folded names."""
+        """Whether a path, given as its folded components, matches."""
         return self.text in names[-1]
 
     def rows(self, items: Iterable[tuple[bytes, bytes]], before: bytes) -> Iterator[Child]:
-        """Yield the entries found, and the folders that exist only because they have contents.
+        """Yield the matching entries and implicit folders.
 
-        ``items`` are live items of the tree in its order, after the key ``before``.
+        ``items`` are the live items of the tree after the key ``before``, in tree order.
         """
         for key, data in items:
             folded = fold(key.decode())
@@ -141,7 +142,7 @@ class NameFilter:
 
     def _found(self, key: bytes, data: bytes, folded: list[str], before: bytes) -> Iterator[Child]:
         names = key.split(b"\0")
-        # A folder comes right before its contents, so those above `before` had their turn.
+        # A folder directly precedes its contents, so the parents of `before` are already done.
         pairs = zip(names, before.split(b"\0"), strict=False)
         passed = sum(1 for _ in takewhile(lambda pair: pair[0] == pair[1], pairs))
         for count in range(passed + 1, len(names)):
@@ -153,9 +154,9 @@ class NameFilter:
 
 
 class WordFilter(NameFilter):
-    """Chooses the entries whose paths have all words, in any order, and whose names have one.
+    """Selects entries whose path contains all words and whose name contains at least one.
 
-    A word with ``*`` in it stands for the whole name.
+    Words may be in any order. A word that contains ``*`` must match the whole name.
     """
 
     def __init__(self, text: str) -> None:
@@ -180,7 +181,7 @@ class WordFilter(NameFilter):
 
 
 def _fits(name: str, parts: list[str]) -> bool:
-    """Whether a name is these parts, with anything between them; it never goes back."""
+    """Whether a name consists of these parts with any text between them. No backtracking."""
     first, *middle, last = parts
     if not name.startswith(first):
         return False
@@ -210,7 +211,7 @@ class Options:
 
     @property
     def mark(self) -> bytes:
-        """A hash of the parameters that choose and sort rows; the same for all pages."""
+        """A hash of the parameters that select and sort rows. It is the same for all pages."""
         glob = "" if self.glob is None else self.glob.text
         name = None if self.name is None else self.name.text
         choice = (self.depth, self.sort, self.is_descending, glob, name)
@@ -243,9 +244,9 @@ class Options:
 def list_folder(
     node: Node, view: View, folder: TreePath, options: Options, access: Access, share: Share
 ) -> Response:
-    """Answer with one page of a folder, as a caller with this access may see it. Blocking.
+    """Return one page of a folder, filtered by the caller's permissions. Blocking.
 
-    If there are more than `SHORT` rows to read, the answer reads them when it is sent.
+    If there are more than `SHORT` rows to read, they are read when the response is sent.
     """
 
     def chosen(view: View, rows: Iterator[Child]) -> Iterator[Child]:
@@ -290,7 +291,7 @@ def list_folder(
 
 
 def _start(folder: TreePath, after: str) -> bytes:
-    """Return the key that a page begins after; empty for the first page."""
+    """Return the key after which a page starts, or empty bytes for the first page."""
     if after.startswith("/"):
         if not paths.is_inside(TreePath(after), folder):
             raise BadRequestError(f"after names nothing in {folder}")
@@ -306,7 +307,7 @@ def _within(folder: TreePath, path: TreePath) -> str:
 def _rows(
     view: View, folder: TreePath, options: Options, start: bytes = b"", most: int | None = None
 ) -> Iterator[Child]:
-    """Yield the rows after a key, in the order of the tree, reading at most so many (`brief`)."""
+    """Yield the rows after a key in tree order, reading at most ``most`` (`limit_rows`)."""
     if options.name is not None:
         items = view.walk(folder, after=start)
         before = start or paths.to_key(folder)
@@ -338,14 +339,14 @@ def _rows_to(view: View, folder: TreePath, depth: int, start: bytes) -> Iterator
 
 
 def asked_glob(text: str) -> Glob:
-    """Return the glob that a question states, for `is_wanted`."""
+    """Parse the glob of a request, for `is_selected`."""
     glob = (parse_stated if "/" in text else Glob.parse)(text)
     require_light([glob])
     return glob
 
 
 def is_wanted(path: TreePath, glob: Glob | None) -> bool:
-    """Whether listings may have a path, and a glob matches it: the whole path, or its name."""
+    """Whether a path is not hidden and the glob, if any, matches the path or its name."""
     if path.startswith(HIDDEN):
         return False
     if glob is None:
@@ -363,7 +364,7 @@ def is_listed(view: View, row: Child, access: Access) -> bool:
 
 
 def item_of(node: Node, row: Child, access: Access) -> Item:
-    """Return an entry as listings show it."""
+    """Return the listing item for an entry."""
     version = row.version
     flags = UNSET if access.is_everything else permissions.shown_flags(access, row.path, row.kind)
     if version is None or row.entry is None:
@@ -390,7 +391,7 @@ def item_of(node: Node, row: Child, access: Access) -> Item:
 
 
 def _implied(path: TreePath, flags: str | UnsetType) -> Item:
-    """Return the row of a folder that has no entry of its own, only entries inside."""
+    """Return the listing item for an implicit folder, which has no entry of its own."""
     return Item(
         path=path,
         name=paths.name(path),
@@ -414,7 +415,7 @@ def _implied(path: TreePath, flags: str | UnsetType) -> Item:
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """The order of rows, and the page."""
+    """The sort order and page bounds of a listing."""
 
     sort: str
     is_descending: bool  # whether the order is descending; folders always come first
@@ -445,18 +446,18 @@ def sort_key(sort: str) -> Callable[[Child], bytes]:
 
 
 class LongListing(Response):
-    """Lists a folder with many entries in bounded memory, without delaying other requests.
+    """Lists a large folder in bounded memory, without delaying other requests.
 
-    It walks the folder once, in its turn, and keeps only a sort key of each row; these count as
-    memory of the request. Of too many, only those are kept that may be on the page. Else the next
-    page uses the same keys, until something in the folder changes. Then it reads the rows of the
-    page again, some at a time, and sends them.
+    The listing waits for a walk slot, walks the folder once, and keeps only a sort key for each
+    row. The keys count toward the request's memory. If there are too many, only those that can be
+    on the page are kept. Otherwise they are cached for later pages until the folder changes. The
+    rows of the page are then read again in batches and sent.
 
     The client sees the folder as it was when the walk began. If sending takes longer than
-    `HOLD_S`, the remaining rows are sent as they are by then, without those deleted meanwhile.
+    `HOLD_S`, the remaining rows are sent in their current state, and deleted rows are omitted.
 
-    ``question`` identifies the rows in a view and their order; see `SortedFolders`. ``rows``
-    yields all of them, and blocks.
+    ``cache_key`` identifies the rows in a view and their order; see `SortedFolders`. ``rows``
+    yields all rows, and blocks.
     """
 
     def __init__(  # all that a listing depends on
@@ -479,7 +480,7 @@ class LongListing(Response):
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Gather the keys, then send the page."""
         self._share.take(_SENDING)
-        # A walk that is ended has opened its view all the same.
+        # A cancelled walk may already have opened its view.
         with closing(_HeldView(self._node.tree)) as held:
             gather = partial(self._gather, held)
             page, total = await self._node.limits.walks.run(gather, self._share.owner, receive)
@@ -510,7 +511,7 @@ class LongListing(Response):
             keys.sort()
         found, total = folders.kept + others.kept, folders.count + others.count
         if self._order.limit is not None and len(found) == total:
-            # A client that asks for a page will ask for the next one.
+            # A client that requests one page is likely to request the next.
             self._node.files.sorted_folders.keep(question, found, folders.size + others.size)
         return found, total
 
@@ -533,7 +534,7 @@ class LongListing(Response):
 
 @dataclass(slots=True)
 class _Keys:
-    """Sort keys of folders, or of other rows: all, or those that may be on the page."""
+    """Sort keys of either folders or other rows: all, or those that can be on the page."""
 
     order: Order
     share: Share
@@ -578,7 +579,7 @@ class _Keys:
 
 
 class _HeldView:
-    """Gives the tree as it was when the listing began; after `HOLD_S`, as it is by then."""
+    """Provides the tree as it was when the listing began, or the current tree after `HOLD_S`."""
 
     def __init__(self, tree: Revision) -> None:
         self._tree = tree
@@ -603,7 +604,7 @@ class _HeldView:
             yield view
 
     def close(self) -> None:
-        """Release the view of the beginning."""
+        """Release the initial view."""
         view, self._view = self._view, None
         if view is not None:
             view.close()

@@ -1,4 +1,4 @@
-"""`/system/purges`: removes a path for good, with its past, and tells which nodes have done so."""
+"""`/system/purges`: permanently removes a path and its history, and reports progress."""
 
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial
@@ -34,19 +34,19 @@ from aeorsync.storage.snapshots.purge import MAX_COPIES, Survey, survey
 from aeorsync.wire.conflicts import Author
 
 SILENT_MS: Final = 60_000
-"""After this time, a node that can be reached has said something, unless it is older."""
+"""A reachable node reports progress within this time, unless it runs an older version."""
 
 routes = Routes()
 
 
 class PurgeRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What to purge.
+    """A request to purge a path.
 
     Attributes:
-        path: A file, a symlink, or a folder with all that is in it.
-        dry_run: Only tell what it would concern.
-        seen: ``seen`` of such an answer: if there is more by now, nothing is removed.
-        old_versions: Remove only old versions and deleted files; what is there now stays.
+        path: A file, a symlink, or a folder with all its contents.
+        dry_run: Only report what would be purged.
+        seen: The ``seen`` value from a dry run. If more would be purged now, nothing is removed.
+        old_versions: Remove only old versions and deleted files, and keep the current entries.
     """
 
     path: str
@@ -56,11 +56,11 @@ class PurgeRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class UnpurgedPath(msgspec.Struct, frozen=True):
-    """A path that something had before it was moved, and whose versions stay.
+    """A former path of a moved entry, whose versions are not purged.
 
     Attributes:
-        path: With its leading slash.
-        is_in_use: Whether something is there now, which a purge of this path would remove too.
+        path: The path, with its leading slash.
+        is_in_use: Whether the path has an entry now, which purging the path would also remove.
     """
 
     path: TreePath
@@ -68,20 +68,20 @@ class UnpurgedPath(msgspec.Struct, frozen=True):
 
 
 class PurgedReply(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What a purge concerns.
+    """The scope of a purge.
 
     Attributes:
-        id: Names it in `GET /system/purges`; null for a dry run.
-        path: What is purged.
-        files: Files and symlinks, deleted ones included.
-        contents: Different contents that they have or had.
-        snapshots: Names of the snapshots and forks that have any of them.
-        copies: Other paths with one of these contents, which stay; the first 100.
-        seen: Stands for all that was found.
-        earlier_paths: Paths from before a move that still hold versions; the first 100. Absent
-            if there are none.
-        conflicts: With ``old_versions``, files that have several current contents, all of which
-            stay; the first 100. Absent if there are none.
+        id: The id in `GET /system/purges`. Null for a dry run.
+        path: The purged path.
+        files: Number of files and symlinks, including deleted ones.
+        contents: Number of distinct contents in their current and past versions.
+        snapshots: Names of the snapshots and forks that contain any of them.
+        copies: The first 100 other paths with one of these contents. They are not purged.
+        seen: A fingerprint of everything that was found.
+        earlier_paths: The first 100 paths from before a move that still hold versions. Absent if
+            there are none.
+        conflicts: With ``old_versions``, the first 100 files that have several current contents,
+            all of which are kept. Absent if there are none.
     """
 
     id: str | None
@@ -96,16 +96,16 @@ class PurgedReply(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class PurgingNode(msgspec.Struct, frozen=True):
-    """How far a node is with a purge.
+    """The progress of a purge on one node.
 
     Attributes:
-        node_id: The node.
-        name: What it calls itself; null when unknown.
-        done: Whether it has nothing of it any more.
-        left: What it still has to do, or waits for; null if it has said nothing.
-        is_linked: Whether the node that answers can reach it now.
-        is_older: Whether it can be reached, and has said nothing for a minute: its version does
-            not know such purges, and keeps the past of the path and its bytes for a while.
+        node_id: Id of the node.
+        name: Name of the node, or null if unknown.
+        done: Whether the node has removed all purged data.
+        left: The work that remains or that the node is waiting for. Null if it has not reported.
+        is_linked: Whether the responding node can currently reach the node.
+        is_older: Whether the node is reachable but has not reported for a minute. Its software
+            does not support this kind of purge, and keeps the path's history and data for a while.
     """
 
     node_id: int
@@ -117,16 +117,17 @@ class PurgingNode(msgspec.Struct, frozen=True):
 
 
 class PurgeState(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Something that was purged.
+    """The status of a purge.
 
     Attributes:
-        id: Names it for ever.
-        path: What was purged.
-        purged_at: When, in milliseconds since the Unix epoch.
-        author: Who did it; null when unknown.
-        entries: How many files and folders are there now: written since, or elsewhere before that
-            node knew of the purge.
-        nodes: The members of the cluster, but for those that filters of links keep from it.
+        id: Permanent id of the purge.
+        path: The purged path.
+        purged_at: Time of the purge, in milliseconds since the Unix epoch.
+        author: Who requested the purge, or null if unknown.
+        entries: Number of files and folders now at the path. They were written after the purge, or
+            on another node before it learned of the purge.
+        nodes: The cluster members, except those that peer connection filters exclude from the
+            path.
         old_versions: Whether only old versions were purged. Absent if everything was.
     """
 
@@ -140,7 +141,7 @@ class PurgeState(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class PurgesReply(ListReply, frozen=True):
-    """What was purged, the latest first."""
+    """A list of purges, newest first."""
 
     items: list[PurgeState]
 
@@ -153,10 +154,10 @@ class PurgesReply(ListReply, frozen=True):
     parameters=(ID,),
 )
 async def purge(call: Call) -> Json[PurgedReply]:
-    """Remove a file or folder, its past and their hashes, also from snapshots, on all nodes.
+    """Permanently remove a file or folder with its history, from all snapshots and nodes.
 
-    Nobody can bring it back. Answers when this node has removed what everybody sees; the rest
-    follows on each node.
+    The hashes are removed too, and a purge cannot be undone. The response is sent once this node
+    has removed the visible entries. Each node then removes the remaining data.
     """
     request = await call.body(PurgeRequest)
     path = paths.parse(request.path)
@@ -187,7 +188,7 @@ async def purge(call: Call) -> Json[PurgedReply]:
 
 @routes.add("GET", "/system/purges", parameters=BY_NAME)
 async def list_purges(call: Call) -> Json[PurgesReply]:
-    """List what was purged, and which nodes have not done it yet."""
+    """List purges and the nodes that have not completed them."""
     node = call.node
     members = await node.member.roster.present()
     filtered = (await node.member.guarantees.voters()).filtered

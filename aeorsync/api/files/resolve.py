@@ -1,6 +1,6 @@
-"""Finds the entry at a path, and follows symlinks as far as the caller's rules allow.
+"""Finds the entry at a path, following symlinks as far as the caller's rules allow.
 
-A symlink to something that the caller may not read counts as dangling.
+A symlink to a path that the caller may not read is treated as dangling.
 """
 
 from dataclasses import dataclass
@@ -17,11 +17,11 @@ from aeorsync.wire.limits import MAX_LINK_HOPS
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """The entry that a path leads to."""
+    """The entry that a path resolves to."""
 
     asked: TreePath
-    path: TreePath  # the path of the entry; it differs if and only if a symlink was followed
-    entry: Entry | None  # the entry; None for a folder that exists only because of entries inside
+    path: TreePath  # differs from the requested path only if a symlink was followed
+    entry: Entry | None  # None for an implicit folder
     sight: Visible | None
 
     @property
@@ -40,11 +40,11 @@ def find(
 ) -> Found:
     """Return the entry at a path.
 
-    With ``folder`` only a folder counts, even if a file has the same path.
+    With ``folder``, only a folder matches, even if a file has the same path.
 
     Raises:
-        NotFoundError: There is nothing, no folder, or a symlink that leads nowhere.
-        BadRequestError: The symlinks form a circle, or there are too many.
+        NotFoundError: The path is missing, is not a folder as required, or is a dangling symlink.
+        BadRequestError: The symlinks form a loop, or there are too many.
     """
     path = asked
     passed = {path}
@@ -85,5 +85,5 @@ def _may_read(view: View, found: Found, access: Access) -> bool:
         return access.may(found.path, Op.READ)
     if not access.may_enter(found.path):
         return False
-    # A folder without an entry exists only for callers that may know of something in it.
+    # An implicit folder exists only for callers that may know of an entry in it.
     return found.path == "/" or found.sight is not None or has_shown(access, view, found.path)

@@ -1,10 +1,10 @@
-"""`GET /search` finds files by their names and by what is in them.
+"""`GET /search`: finds files by name and content.
 
-With ``nodes=all`` the other nodes are asked as well, since they may have contents that this one
-lacks. Where folders limit their copies, that is what happens if nothing else is said.
+With ``nodes=all``, the other nodes are queried too, because they may store content that this node
+lacks. That is the default if any folder limits its number of copies.
 
-Each node gets the rules of the asker, and leaves out what its link leaves out. The results are
-merged by their places (reciprocal rank), because scores of different nodes do not compare.
+Each node receives the caller's rules, and also applies the filters of its peer connection. Results
+are merged by reciprocal rank, because scores from different nodes are not comparable.
 """
 
 import asyncio
@@ -51,25 +51,25 @@ from aeorsync.storage.tree.private_folders import private_root
 from aeorsync.wire.answers import Unanswered
 
 USUAL: Final = 20
-"""Results of a page if the client sets no limit."""
+"""The page size if the client sets no limit."""
 PATIENCE_S: Final = 5.0
-"""Seconds that other nodes are waited for."""
+"""Timeout for other nodes, in seconds."""
 _RANK: Final = 60
-"""How little the first places count above the next ones, when results are merged."""
+"""The constant of reciprocal rank fusion. A larger value gives the top ranks less weight."""
 
 routes = Routes()
 
 
 class NodeSearch(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What another node asks for somebody.
+    """A search that another node forwards on behalf of a client.
 
     Attributes:
-        q: The words.
-        folder: The folder to look in.
-        kind: Where the words have to be.
-        limit: Results at most.
-        rules: Lists of rules, as keys have them, all of which have to allow what is found; empty
-            if everything is allowed.
+        q: The search terms.
+        folder: The folder to search in.
+        kind: Whether to search names, contents or both.
+        limit: Maximum number of results.
+        rules: Lists of rules, in the format of API keys. Every list must allow a result. Empty if
+            everything is allowed.
     """
 
     q: str
@@ -102,10 +102,11 @@ class NodeSearch(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     ),
 )
 async def search(call: Call) -> Json[SearchReply]:
-    """Find files by their names and contents.
+    """Search files by name and content.
 
-    A word may be any part of a name, but is a whole word of a text. `rep*` begins a word, and
-    `"annual report"` is a phrase. Case and accents do not matter, and all else is text.
+    A term matches any part of a name, but only a whole word in text. `rep*` matches a word prefix,
+    and `"annual report"` matches a phrase. Case and accents are ignored. All other characters are
+    treated as plain text.
     """
     permissions.require_login(call)
     index = _index(call.node)
@@ -121,7 +122,7 @@ async def search(call: Call) -> Json[SearchReply]:
         limit=min(query.whole("limit", 1) or USUAL, MAX_FOUND),
         access=call.caller.access,
     )
-    parse_question(asked.words)  # refused before anybody waits
+    parse_question(asked.words)  # reject an invalid query before queuing
     after = query.text("after")
     usual = "all" if call.node.repository.placement.is_limited and not after else "own"
     if query.word("nodes", ("own", "all"), usual) == "all":
@@ -134,7 +135,7 @@ async def search(call: Call) -> Json[SearchReply]:
 
 @routes.add("POST", "/sync/search", request=NodeSearch, errors=(NotFoundError,))
 async def search_for_node(call: Call) -> Json[SearchReply]:
-    """Find files for somebody who asked another node."""
+    """Search files on behalf of a client of another node."""
     await admit_caller(call)
     request = await call.body(NodeSearch)
     index = _index(call.node)
@@ -166,7 +167,7 @@ def _refuse_private(node: Node, folder: TreePath) -> None:
 
 
 async def _everywhere(call: Call, index: Search, asked: Asked) -> SearchReply:
-    """Return what all nodes find, as one page."""
+    """Return the merged results of all nodes as a single page."""
     node = call.node
     ways = {way.address: way for way in node.member.dial_active_peers()}
     peers = await links_of(node)
@@ -196,14 +197,14 @@ async def _everywhere(call: Call, index: Search, asked: Asked) -> SearchReply:
 
 
 def _unanswered(peer: PeerState, reason: str, access: rules.Access) -> Unanswered:
-    """Name a node that did not answer; a limited key learns no more than its id."""
+    """Describe a node that did not respond. A key with rules sees only its id."""
     if access.is_everything:
         return Unanswered(peer.node_id, peer.name or peer.label, reason)
     return Unanswered(peer.node_id, None, "it did not answer")
 
 
 async def _ask(way: Remote, body: NodeSearch) -> SearchReply | str:
-    """Return what another node finds, or why it did not answer."""
+    """Return the results of another node, or the reason why it returned none."""
     try:
         found = await way.connection.call(
             "POST", "/sync/search", msgspec.json.encode(body), deadline_s=PATIENCE_S
@@ -220,7 +221,7 @@ async def _ask(way: Remote, body: NodeSearch) -> SearchReply | str:
 
 
 def _merged(lists: Sequence[Sequence[Match]]) -> list[Match]:
-    """Return what is in several lists, the best first, each path as the first list has it."""
+    """Merge ranked lists, best first. Each path uses its match from the first list with it."""
     scores: dict[str, float] = {}
     first: dict[str, Match] = {}
     for found in lists:
@@ -233,7 +234,7 @@ def _merged(lists: Sequence[Sequence[Match]]) -> list[Match]:
 
 
 def _shown(node: Node, asked: Asked, matches: Sequence[Match]) -> list[Match]:
-    """Return the first matches that the asker may know, with the entries as this node has them."""
+    """Return the top matches that the caller may see, with this node's entries."""
     shown = []
     with node.repository.view() as view:
         for match in matches:

@@ -1,7 +1,7 @@
-"""`/links/{path}`: creates, shows and deletes symlinks themselves, not what they point at.
+"""`/links/{path}`: creates, reads and deletes symlinks without following them.
 
-Targets are stored verbatim, wherever they lead. Only targets in the system namespace are refused:
-for every caller but a peer it does not exist.
+Targets are stored verbatim, wherever they point. Only targets in the system namespace are
+rejected, because that namespace exists only for peers.
 """
 
 import re
@@ -57,7 +57,7 @@ routes = Routes()
     sees=Revisions.FORKS,
 )
 async def put(call: Call) -> Json[LinkReply]:
-    """Make a symlink, or point it elsewhere."""
+    """Create a symlink or change its target."""
     path = call.path
     permissions.require_any(call, path, (Op.CREATE, Op.UPDATE))
     conditions = etag_headers.conditions(call.node, path, call.headers())
@@ -84,7 +84,7 @@ async def put(call: Call) -> Json[LinkReply]:
     sees=Revisions.ALL,
 )
 async def get(call: Call) -> Json[LinkReply]:
-    """Show a symlink itself."""
+    """Get a symlink without following it."""
     path = call.path
     permissions.require(call, path, Op.READ, _no_symlink(path).message)
     entry = await bridge.run(_live, call.node, path)
@@ -103,7 +103,7 @@ async def get(call: Call) -> Json[LinkReply]:
     sees=Revisions.FORKS,
 )
 async def delete(call: Call) -> Json[DeletedReply]:
-    """Delete a symlink, not what it points at."""
+    """Delete a symlink, but not its target."""
     path = call.path
     permissions.require(call, path, Op.DELETE, _no_symlink(path).message)
     conditions = etag_headers.conditions(call.node, path, call.headers())
@@ -121,7 +121,7 @@ async def delete(call: Call) -> Json[DeletedReply]:
 
 
 def check_target(path: TreePath, target: str) -> Content:
-    """Check a target, and return the content of a symlink at ``path`` that points at it."""
+    """Validate a target and return the content of a symlink at ``path`` that points to it."""
     if _FORBIDDEN.search(target):
         raise BadRequestError("target has control characters or is not Unicode text")
     data = target.encode()

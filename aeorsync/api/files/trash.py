@@ -1,12 +1,11 @@
 """`/files/deleted` lists deleted paths, and `/files/restore` restores them.
 
-The listing has the paths that the caller may read. To restore a path, the caller must be allowed
-to create it. The old name of something that was moved is listed with the new one, if the caller
-may read that.
+The listing contains the paths that the caller may read. Restoring a path requires permission to
+create it. The old path of a moved entry is listed with its new path, if the caller may read that.
 
-A folder may come back with everything that was deleted together with it. Each file is checked
-first. If no node has all its bytes, the answer lists it as missing, and the others are restored.
-What was made in the folder since stays as it is.
+A folder can be restored with everything that was deleted together with it. Each file is verified
+first. If no node has all of a file's data, the response lists the file as missing, and the other
+files are restored. Entries created in the folder since the deletion are left unchanged.
 """
 
 import heapq
@@ -78,10 +77,10 @@ routes = Routes()
     sees=Revisions.PRESENT,
 )
 async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
-    """What was deleted at and below a path, latest first.
+    """List the deleted entries at and below a path, newest first.
 
-    Without ``path``, an entry ``/deleted`` in the tree is read instead, if there is one: this URL
-    is also that of the entry.
+    Without ``path``, the entry ``/deleted`` is read instead if it exists, because it has the same
+    URL.
     """
     query = Query.of(call)
     paging = None if query.text("after") is None else Paging.read(query)
@@ -107,7 +106,7 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     parameters=(ID,),
 )
 async def restore(call: Call) -> Json[RestoredReply]:
-    """Bring back what was deleted last at a path."""
+    """Restore the entry that was most recently deleted at a path."""
     request = await call.body(RestoreRequest)
     path = paths.parse(request.path)
     permissions.require(call, path, Op.CREATE, operations.nothing_deleted(path).message)
@@ -123,7 +122,7 @@ async def restore(call: Call) -> Json[RestoredReply]:
 
 
 async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Version]:
-    """Fetch the bytes of what was deleted at a path; return the operation that brings it back."""
+    """Fetch the data of a deleted entry, and return the operation that restores it."""
     permissions.require(call, path, Op.CREATE, operations.nothing_deleted(path).message)
     last = await bridge.run(_last, call.node, path)
     if last is not None and last.kind == Kind.FILE:
@@ -135,9 +134,9 @@ async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Versi
         require_new(draft, path, call.caller.access)
         version = operations.restore(draft, path, call.caller.access)
         if not (is_sign(version.media_type) and private_root(draft.view, path) == path):
-            refuse_restore(draft.view, path)  # but for the sign, which may follow its store
+            refuse_restore(draft.view, path)  # a marker file may follow its store
         if version.content != held:
-            # A peer sent another deletion meanwhile, and the bytes of its file may not be here.
+            # A peer sent another deletion in the meantime, whose data may not be on this node.
             raise StaleError(f"{path} was deleted once more meanwhile; nothing was changed")
         return version
 
@@ -184,9 +183,9 @@ def _page(
 def _tombstones(
     view: View, path: TreePath, name: str, after: bytes = b""
 ) -> Iterator[tuple[TreePath, Version]]:
-    """Yield deleted paths after a key, each with the version that a restore would bring back.
+    """Yield the deleted paths after a key, each with the version that would be restored.
 
-    Only those whose folded names contain ``name``.
+    Only paths whose folded names contain ``name`` are included.
     """
     own = None if view.live_entry(path) is not None else view.entry(to_key(path))
     found: list[tuple[TreePath, Entry]] = []
@@ -218,18 +217,18 @@ def _item(view: View, access: rules.Access, path: TreePath, version: Version) ->
 
 
 def _last(node: Node, path: TreePath) -> Version | None:
-    """Return the version that a restore would bring back at a path."""
+    """Return the version that a restore would recover at a path."""
     with node.repository.view() as view:
         entry = view.entry(to_key(path))
     return None if entry is None else operations.last_of(entry)
 
 
 def _held_content(node: Node, path: TreePath) -> Content | None:
-    """Check that all bytes are here that a restore needs, and return the content; None for none.
+    """Verify that the data for a restore is stored locally. Return its content, or None.
 
     Raises:
-        NotFoundError: Some bytes are not stored any more.
-        CorruptError: The bytes do not match their hash.
+        NotFoundError: Some data is no longer stored.
+        CorruptError: The data does not match its hash.
     """
     last = _last(node, path)
     if last is None:
@@ -243,7 +242,7 @@ def _held_content(node: Node, path: TreePath) -> Content | None:
 
 
 async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
-    """Restore what was deleted last at a path, and everything below it that went with it."""
+    """Restore the entry last deleted at a path, and everything that was deleted with it."""
     node, access = call.node, call.caller.access
     found, is_there = await bridge.run(_find_deleted, node, path, access)
     wanted = [one for one in found if access.may(one[0], Op.CREATE)]
@@ -282,7 +281,7 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
 
 
 def _find_deleted(node: Node, path: TreePath, access: rules.Access) -> tuple[list[Deleted], bool]:
-    """Return what was deleted together, and whether a folder is there that the caller may see."""
+    """Return the entries deleted together, and whether the caller sees a folder there."""
     with node.repository.view() as view:
         sight = view.sight(path)
         if path == ROOT or (sight is not None and sight.winner.kind != Kind.DIRECTORY):
@@ -296,7 +295,7 @@ def _in_the_way(path: TreePath) -> ConflictError:
 
 
 async def _is_sound(node: Node, content: Content) -> bool:
-    """Whether this node has, or could fetch, all bytes of a file, and they match its hash."""
+    """Whether this node has or can fetch all data of a file, and it matches the hash."""
     try:
         await with_recovery(node, node.repository.check_content, content)
     except CorruptError:
@@ -309,7 +308,8 @@ def _bring_all_back(
 ) -> tuple[list[str], list[str], list[str]]:
     """Restore deleted paths.
 
-    Returns those that are back, those that something prevents, and the private folders that stay.
+    Returns the restored paths, the paths that are blocked, and the private folders that were
+    skipped.
     """
     left, private = spared(draft.view, {at: one.kind == Kind.DIRECTORY for at, one in deleted})
     done: list[str] = []
@@ -330,7 +330,7 @@ def _bring_back(draft: Draft, deleted: Deleted, access: rules.Access) -> bool:
     entry = draft.entry(to_key(path))
     if entry is None or draft.live(path) is not None or operations.last_of(entry) != version:
         return False  # another client changed it meanwhile
-    with suppress(ConflictError):  # a file is where it had its folder, or the other way round
+    with suppress(ConflictError):  # a file has replaced its parent folder, or the reverse
         operations.restore(draft, path, access)
         return True
     return False

@@ -1,9 +1,9 @@
 """`PUT /files/{path}`: stores a file as a new version of its path.
 
-The writer thread stores and commits a body of at most `SMALL` bytes in one operation. A longer
-body is cut into chunks and stored while it arrives: one piece is stored while the next is
-received, so memory is bounded whatever the size. The version is committed, and visible, only once
-the whole body has arrived, and has the checksums that the request names.
+The writer thread stores and commits a body of at most `SMALL` bytes in one operation. A larger
+body is chunked and stored as it arrives: one piece is stored while the next is received, so memory
+use is bounded for any size. The version is committed and becomes visible only after the whole body
+has arrived and matches the checksums in the request.
 """
 
 import asyncio
@@ -63,7 +63,7 @@ from aeorsync.wire.headers import MODE, MTIME, parse_closed, parse_mode, parse_m
 SMALL = 64 * limits.KIB
 PIECE = limits.MIB
 UPLOAD_COST = 512 * limits.KIB
-"""Memory that a longer body takes at least: an unfinished chunk, and the bytes just received."""
+"""Minimum memory for a larger body: an unfinished chunk and the bytes just received."""
 
 CONDITIONS = (
     Parameter("If-Match", {"type": "string"}, "Only if the path still has this ETag.", "header"),
@@ -80,9 +80,9 @@ MTIME_FIELD = Parameter(MTIME, {"type": "string"}, "Modification time, decimal m
 MODE_FIELD = Parameter(MODE, {"type": "string"}, "Permission bits, octal.", "header")
 
 Written: TypeAlias = tuple[Version, Entry]
-"""A new version, and the entry that it is in."""
+"""A new version and the entry that contains it."""
 Around: TypeAlias = Callable[[Draft, Callable[[Draft], Written]], Written]
-"""Gets what writes a version, and calls it."""
+"""A wrapper that receives the function that writes a version, and calls it."""
 
 
 _TEXT: Final = {"type": "string"}
@@ -101,7 +101,7 @@ routes = Routes()
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """What the path and the headers of a request say about its file."""
+    """The path, conditions and file metadata of an upload."""
 
     path: TreePath
     conditions: Conditions
@@ -112,7 +112,7 @@ class Statement:
 
     @classmethod
     def read(cls, call: Call, headers: etag_headers.Headers) -> "Statement":
-        """Read and check them."""
+        """Parse and validate the path and headers of an upload."""
         raw = call.raw_path
         path = paths.parse(raw)
         if raw.endswith("/") or not raw:
@@ -136,7 +136,7 @@ class Statement:
 
 
 def check_body(headers: etag_headers.Headers) -> None:
-    """Refuse a part of a file, and a body that wraps it: the wrapping would be stored with it."""
+    """Reject partial content, and wrapped bodies, whose wrapping would be stored too."""
     if b"content-range" in headers:
         raise BadRequestError("a part of a file cannot be stored; send the whole of it")
     if headers.get(b"content-type", b"").lstrip().lower().startswith(b"multipart/form-data"):
@@ -173,9 +173,9 @@ class Body:
         self.is_ended = False
 
     async def next(self) -> bytes:
-        """Return the next bytes, which may be none; call it until ``is_ended``.
+        """Return the next bytes, which may be empty. Call this until ``is_ended`` is true.
 
-        It refuses a body that is cut off, is too long, or does not fit its length or checksums.
+        Rejects a body that is truncated, too large, or does not match its length or checksums.
         """
         message = await self._receive()
         if message["type"] == "http.disconnect":
@@ -192,9 +192,9 @@ class Body:
         return data
 
     async def head(self, size: int) -> bytes:
-        """Return the whole body if it has at most ``size`` bytes; else more than that many.
+        """Return the whole body if it has at most ``size`` bytes, otherwise a longer prefix.
 
-        They count as memory of the request.
+        The bytes count toward the request's memory.
         """
         pieces, total = list[bytes](), 0
         while not self.is_ended and total <= size:
@@ -220,9 +220,9 @@ class Body:
     sees=Revisions.FORKS,
 )
 async def put(call: Call) -> Json[FileReply]:
-    """Store a file.
+    """Upload a file.
 
-    The answer is 201, also if the path had a file before.
+    The status is 201 even if the file already existed.
     """
     headers = call.headers()
     statement = Statement.read(call, headers)
@@ -240,15 +240,15 @@ async def store(
     make_reply: Callable[[Written, list[Kept]], Reply],
     around: Around = _plainly,
 ) -> Reply:
-    """Receive a file, and commit it as a new version, unless its path has that state already.
+    """Receive a file and commit it as a new version, unless nothing would change.
 
-    ``make_reply`` gets the new version, its entry, and the versions given up. ``around`` writes
-    the version, and whatever else belongs into the same commit; it also runs before a long body is
-    sent, to refuse it in time.
+    ``make_reply`` receives the new version, its entry, and the discarded versions. ``around``
+    writes the version and anything else that belongs in the same commit. It also runs as a dry run
+    before a large body is sent, to reject the upload early.
     """
     body = Body(call, headers)
     if body.size > SMALL or b"expect" in headers:
-        # A client that sent ``Expect: 100-continue`` need not send what would be refused.
+        # A client that sent ``Expect: 100-continue`` can skip a body that would be rejected.
         await _foresee(call, statement, around, body.size)
     head, get_content = await received(call, body)
     operation = _operation(call, statement, around, get_content, statement.kind(head))
@@ -262,7 +262,7 @@ async def store(
 
 
 async def received(call: Call, body: Body) -> tuple[bytes, Callable[[], Content]]:
-    """Receive a file; return its first bytes, and what the operation gets its content from."""
+    """Receive a file. Return its first bytes and a function that provides its content."""
     repository = call.node.repository
     head = await body.head(SMALL)
     if body.is_ended and len(head) <= SMALL:
@@ -275,13 +275,13 @@ async def received(call: Call, body: Body) -> tuple[bytes, Callable[[], Content]
 
 
 async def _foresee(call: Call, statement: Statement, around: Around, size: int) -> None:
-    """Refuse a file whose body is still to come, if it would be refused afterwards."""
+    """Reject an upload before its body arrives, if it would be rejected afterwards."""
     operation = _operation(call, statement, around, lambda: NO_CONTENT, "")
     try:
         await bridge.run(call.node.repository.store.room.require, size)
         await bridge.run(call.node.tree.dry_run, operation, call.intent)
     except AeorError:
-        # What is in the way may be this very file, if the request is a repeated one.
+        # If the request is a retry, the obstacle may be the file that it already stored.
         if call.idempotency is None or not await call.idempotency.may_be_done():
             raise
 
@@ -302,9 +302,9 @@ def _operation(
 
 
 async def _receive(upload: Upload, head: bytes, body: Body, share: Share) -> Content:
-    """Store a body while it arrives, in smaller pieces if memory is short.
+    """Store a body as it arrives, in smaller pieces if memory is low.
 
-    ``head`` counts as memory of the request already.
+    ``head`` already counts toward the request's memory.
     """
     share.take(UPLOAD_COST)
     pieces, size, held, holding = [head], len(head), len(head), 0
@@ -349,7 +349,7 @@ def reply(
     status: int = 201,
     kept: Sequence[Kept] = (),
 ) -> Json[FileReply]:
-    """Return the answer to a client that wrote a file."""
+    """Return the response to a successful upload."""
     path = statement.path
     # A client that wrote from an older base has not seen later versions, so its ETag must not
     # cover them.
@@ -372,23 +372,23 @@ def reply(
 
 class _Sum(Protocol):
     def update(self, data: bytes, /) -> object:
-        """Take more bytes."""
+        """Add bytes to the checksum."""
 
     def digest(self) -> bytes:
         """Return the checksum of all bytes."""
 
 
 class Checksums:
-    """The checksums that a request names for its body; mostly there are none.
+    """Verifies the checksums that a request declares for its body, if any.
 
     Content-MD5                    MD5, in base64
     Content-Digest, Repr-Digest    SHA-256 and SHA-512, as in RFC 9530; others are ignored
-    X-AeorSync-Content-Hash        BLAKE3, in hex, as downloads tell it
-    OC-Checksum                    SHA-1 or MD5, in hex, by clients of ownCloud: WebDAV only
+    X-AeorSync-Content-Hash        BLAKE3, in hex, as returned by downloads
+    OC-Checksum                    SHA-1 or MD5, in hex, from ownCloud clients; WebDAV only
     """
 
     def __init__(self, headers: Mapping[bytes, bytes]) -> None:
-        """Read what the body has to have."""
+        """Read the expected checksums from the headers."""
         self._wanted: list[tuple[str, _Sum, bytes]] = []
         if text := headers.get(b"content-md5"):
             self._add("Content-MD5", hashlib.md5(usedforsecurity=False), _from_base64, text)
@@ -409,12 +409,12 @@ class Checksums:
             raise BadRequestError(f"{field} is no checksum; nothing was stored") from error
 
     def update(self, data: bytes) -> None:
-        """Take the next bytes of the body."""
+        """Add the next bytes of the body to the checksums."""
         for _, made, _ in self._wanted:
             made.update(data)
 
     def check(self) -> None:
-        """Refuse a body that is not the one that was meant; call it after the whole body."""
+        """Reject a body that does not match a checksum. Call this after the whole body."""
         for field, made, wanted in self._wanted:
             if made.digest() != wanted:
                 raise BadRequestError(

@@ -1,14 +1,14 @@
-"""Makes ETags, and reads the conditions that a client sets for a write or a read.
+"""Builds ETags and evaluates the conditional headers of reads and writes.
 
-An ETag says which versions of a path the client has seen (`core.etags`). Every node of the cluster
-can read the ETags of every other. For a write:
+An ETag identifies the versions of a path that the client has seen (`core.etags`). Every node of
+the cluster can decode the ETags of every other node. For a write:
 
     If-Match: "…"            write only if the path still has this ETag        412 otherwise
-    If-None-Match: *         write only if nothing is at the path              412 otherwise
-    If-Unmodified-Since: …   write only if the path did not change since then  412 otherwise
-    X-AeorSync-Base: "…"     the client edited what had this ETag; versions that came since stay,
-                             as a conflict
-    X-AeorSync-Base: ""      the client had seen nothing at the path
+    If-None-Match: *         write only if the path does not exist             412 otherwise
+    If-Unmodified-Since: …   write only if the path is unchanged since then    412 otherwise
+    X-AeorSync-Base: "…"     the client edited the versions with this ETag; later versions are
+                             kept as a conflict
+    X-AeorSync-Base: ""      the client had seen no version of the path
 
 For a read (`Validators`):
 
@@ -16,9 +16,9 @@ For a read (`Validators`):
     If-None-Match, else If-Modified-Since  304 if the path has not changed
     If-Range, an ETag or a date            the whole file instead of a range if it has changed
 
-``Last-Modified`` has whole seconds and does not cover conflicts; it is for clients that cannot
-keep an ETag. Files read through a symlink, in a snapshot or in a fork have no such date, because
-an older file may take their place.
+``Last-Modified`` has a resolution of one second and does not reflect conflicts. It exists for
+clients that cannot store an ETag. Files read through a symlink, in a snapshot or in a fork have no
+``Last-Modified``, because an older file may replace them.
 """
 
 from collections.abc import Mapping
@@ -41,7 +41,7 @@ BASE = "X-AeorSync-Base"
 _NAMES = (b"if-match", b"if-none-match", b"x-aeorsync-base", b"if-unmodified-since")
 
 Headers = Mapping[bytes, bytes]
-"""Header fields of a request by their names in lower case."""
+"""Request headers by lowercase name."""
 
 
 READ_CONDITIONS = (
@@ -73,7 +73,7 @@ def conditions(node: Node, path: TreePath, headers: Headers) -> Conditions:
         if_match=_tags(node, path, headers.get(b"if-match")),
         if_none_match=_tags(node, path, headers.get(b"if-none-match")),
         base=_base(node, path, headers.get(b"x-aeorsync-base")),
-        # An ETag is more exact, so the date is ignored beside it.
+        # The date is ignored if an ETag is also given, because the ETag is more precise.
         unchanged_since=None
         if b"if-match" in headers
         else parse_date(headers.get(b"if-unmodified-since", b"").decode("latin-1")),
@@ -98,11 +98,10 @@ def _base(node: Node, path: TreePath, field: bytes | None) -> Vector | None:
 
 
 def base(node: Node, path: TreePath, text: str, name: str = "base") -> Vector:
-    """Return the versions that a client had seen, from one ETag with its quotes.
+    """Return the versions that a client had seen, decoded from one quoted ETag.
 
-    An empty ETag or text means that the client had seen nothing.
-
-    ``name`` names the field in the refusal.
+    An empty ETag or string means that the client had seen no version. ``name`` is the field name
+    to use in error messages.
     """
     if not text:
         return ()
@@ -119,7 +118,7 @@ def base(node: Node, path: TreePath, text: str, name: str = "base") -> Vector:
 
 
 def version_etag(node: Node, path: TreePath, version: Version) -> str:
-    """Return the ETag that covers only one version, quotes included: a base for editing it."""
+    """Return a quoted ETag that covers only one version, for use as the base of an edit."""
     return _print(node, path, version.context)
 
 
@@ -129,16 +128,16 @@ def _print(node: Node, path: TreePath, seen: Vector) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Validators:
-    """The ETag and the date of what is at a path."""
+    """The ETag and modification date of an entry."""
 
     tag: str  # ETag, quotes included
     changed: int | None  # see `core.versions.Entry.changed`; None if it has no date
-    # Whether ``changed`` is a date that people set. An older file may take the place of a newer
-    # one, so only an equal date says that nothing has changed.
+    # Whether ``changed`` is a user-supplied date. An older file may then replace a newer one, so
+    # only an equal date means that nothing has changed.
     may_go_back: bool = False
 
     def fields(self, now_ms: int) -> list[tuple[bytes, bytes]]:
-        """Return the headers of an answer."""
+        """Return the ``ETag`` and ``Last-Modified`` response headers."""
         fields = [(b"etag", self.tag.encode())]
         if self.changed is not None:
             is_later = self.changed > now_ms // 1000 and not self.may_go_back
@@ -147,9 +146,9 @@ class Validators:
         return fields
 
     def judge(self, headers: Headers) -> Response | None:
-        """Return 304 if the client's copy is current; None if the file has to be sent.
+        """Return a 304 response if the client's copy is current, otherwise None.
 
-        It refuses if ``If-Match`` or ``If-Unmodified-Since`` is not met.
+        Raises `PreconditionError` if ``If-Match`` or ``If-Unmodified-Since`` is not satisfied.
         """
         if self._holds(headers, b"if-match", b"if-unmodified-since") is False:
             raise PreconditionError("what is there is not what was asked for")
@@ -158,10 +157,10 @@ class Validators:
         return None
 
     def part(self, headers: Headers, size: int) -> tuple[int, int] | None:
-        """Return the range to send, as start and stop; None for the whole file.
+        """Return the requested range as start and stop offsets, or None for the whole file.
 
         Raises:
-            BadRangeError: It is malformed or outside the file.
+            BadRangeError: The range is malformed or outside the file.
         """
         header = headers.get(b"range")
         if header is None:
@@ -182,7 +181,7 @@ class Validators:
         return self.tag in map(print_etag, tags.names())
 
     def _holds(self, headers: Headers, by_tag: bytes, by_date: bytes) -> bool | None:
-        """Whether an ETag header, else a date header, covers this; None if neither is set."""
+        """Whether the ETag header, or else the date header, matches. None if neither is set."""
         if by_tag in headers:
             tags = parse_etags(headers[by_tag].decode("latin-1"))
             return tags.is_any or self._is_among(tags)

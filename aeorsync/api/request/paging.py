@@ -1,10 +1,10 @@
-"""Sends listings page by page, sorted by name.
+"""Paginates listings by name.
 
     ?after=              the first page
     ?after=<next>        the following page; `next` is the last name of a page, null on the last
 
-A page begins after a name, and names have the same order on all nodes. So an entry that exists
-from the first page to the last is listed exactly once, whatever is added or deleted meanwhile.
+A page starts after a name, and names sort the same way on all nodes. An entry that exists
+throughout the pagination is therefore listed exactly once, regardless of concurrent changes.
 """
 
 from collections.abc import Callable, Iterator
@@ -29,7 +29,7 @@ T = TypeVar("T")
 L = TypeVar("L", bound="ListReply | list[Any]")
 
 ROWS: Final = 1000
-"""Rows of a page if the client sets no limit."""
+"""The page size if the client sets no limit."""
 AFTER: Final = Parameter(
     "after",
     {"type": "string"},
@@ -40,39 +40,39 @@ BY_NAME: Final = (AFTER, LIMIT)
 
 
 def key_of(text: str) -> bytes:
-    """Return the key of a path in the tree, also of a text that is not a valid path."""
+    """Return the tree key of a path, even if the text is not a valid path."""
     return text.strip("/").replace("/", "\0").encode()
 
 
 @dataclass(frozen=True, slots=True)
 class Paging:
-    """The page that a client asks for."""
+    """The pagination parameters of a request."""
 
-    after: str  # the last name of the page before; empty for the first page
+    after: str  # last name of the previous page; empty for the first page
     limit: int
 
     @classmethod
     def read(cls, query: Query, rows: int = ROWS, most: int = MAX_PAGE) -> Self:
-        """Read the parameters: ``rows`` if the client sets no limit, and never over ``most``."""
+        """Parse the parameters. The limit defaults to ``rows`` and is capped at ``most``."""
         limit = query.whole("limit", 1) or rows
         return cls(query.text("after") or "", min(limit, most))
 
     @property
     def key(self) -> bytes:
-        """The key in the tree that the page begins after, for listings whose names are paths."""
+        """The tree key after which the page starts, for listings whose names are paths."""
         return key_of(self.after)
 
     def cut(self, rows: Iterator[T], name: Callable[[T], str]) -> tuple[list[T], str | None]:
-        """Return the rows of the page, and the name that the next one begins after, if any."""
+        """Return the rows of the page and the cursor for the next page, if there is one."""
         page = list(islice(rows, self.limit))
         return page, name(page[-1]) if next(rows, None) is not None else None
 
 
 def listed(call: Call, reply: L, name: Callable[[Any], object]) -> Json[L]:
-    """Answer with a whole list, or with a page of it sorted by name if the client asks for one.
+    """Respond with a whole list, or with a page sorted by name if the client requests one.
 
-    ``reply`` is the list, in any order, or has it as ``items``. The ``name`` of an item never
-    changes.
+    ``reply`` is the list, in any order, or an object with the list in ``items``. The ``name`` of
+    an item must never change.
     """
     query = Query.of(call)
     if query.text("after") is None and query.text("limit") is None:
@@ -88,11 +88,11 @@ def listed(call: Call, reply: L, name: Callable[[Any], object]) -> Json[L]:
 
 
 class _LongWalkError(Exception):
-    """A page needs more rows than may be read without waiting for a turn."""
+    """A page needs more rows than may be read without queuing for a walk slot."""
 
 
 def brief(rows: Iterator[T], most: int) -> Iterator[T]:
-    """Yield the rows; if more than ``most`` are read, `paged` makes the page in a turn instead."""
+    """Yield up to ``most`` rows. Reading more makes `page_response` defer the page."""
     yield from islice(rows, most)
     if next(rows, None) is not None:
         raise _LongWalkError
@@ -105,16 +105,17 @@ def paged(
     most: int,
     asker: tuple[Share, Access],
 ) -> Response:
-    """Answer with a page. Blocking.
+    """Return the response for a page. Blocking.
 
-    A page that needs a long walk of the tree is made later, when one of `Limits.walks` is free.
+    A page that needs a long tree walk is built later, when a slot in `Limits.walks` is free.
 
     Args:
         node: The node.
-        view: The tree for a page that is made at once.
-        page: Makes the page, reading at most so many rows (`brief`), or any number if None.
-        most: Rows that may be read at once, by a caller who does not ask for much.
-        asker: The memory of the request, and what the caller may see.
+        view: The tree for a page that is built immediately.
+        page: Builds the page from at most the given number of rows (`limit_rows`), or from any
+            number if that is None.
+        most: Maximum number of rows to read immediately, for a caller with a light load.
+        asker: The request's memory share and the caller's permissions.
     """
     share, access = asker
     try:
@@ -127,7 +128,7 @@ def paged(
 
 
 class _DeferredPage(Response):
-    """A page that needs a long walk of the tree."""
+    """A response that queues for a long tree walk before it builds its page."""
 
     def __init__(self, node: Node, make: Callable[[View], object], share: Share) -> None:
         super().__init__()
@@ -136,7 +137,7 @@ class _DeferredPage(Response):
         self._share = share
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Wait for a turn, make the page, and send it."""
+        """Wait for a walk slot, build the page, and send it."""
         reply = await self._node.limits.walks.run(self._answer, self._share.owner, receive)
         self._share.take(len(reply.body))
         await reply(scope, receive, send)

@@ -1,8 +1,8 @@
-"""Reads query parameters strictly, and refuses input that an endpoint would ignore.
+"""Parses query parameters strictly and rejects input that an endpoint would ignore.
 
-If a dry run, a filter or a snapshot were ignored, or a value that makes no sense, the node would
-do or show something else than the client asked for. The route table has the parameters of each
-endpoint; `api.web.json_body` checks the fields of bodies.
+If the node ignored a dry run, a filter, a snapshot or an invalid value, it would do something that
+the client did not request. The route table declares the parameters of each endpoint.
+`api.web.json_body` validates the fields of bodies.
 """
 
 import re
@@ -16,27 +16,27 @@ from aeorsync.errors import BadRequestError, InvalidFieldError
 from aeorsync.wire.limits import MAX_JSON
 
 ADDED: Final = re.compile(
-    r"_.*"  # by jQuery, Ext JS and others, so that no cache answers: `_`, `_t`, `_dc`
-    r"|t|ts|cb|nocache|[0-9]{10,}"  # by hand-written code, so that no cache answers
-    r"|utm_.*|fbclid|gclid"  # by sites on which the URL was shared
-    r"|lastEventId"  # by `EventSource` libraries other than the browser's own
+    r"_.*"  # cache busters of jQuery, Ext JS and others: `_`, `_t`, `_dc`
+    r"|t|ts|cb|nocache|[0-9]{10,}"  # hand-written cache busters
+    r"|utm_.*|fbclid|gclid"  # tracking parameters of sites that shared the URL
+    r"|lastEventId"  # `EventSource` libraries other than the browser's own
 )
-"""Parameters that programs add to any URL; they are ignored."""
+"""Parameters that programs add to any URL. They are ignored."""
 MAX_PARAMETERS = 1000
 _WHOLE = re.compile(r"-?[0-9]{1,16}\Z", re.ASCII)
-# In capitals as `requests` sends the values of Python.
+# `requests` sends Python booleans capitalized.
 _FLAGS = {"true": True, "True": True, "1": True, "false": False, "False": False, "0": False}
 
 
 _ANYWHERE: Final = frozenset({"token"})
 _REVISIONS: Final = frozenset({"snapshot", "version", "fork"})
-"""Parameters that name a revision. `api.request.revision` refuses them with a reason."""
+"""Parameters that select a revision. `api.request.revision` rejects them with a specific error."""
 _EMPTY_BODIES: Final = frozenset({b"", b"{}", b"[]", b"null"})
 _WITHOUT_BODY: Final = frozenset({"GET", "HEAD"})
 
 
 class Query:
-    """The query of one request."""
+    """The parsed query string of a request."""
 
     def __init__(self, raw: bytes) -> None:
         self._values: dict[str, list[str]] = {}
@@ -60,7 +60,7 @@ class Query:
         return cls(call.request.scope["query_string"])
 
     def check(self, known: Collection[str]) -> None:
-        """Refuse unknown parameters, except those in `ADDED`: one of them may be misspelled."""
+        """Reject unknown parameters, which may be typos, except those in `IGNORED_PARAMETERS`."""
         for name, values in self._values.items():
             if name not in known and not ADDED.fullmatch(name):
                 hint = "" if any(values) else "; where it belongs to a path, write its ? as %3F"
@@ -71,14 +71,14 @@ class Query:
         return self._values.get(name, [])
 
     def text(self, name: str) -> str | None:
-        """Return a parameter as text; None if it is missing. Two different values are refused."""
+        """Return a parameter as text, or None if it is missing. Reject conflicting values."""
         values = self.texts(name)
         if any(value != values[0] for value in values):
             raise BadRequestError(f"the parameter {name!r:.80} has two values")
         return values[0] if values else None
 
     def flag(self, name: str) -> bool:
-        """Return a parameter that is true or false; false if it is missing."""
+        """Return a boolean parameter, or false if it is missing."""
         text = self.text(name)
         if text is None:
             return False
@@ -87,7 +87,7 @@ class Query:
         return _FLAGS[text]
 
     def whole(self, name: str, least: int, default: int | None = None) -> int | None:
-        """Return a whole number of at least ``least``; the default if it is missing or empty."""
+        """Return an integer of at least ``least``, or the default if it is missing or empty."""
         text = self.text(name)
         if not text:
             return default
@@ -96,7 +96,7 @@ class Query:
         return int(text)
 
     def word(self, name: str, words: Collection[str], default: str) -> str:
-        """Return a parameter that must be one of ``words``; the default if it is missing."""
+        """Return a parameter that must be one of ``words``, or the default if it is missing."""
         text = self.text(name)
         if text is not None and text not in words:
             raise BadRequestError(f"{name} must be one of {', '.join(words)}")
@@ -104,9 +104,9 @@ class Query:
 
 
 async def refuse_ignored(call: Call, endpoint: Endpoint) -> None:
-    """Refuse a request that the endpoint would partly ignore.
+    """Reject a request that the endpoint would partly ignore.
 
-    Requests of other nodes pass, because a newer node may send more.
+    Requests from other nodes are exempt, because a newer node may send additional input.
     """
     raw: bytes = call.request.scope["query_string"]
     if raw and not endpoint.is_watched and not call.is_from_node:
@@ -117,13 +117,13 @@ async def refuse_ignored(call: Call, endpoint: Endpoint) -> None:
 
 
 def _parameters(endpoint: Endpoint) -> frozenset[str]:
-    """Return the names that the query may have."""
+    """Return the names of the query parameters that an endpoint accepts."""
     own = {one.name for one in endpoint.parameters if one.location == "query"}
     return _ANYWHERE.union(own, () if endpoint.sees is Revisions.ANYTHING else _REVISIONS)
 
 
 async def _check_no_body(call: Call, endpoint: Endpoint) -> None:
-    """Refuse a body with content; many programs send an empty object with each POST."""
+    """Reject a non-empty body. Many programs send an empty object with every POST."""
     if (await call.bytes(MAX_JSON)).strip() in _EMPTY_BODIES:
         return
     own = [f"?{one.name}=" for one in endpoint.parameters if one.location == "query"]

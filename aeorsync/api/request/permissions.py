@@ -1,18 +1,18 @@
-"""Enforces the rules of callers: handlers check here before they read anything.
+"""Enforces the rules of callers. Handlers call these checks before they read anything.
 
     permissions.require(call, path, Op.READ)      one operation on a path
     permissions.require_enter(call, path)         listing a folder
     permissions.require_any(call, path, ops)      at least one of several operations
-    permissions.require_person(call, "cannot …")  what a person decides, never another node
+    permissions.require_person(call, "cannot …")  an action for people, never for other nodes
 
-`core.auth.access` defines what rules mean. `storage.changes.permissions` checks again in the
+`core.auth.access` defines the meaning of rules. `storage.changes.permissions` checks again in the
 writer thread, which knows whether a write creates or updates.
 
-*Denied looks like missing*, byte by byte. So a handler checks before it does anything that depends
-on what is at the path, and a denied path gets the error that the handler raises for a missing one.
+*A denied path looks like a missing path*, byte for byte. A handler therefore checks permissions
+before it does anything that depends on the entry, and raises the same error for both cases.
 
-Paths come from `Call.path` or `paths.parse`: decoded once, in their normal form. The target of a
-symlink is checked by itself.
+Paths come from `Call.path` or `paths.parse`, decoded once and normalized. The target of a symlink
+is checked separately.
 """
 
 from collections.abc import Callable, Iterable
@@ -30,15 +30,15 @@ _ON_THE_WAY = "rl"
 
 
 def require(call: Call, path: TreePath, op: Op, text: str | None = None) -> None:
-    """Refuse a caller that may not do an operation on a path.
+    """Reject a caller that may not perform an operation on a path.
 
-    ``text`` is the handler's message for a missing path, if it is not that of `missing`.
+    ``text`` is the handler's message for a missing path, if it differs from that of `missing`.
     """
     require_any(call, path, (op,), text)
 
 
 def require_any(call: Call, path: TreePath, ops: Iterable[Op], text: str | None = None) -> None:
-    """Refuse a caller that may do none of some operations on a path; see `require`."""
+    """Reject a caller that may perform none of the operations on a path; see `require`."""
     access = call.caller.access
     if access.is_everything or any(access.may(path, op) for op in ops):
         return
@@ -46,45 +46,45 @@ def require_any(call: Call, path: TreePath, ops: Iterable[Op], text: str | None 
 
 
 def require_person(call: Call, cannot: str) -> None:
-    """Refuse a node that asks for what only a person decides; an open node knows no callers.
+    """Reject a peer's request for an action reserved for people, unless auth is disabled.
 
-    ``cannot`` goes into the message, such as "cannot change roles".
+    ``cannot`` is part of the error message, such as "cannot change roles".
     """
     if call.caller.is_peer and not call.node.is_open:
         raise DeniedError(f"a token of scope sync {cannot}; use one of root")
 
 
 def require_enter(call: Call, folder: TreePath) -> None:
-    """Refuse a caller that may not list a folder."""
+    """Reject a caller that may not list a folder."""
     if not call.caller.access.may_enter(folder):
         raise missing(folder)
 
 
 def require_login(call: Call) -> None:
-    """Refuse a caller that may do nothing at all; for endpoints that are about no path."""
+    """Reject a caller with no permissions at all. Used by endpoints that take no path."""
     if call.caller.access.is_nobody:
         raise DeniedError("Permission denied")
 
 
 def require_writer(call: Call) -> None:
-    """Refuse a caller that may write nowhere: no file could use the chunks that it uploads."""
+    """Reject a caller that may not write anywhere, since no file could use its chunks."""
     if not call.caller.access.may_write_somewhere():
         raise DeniedError("Permission denied")
 
 
 def require_insight(call: Call) -> None:
-    """Refuse a caller that may not see the state of the whole node: `Op.CONFIGURE` at the root."""
+    """Reject a caller that may not see node-wide state: `Op.CONFIGURE` at the root."""
     if not call.caller.access.may(ROOT, Op.CONFIGURE):
         raise DeniedError("Permission denied")
 
 
 def positions_of(call: Call) -> FeedPositions:
-    """Return what encrypts roots, cursors and row numbers of the feed for a caller."""
+    """Return the encoder of roots, cursors and feed row numbers for the caller."""
     return FeedPositions(call.node.seal_secret, call.caller.access)
 
 
 def readable(call: Call) -> Callable[[TreePath], bool]:
-    """Return a function that tells whether the caller may read a path."""
+    """Return a predicate for whether the caller may read a path."""
     access = call.caller.access
     if access.is_everything:
         return lambda _: True
@@ -101,7 +101,7 @@ def is_shown(access: Access, path: TreePath, kind: Kind) -> bool:
 def has_shown(access: Access, view: View, folder: TreePath) -> bool:
     """Whether the caller may know of any entry in a folder, at any depth.
 
-    Only such entries show that a folder exists, if it has no entry of its own.
+    An implicit folder exists for the caller only if it contains such an entry.
     """
     walk = view.walk(folder)
     if access.is_everything:
@@ -114,9 +114,9 @@ def has_shown(access: Access, view: View, folder: TreePath) -> bool:
 
 
 def shown_flags(access: Access, path: TreePath, kind: Kind) -> str:
-    """Return the eight flags that a listing shows for an entry.
+    """Return the eight permission flags that a listing shows for an entry.
 
-    A folder that leads to something allowed can be read and listed, whatever its own flags.
+    A folder that leads to a permitted path can be read and listed, regardless of its own flags.
     """
     flags = access.flags(path)
     if kind != Kind.DIRECTORY or Op.LIST.value in flags or not access.may_enter(path):

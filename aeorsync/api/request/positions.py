@@ -1,16 +1,16 @@
-"""Positions in the history of the tree, as clients hold them between two requests.
+"""Encodes the positions in the change history that clients keep between requests.
 
-    a caller without rules    gets a root in hex, a cursor, or the number of a feed row
-    a caller with rules       gets the same, encrypted
+    a caller without rules    receives a root hash in hex, a cursor, or a feed row number
+    a caller with rules       receives the same values, encrypted
 
-A root names all files, a row number counts all changes, and a cursor may hold a path that the
-caller may not know. Encrypted, a position tells only that something changed: equal positions have
-equal texts. It can be decrypted only under the rules it was made for, so a caller whose rules
-changed starts again.
+A root hash covers all files, a row number counts all changes, and a cursor may contain a path that
+is hidden from the caller. An encrypted position reveals only that something changed, since equal
+positions have equal ciphertexts. It can be decrypted only under the rules that it was issued for,
+so a caller whose rules have changed must start over.
 
-AES-SIV encrypts without a nonce, under a key derived from the cluster's. PyNaCl has no AES-SIV,
-and clients keep encrypted positions when a node is upgraded, so this module alone uses
-`cryptography`. Cursors: `core.replication.cursors`.
+AES-SIV encrypts without a nonce, using a key derived from the cluster's key. PyNaCl has no
+AES-SIV, and clients keep encrypted positions across node upgrades, so this is the only module that
+uses `cryptography`. For cursors, see `core.replication.cursors`.
 """
 
 from dataclasses import dataclass
@@ -30,8 +30,8 @@ T = TypeVar("T")
 _CONTEXT = "aeorsync 2026 places of readers whom rules bind v1"
 _KEY_SIZE = 64
 _BLOCK, _KEY_BLOCK = 64, 512
-"""A position is padded to a multiple of so many bytes, the second if it holds a path, so that its
-length does not tell that of the path."""
+"""Padding block sizes in bytes. A position that contains a path uses the second, so that its
+length does not reveal the length of the path."""
 _MAX_TEXT = 32_768
 
 
@@ -39,7 +39,7 @@ class FeedPosition(msgspec.Struct, frozen=True, array_like=True):
     """The position of a client that reads changes."""
 
     cursor: Cursor
-    exact: bool  # whether the client has exactly one revision of the tree, not the sum of pages
+    exact: bool  # whether the client has exactly one revision, rather than a mix of pages
 
 
 class _Row(msgspec.Struct, frozen=True, array_like=True):
@@ -60,7 +60,7 @@ class FeedPositions:
     access: Access
 
     def root(self, root: str) -> str:
-        """Return a root in hex: plain, or keyed so that the caller can only compare it."""
+        """Return a root hash in hex, keyed if the caller may only compare it for equality."""
         if self.access.is_everything:
             return root
         keyed = blake3(b"root\0" + self.access.digest, key=blake3(self._key()).digest())
@@ -71,13 +71,13 @@ class FeedPositions:
         return self._encrypt(b"place", _encode(place), _KEY_BLOCK if place.cursor.key else _BLOCK)
 
     def open_place(self, text: str) -> FeedPosition | None:
-        """Decrypt a position in the changes; None if ``text`` is no such position."""
+        """Decrypt a position in the change feed. Return None if ``text`` is invalid."""
         return _decode(self._open(b"place", text), FeedPosition)
 
     def at(self, head: Head, epoch: int) -> str:
-        """Return the position, as the caller may see it, of a client that has all of a head.
+        """Return the encoded position of a client that is up to date with a head.
 
-        ``epoch`` is that of the database in which ``head.seq`` was numbered.
+        ``epoch`` is the epoch of the database that assigned ``head.seq``.
         """
         if self.access.is_everything:
             return head.root.hex()
@@ -88,7 +88,7 @@ class FeedPositions:
         return self._encrypt(b"row", _encode(_Row(seq, epoch)), 32)
 
     def open_row(self, text: str) -> tuple[int, int] | None:
-        """Decrypt the number of a row, and its epoch; None if ``text`` is no such number."""
+        """Decrypt a feed row number and its epoch. Return None if ``text`` is invalid."""
         row = _decode(self._open(b"row", text), _Row)
         return None if row is None else (row.seq, row.epoch)
 
@@ -97,7 +97,7 @@ class FeedPositions:
         return self._encrypt(purpose, _encode(position), _BLOCK)
 
     def open_sealed(self, purpose: bytes, text: str, shape: type[T]) -> T | None:
-        """Decrypt what `seal` returned for the same purpose; None if ``text`` is nothing of it."""
+        """Decrypt a value that `seal` encrypted for this purpose. Return None if it is invalid."""
         return _decode(self._open(purpose, text), shape)
 
     def _encrypt(self, purpose: bytes, data: bytes, block: int) -> str:

@@ -1,12 +1,13 @@
-"""Selects the revision of the tree that a request is about: the present, a past one, or a fork.
+"""Selects the revision of the tree for a request: current, past, or a fork.
 
-    ?snapshot=NAME or ID     the tree of a snapshot; read only
-    ?version=ROOT            the tree with this root hash; read only. It is the root of a snapshot,
-                             of a fork's beginning, or of the present.
-    ?fork=NAME or ID         a fork; can be read and written
+    ?snapshot=NAME or ID     the tree of a snapshot; read-only
+    ?version=ROOT            the tree with this root hash; read-only. The hash is the root of a
+                             snapshot, of a fork's base, or of the current tree.
+    ?fork=NAME or ID         a fork; readable and writable
 
-The handler gets a call whose `Node.tree` is that revision, so one handler serves all revisions. A
-fork has ETags of its own: an ETag from outside the fork is no base for a write in it.
+The handler receives a call whose `Node.tree` is that revision, so one handler serves all
+revisions. A fork has its own ETags. An ETag from outside a fork is not a valid base for a write in
+the fork.
 """
 
 import re
@@ -41,7 +42,7 @@ _SEAL = "aeorsync 2026 seal of a fork v1"
 
 
 async def with_revision(call: Call, endpoint: Endpoint) -> Call:
-    """Return the call, on the revision of the tree that it asks for."""
+    """Return the call with its tree set to the requested revision."""
     raw: bytes = call.request.scope["query_string"]
     if endpoint.sees is Revisions.ANYTHING or not _WORDS.search(raw):
         return call
@@ -59,7 +60,7 @@ async def with_revision(call: Call, endpoint: Endpoint) -> Call:
 
 
 def _check_state(sees: Revisions, query: Query, root: str | None) -> None:
-    """Refuse a revision that the endpoint does not serve, instead of using the present."""
+    """Reject a revision that the endpoint does not serve, rather than ignoring it."""
     is_fork, is_past = bool(query.text("fork")), bool(query.text("snapshot") or root)
     if is_fork and sees is Revisions.PRESENT:
         raise BadRequestError("this cannot be done in a fork; nothing was changed")
@@ -74,7 +75,7 @@ def _check_state(sees: Revisions, query: Query, root: str | None) -> None:
 
 
 def in_fork(node: Node, fork: Fork) -> Node:
-    """Return the node for a request about a fork."""
+    """Return a copy of the node whose tree is the fork."""
     seal = blake3(node.seal_secret + fork.id.encode(), derive_key_context=_SEAL).digest()
     return replace(node, tree=ForkRevision(node.repository, fork), seal_secret=seal)
 
@@ -98,18 +99,19 @@ def find_snapshot(node: Node, text: str) -> Snapshot:
 def find_root(
     node: Node, text: str, positions: FeedPositions | None = None
 ) -> tuple[bytes, bytes]:
-    """Return the roots of a tree that this node has: of its entries, and of its tombstones.
+    """Return the entry and tombstone root hashes of a tree that this node stores. Blocking.
 
-    The root of tombstones is `EMPTY` where only the entries were kept. Blocking.
+    The tombstone root is `EMPTY` if only the entries were retained.
 
-    ``text`` is the root as the caller got it: encrypted by ``positions``, or plain without them.
+    ``text`` is the root as the caller received it: encrypted by ``positions``, or plain if that is
+    None.
     """
     root = bytes.fromhex(text) if len(text) == _HASH_DIGITS else b""
     if positions is not None and not positions.access.is_everything:
         root = _named_root(node, text.lower(), positions)
     view = node.repository.view()
     if root == view.head.root:
-        # The view is kept, because the tree may have changed before it is read.
+        # Retain the view, because the tree may change before it is read.
         node.files.shelf.put(view)
         return view.head.root, view.head.graves
     view.close()
@@ -124,7 +126,7 @@ def find_root(
 
 
 def _named_root(node: Node, text: str, positions: FeedPositions) -> bytes:
-    """Return the root that the caller knows as ``text``; empty if there is none.
+    """Return the root that the caller knows as ``text``, or empty bytes if there is none.
 
     See `FeedPositions.root`.
     """
@@ -136,12 +138,12 @@ def _named_root(node: Node, text: str, positions: FeedPositions) -> bytes:
 
 
 def is_root(text: str) -> bool:
-    """Whether a text has the form of a root."""
+    """Whether a string has the form of a root hash."""
     return _ROOT.match(text) is not None
 
 
 def _root(query: Query) -> str | None:
-    """Return the root in ``?version=``; None if it is missing, or the id of a file's version."""
+    """Return the root hash in ``?version=``, or None if it is absent or a file version id."""
     text = query.text("version")
     if not text or VERSION_ID.match(text):
         return None
