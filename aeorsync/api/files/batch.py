@@ -115,7 +115,10 @@ def _check(wanted: list[BatchChange]) -> None:
         raise TooLargeError(f"a batch has at most {limits.MAX_BATCH} changes; nothing was changed")
     for one in wanted:
         if bool(one.to) != (one.op == "move") or (one.recursive and one.op != "delete"):
-            text = "to goes with every move and nothing else, recursive only with delete"
+            text = (
+                "`to` is required for a move and invalid otherwise, and `recursive` is only "
+                "valid for a delete"
+            )
             raise BadRequestError(f"{text}; nothing was changed")
 
 

@@ -77,7 +77,7 @@ CONFIRMED_FIELD: Final = Parameter(
     CONFIRMED, {"type": "boolean"}, "A person has confirmed the deletion.", "header"
 )
 DELETING: Final = (
-    Parameter("recursive", {"type": "boolean"}, "A folder with all that is in it."),
+    Parameter("recursive", {"type": "boolean"}, "Delete a folder with all its contents."),
     CONFIRMED_FIELD,
     *CONDITIONS,
     ID,
@@ -251,7 +251,7 @@ async def copy(call: Call) -> Json[CopiedReply]:
     if request.exact:
         return await _copy_to(call, request)
     if request.replace:
-        raise BadRequestError("replace goes with exact; nothing was copied")
+        raise BadRequestError("`replace` requires `exact`; nothing was copied")
     if len(request.paths) > limits.MAX_COPIES:
         text = f"copy at most {limits.MAX_COPIES} paths at a time; nothing was copied"
         raise TooLargeError(text)
@@ -282,7 +282,7 @@ async def copy(call: Call) -> Json[CopiedReply]:
 async def _copy_to(call: Call, request: CopyRequest) -> Json[CopiedReply]:
     """Copy a single entry to an exact destination path."""
     if len(request.paths) != 1:
-        raise BadRequestError("exact copies one path to one other; nothing was copied")
+        raise BadRequestError("`exact` requires exactly one source path; nothing was copied")
     path, to = paths.parse(request.paths[0]), paths.parse(request.destination)
     access = call.caller.access
 

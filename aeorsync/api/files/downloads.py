@@ -73,36 +73,41 @@ _QUERY = (
     Parameter(
         "version",
         {"type": "string"},
-        "Id of a version of the path, or root of a snapshot, a fork or the present.",
+        "Id of a version of the path, or the root hash of a snapshot, a fork or the current tree.",
     ),
     SNAPSHOT,
     FORK,
-    Parameter("nofollow", {"type": "boolean"}, "A symlink itself, not what it points at."),
+    Parameter("nofollow", {"type": "boolean"}, "Return a symlink itself instead of its target."),
     *PARAMETERS,
 )
 _NUMBER, _TEXT = {"type": "integer"}, {"type": "string"}
 _KIND = Parameter(
-    "X-AeorDB-Type", {"enum": ["file", "directory", "symlink"]}, "What it is.", "header"
+    "X-AeorDB-Type", {"enum": ["file", "directory", "symlink"]}, "The type of the entry.", "header"
 )
 FILE_FIELDS = (
     *TOLD,
     _KIND,
-    Parameter("X-AeorDB-Path", _TEXT, "The path asked for, percent-encoded.", "header"),
+    Parameter("X-AeorDB-Path", _TEXT, "The requested path, percent-encoded.", "header"),
     Parameter(
-        "X-AeorDB-Link-Target", _TEXT, "Where a symlink led; with `nofollow` its target.", "header"
+        "X-AeorDB-Link-Target",
+        _TEXT,
+        "The path that a symlink resolved to, or with `nofollow` the symlink's target.",
+        "header",
     ),
-    Parameter("X-AeorDB-Size", _NUMBER, "Bytes of the whole file.", "header"),
-    Parameter("X-AeorDB-Created", _NUMBER, "When the path came to be, in ms.", "header"),
-    Parameter("X-AeorDB-Created-At", _NUMBER, "As `X-AeorDB-Created`.", "header"),
+    Parameter("X-AeorDB-Size", _NUMBER, "Size of the whole file in bytes.", "header"),
+    Parameter("X-AeorDB-Created", _NUMBER, "When the path was first created, in ms.", "header"),
+    Parameter("X-AeorDB-Created-At", _NUMBER, "The same as `X-AeorDB-Created`.", "header"),
     Parameter("X-AeorDB-Updated", _NUMBER, "When this version was accepted, in ms.", "header"),
-    Parameter("X-AeorDB-Updated-At", _NUMBER, "As `X-AeorDB-Updated`.", "header"),
+    Parameter("X-AeorDB-Updated-At", _NUMBER, "The same as `X-AeorDB-Updated`.", "header"),
     Parameter("X-AeorSync-Version", _TEXT, "Id of the version.", "header"),
-    Parameter("X-AeorSync-Conflict", _TEXT, "`true` if other versions wait.", "header"),
+    Parameter(
+        "X-AeorSync-Conflict", _TEXT, "`true` if the entry has an unresolved conflict.", "header"
+    ),
     Parameter("X-AeorSync-Content-Hash", _TEXT, "BLAKE3 of the whole file.", "header"),
     Parameter("X-AeorSync-Mtime", _TEXT, "Modification time, decimal ms.", "header"),
     Parameter("X-AeorSync-Mode", _TEXT, "Permission bits, octal.", "header"),
     Parameter("Accept-Ranges", _TEXT, "`bytes`.", "header"),
-    Parameter("Content-Range", _TEXT, "Which part it is.", "header"),
+    Parameter("Content-Range", _TEXT, "The byte range in the response.", "header"),
 )
 """Headers that describe a file."""
 routes = Routes()
@@ -150,7 +155,7 @@ def _version_id(query: Query) -> str | None:
 @routes.add(
     "HEAD",
     "/files",
-    summary="The fields of `GET /files`.",
+    summary="Get the headers of `GET /files`.",
     access=Access.USER,
     parameters=_QUERY,
     sees=Revisions.ALL,
@@ -167,7 +172,7 @@ async def get_root(call: Call) -> Response:
 @routes.add(
     "HEAD",
     "/files/{path:path}",
-    summary="The fields of `GET /files/{path}`, without the body.",
+    summary="Get the headers of `GET /files/{path}`, without the body.",
     access=Access.USER,
     also=(304,),
     errors=(PreconditionError,),

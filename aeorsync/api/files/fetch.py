@@ -269,7 +269,7 @@ def _read(call: Call, share: Share, body: bytes) -> tuple[FetchRequest, list[Fet
 
 def _items(request: FetchRequest) -> list[FetchItem]:
     if (request.paths is None) == (request.items is None):
-        raise BadRequestError("say either paths or items")
+        raise BadRequestError("specify either paths or items")
     if not 0 <= request.max_bytes <= limits.MAX_FETCH:
         raise BadRequestError(f"max_bytes must be 0 to {limits.MAX_FETCH}")
     named: dict[str, None] = {}
@@ -297,7 +297,7 @@ def _plan(node: Node, caller: Caller, request: FetchRequest, items: list[FetchIt
             try:
                 planned = _plan_item(view, node.tree, caller, item, effort)
                 if planned.stop - planned.start > room:
-                    text = f"{planned.path} does not fit any more: the answer is limited to"
+                    text = f"{planned.path} does not fit: the response is limited to"
                     raise TooLargeError(f"{text} {request.max_bytes} bytes")
             except CorruptError:
                 raise
@@ -334,7 +334,7 @@ def _plan_item(
         raise NotFoundError(f"{path} is a folder, not a file")
     version = found.sight.winner
     if item.content_hash is not None and item.content_hash.lower() != version.content.hash.hex():
-        raise StaleError(f"{path} is not what content_hash names any more; read it again")
+        raise StaleError(f"{path} no longer matches content_hash; read it again")
     if item.max_bytes is not None and item.max_bytes < 0:
         raise BadRequestError("max_bytes must not be negative")
     start, stop = _span(tree, path, version, item.range, effort)

@@ -99,7 +99,7 @@ def answer_here(node: Node, index: Search, asked: Asked, after: str | None) -> S
     positions = FeedPositions(node.seal_secret, asked.access)
     start = positions.open_sealed(_purpose(node), after, Place) if after else Place()
     if start is None:
-        raise BadRequestError("after is not what this node gave as next")
+        raise BadRequestError("after must be a value that this node returned as next")
     page = index.read(partial(_page, node, asked, asked.question(node), start))
     items, place = page or ([], None)
     return SearchReply(

@@ -53,7 +53,7 @@ PATCH = Parameter(
 DEPTH = Parameter(
     "depth",
     {"type": "integer"},
-    "Of a merge patch: levels of objects that are merged; what lies deeper is replaced.",
+    "For a merge patch, the number of object levels to merge. Deeper values are replaced.",
 )
 _JSON = "application/json"
 _TRIES = 32
@@ -173,7 +173,7 @@ def _patched(patch: bytes, depth: int, repository: Repository, document: bytes |
     """Patch the document and store the result; ``document`` is None to create it. Blocking."""
     if document is not None:
         try:
-            document = _plain(document, "what is there")
+            document = _plain(document, "the existing file")
         except BadRequestError as error:
             raise MediaTypeError(f"{error.message}; nothing was changed") from error
     merged = merge_patch(document, patch, depth)

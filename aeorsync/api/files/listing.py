@@ -73,24 +73,29 @@ PARAMETERS = (
     Parameter(
         "depth",
         {"type": "integer", "minimum": -1},
-        "0: what is directly inside. n: files and symlinks down to n levels further; -1: all.",
+        "0 lists direct children. n lists files and symlinks down to n further levels, and "
+        "-1 at all levels.",
     ),
     Parameter(
-        "glob", {"type": "string"}, "Matches the whole path if it has a slash, else the name."
+        "glob",
+        {"type": "string"},
+        "A glob that is matched against the whole path if it contains a slash, otherwise "
+        "against the name.",
     ),
     Parameter(
         "name",
         {"type": "string"},
-        "Files and folders at any depth whose names contain this, whatever the case.",
+        "List files and folders at any depth whose names contain this text, ignoring case.",
     ),
     Parameter(
         "words",
         {"type": "string"},
-        "As `name`, for words in any order, also of folders above; `*.jpg` is a whole name.",
+        "Like `name`, but matches words in any order, including in parent folder names. A "
+        "pattern such as `*.jpg` must match the whole name.",
     ),
-    Parameter("limit", {"type": "integer", "minimum": 0}, "Rows at most."),
-    Parameter("offset", {"type": "integer", "minimum": 0}, "Rows to leave out first."),
-    Parameter("sort", {"enum": list(_SORTS)}, "What to sort by, after folders."),
+    Parameter("limit", {"type": "integer", "minimum": 0}, "Maximum number of entries to return."),
+    Parameter("offset", {"type": "integer", "minimum": 0}, "Number of entries to skip."),
+    Parameter("sort", {"enum": list(_SORTS)}, "The sort key. Folders always come first."),
     Parameter("order", {"enum": list(_ORDERS)}, "Ascending or descending."),
 )
 
@@ -223,12 +228,12 @@ class Options:
         glob, name = query.text("glob"), query.text("name")
         words = query.text("words")
         if words and (name or query.text("depth")):
-            raise BadRequestError("words looks at every depth: leave out name and depth")
+            raise BadRequestError("words searches at every depth: omit name and depth")
         if name and query.text("depth"):
-            raise BadRequestError("name looks at every depth: leave out depth")
+            raise BadRequestError("name searches at every depth: omit depth")
         paging = None if query.text("after") is None else Paging.read(query)
         if paging is not None and any(map(query.text, _SORTING)):
-            raise BadRequestError("after goes by name: leave out sort, order and offset")
+            raise BadRequestError("after paginates by name: omit sort, order and offset")
         return cls(
             depth=min(query.whole("depth", -1) or 0, MAX_DEPTH),
             glob=asked_glob(glob) if glob else None,
@@ -294,7 +299,7 @@ def _start(folder: TreePath, after: str) -> bytes:
     """Return the key after which a page starts, or empty bytes for the first page."""
     if after.startswith("/"):
         if not paths.is_inside(TreePath(after), folder):
-            raise BadRequestError(f"after names nothing in {folder}")
+            raise BadRequestError(f"after is not a path in {folder}")
         after = _within(folder, TreePath(after))
     return key_of(f"{folder}/{after}") if after.strip("/") else b""
 

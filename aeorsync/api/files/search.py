@@ -85,19 +85,24 @@ class NodeSearch(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     access=Access.USER,
     errors=(NotFoundError,),
     parameters=(
-        Parameter("q", {"type": "string", "maxLength": MAX_QUESTION}, "The words."),
-        Parameter("in", {"type": "string"}, "Only what is in this folder."),
-        Parameter("kind", {"enum": list(LOOKS)}, "Where the words have to be."),
+        Parameter("q", {"type": "string", "maxLength": MAX_QUESTION}, "The search terms."),
+        Parameter("in", {"type": "string"}, "Search only in this folder."),
+        Parameter("kind", {"enum": list(LOOKS)}, "Whether to search names, contents or both."),
         Parameter(
             "limit",
             {"type": "integer", "minimum": 1, "maximum": MAX_FOUND, "default": USUAL},
-            "Results at most.",
+            "Maximum number of results.",
         ),
-        Parameter("after", {"type": "string"}, "For the next page: `next` of this one."),
+        Parameter(
+            "after",
+            {"type": "string"},
+            "Cursor for the next page: `next` from the previous response.",
+        ),
         Parameter(
             "nodes",
             {"enum": ["own", "all"]},
-            "`all`: ask the other nodes, too, for 5 s; usual where some keep contents alone.",
+            "`all` also queries the other nodes, with a 5 s timeout. It is the default if "
+            "some content is stored only on other nodes.",
         ),
     ),
 )
@@ -127,7 +132,7 @@ async def search(call: Call) -> Json[SearchReply]:
     usual = "all" if call.node.repository.placement.is_limited and not after else "own"
     if query.word("nodes", ("own", "all"), usual) == "all":
         if after:
-            raise BadRequestError("nodes=all has one page: leave out after")
+            raise BadRequestError("nodes=all returns a single page: omit after")
         return json_response(await _everywhere(call, index, asked))
     await index.prepare()
     return await walk_response(call, partial(answer_here, call.node, index, asked, after))
@@ -215,7 +220,7 @@ async def _ask(way: Remote, body: NodeSearch) -> SearchReply | str:
     except AeorError as error:
         return error.message
     except msgspec.MsgspecError:
-        return "its answer is broken"
+        return "its response is malformed"
     finally:
         await way.close()
 

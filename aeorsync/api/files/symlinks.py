@@ -126,7 +126,7 @@ def check_target(path: TreePath, target: str) -> Content:
         raise BadRequestError("target has control characters or is not Unicode text")
     data = target.encode()
     if not 1 <= len(data) <= MAX_TARGET:
-        raise BadRequestError(f"target must be of 1 to {MAX_TARGET} bytes")
+        raise BadRequestError(f"target must be 1 to {MAX_TARGET} bytes long")
     if paths.is_system(_resolved(path, target)):
         raise NotFoundError(f"not found: {target}")
     if paths.resolve_link(path, target) == path:

@@ -69,10 +69,14 @@ routes = Routes()
     "/files/deleted",
     access=Access.USER,
     parameters=(
-        Parameter("path", {"type": "string"}, "A folder, or one path."),
-        Parameter("name", {"type": "string"}, "Only names that contain this, whatever the case."),
+        Parameter("path", {"type": "string"}, "A folder or a single path."),
+        Parameter(
+            "name", {"type": "string"}, "List only names that contain this text, ignoring case."
+        ),
         AFTER,
-        Parameter("limit", {"type": "integer", "minimum": 0}, "Rows at most."),
+        Parameter(
+            "limit", {"type": "integer", "minimum": 0}, "Maximum number of entries to return."
+        ),
     ),
     sees=Revisions.PRESENT,
 )

@@ -66,13 +66,25 @@ UPLOAD_COST = 512 * limits.KIB
 """Minimum memory for a larger body: an unfinished chunk and the bytes just received."""
 
 CONDITIONS = (
-    Parameter("If-Match", {"type": "string"}, "Only if the path still has this ETag.", "header"),
-    Parameter("If-None-Match", {"type": "string"}, "`*`: only if nothing is there.", "header"),
-    Parameter("If-Unmodified-Since", {"type": "string"}, "Only if it is older.", "header"),
+    Parameter(
+        "If-Match", {"type": "string"}, "Write only if the path still has this ETag.", "header"
+    ),
+    Parameter(
+        "If-None-Match",
+        {"type": "string"},
+        "With `*`, write only if the path does not exist.",
+        "header",
+    ),
+    Parameter(
+        "If-Unmodified-Since",
+        {"type": "string"},
+        "Write only if the path has not changed since this date.",
+        "header",
+    ),
     Parameter(
         etag_headers.BASE,
         {"type": "string"},
-        "ETag of what was edited; a version that came since stays as a conflict.",
+        "ETag of the version that was edited. Any later version is kept as a conflict.",
         "header",
     ),
 )
@@ -87,10 +99,10 @@ Around: TypeAlias = Callable[[Draft, Callable[[Draft], Written]], Written]
 
 _TEXT: Final = {"type": "string"}
 CHECKSUMS: Final = (
-    Parameter("Content-MD5", _TEXT, "MD5 that the body must have, in base64.", "header"),
-    Parameter("Content-Digest", _TEXT, "SHA-256 or SHA-512 that it must have.", "header"),
-    Parameter("Repr-Digest", _TEXT, "The same.", "header"),
-    Parameter("X-AeorSync-Content-Hash", _TEXT, "BLAKE3 that it must have, in hex.", "header"),
+    Parameter("Content-MD5", _TEXT, "Expected MD5 of the body, in base64.", "header"),
+    Parameter("Content-Digest", _TEXT, "Expected SHA-256 or SHA-512 of the body.", "header"),
+    Parameter("Repr-Digest", _TEXT, "The same as `Content-Digest`.", "header"),
+    Parameter("X-AeorSync-Content-Hash", _TEXT, "Expected BLAKE3 of the body, in hex.", "header"),
 )
 _from_base64: Final = partial(a2b_base64, strict_mode=True)
 _OF_OWNCLOUD: Final = re.compile(rb"(?i:(SHA1|MD5)):([0-9A-Fa-f]*)")
@@ -138,7 +150,7 @@ class Statement:
 def check_body(headers: etag_headers.Headers) -> None:
     """Reject partial content, and wrapped bodies, whose wrapping would be stored too."""
     if b"content-range" in headers:
-        raise BadRequestError("a part of a file cannot be stored; send the whole of it")
+        raise BadRequestError("partial uploads are not supported; send the whole file")
     if headers.get(b"content-type", b"").lstrip().lower().startswith(b"multipart/form-data"):
         raise MediaTypeError(
             "this is a form, and its wrapping would become part of the file; nothing was stored."
@@ -406,7 +418,9 @@ class Checksums:
         try:
             self._wanted.append((field, made, decode(text)))
         except Error as error:
-            raise BadRequestError(f"{field} is no checksum; nothing was stored") from error
+            raise BadRequestError(
+                f"{field} is not a valid checksum; nothing was stored"
+            ) from error
 
     def update(self, data: bytes) -> None:
         """Add the next bytes of the body to the checksums."""

@@ -45,18 +45,45 @@ Headers = Mapping[bytes, bytes]
 
 
 READ_CONDITIONS = (
-    Parameter("If-Match", {"type": "string"}, "412 unless it has this ETag.", "header"),
-    Parameter("If-None-Match", {"type": "string"}, "304 if it still has this ETag.", "header"),
-    Parameter("If-Modified-Since", {"type": "string"}, "304 if it is not newer.", "header"),
-    Parameter("If-Unmodified-Since", {"type": "string"}, "412 if it is newer.", "header"),
+    Parameter(
+        "If-Match", {"type": "string"}, "Return 412 unless the entry has this ETag.", "header"
+    ),
+    Parameter(
+        "If-None-Match",
+        {"type": "string"},
+        "Return 304 if the entry still has this ETag.",
+        "header",
+    ),
+    Parameter(
+        "If-Modified-Since",
+        {"type": "string"},
+        "Return 304 if the entry has not changed since this date.",
+        "header",
+    ),
+    Parameter(
+        "If-Unmodified-Since",
+        {"type": "string"},
+        "Return 412 if the entry has changed since this date.",
+        "header",
+    ),
 )
 PART = (
-    Parameter("Range", {"type": "string"}, "One range of bytes, as `bytes=0-99`.", "header"),
-    Parameter("If-Range", {"type": "string"}, "Range only if it has this ETag or date.", "header"),
+    Parameter("Range", {"type": "string"}, "A single byte range, such as `bytes=0-99`.", "header"),
+    Parameter(
+        "If-Range",
+        {"type": "string"},
+        "Apply `Range` only if the file has this ETag or date.",
+        "header",
+    ),
 )
 TOLD = (
     ETAG,
-    Parameter("Last-Modified", {"type": "string"}, "When readers got what is there.", "header"),
+    Parameter(
+        "Last-Modified",
+        {"type": "string"},
+        "When the current version became visible to readers.",
+        "header",
+    ),
 )
 
 
@@ -113,7 +140,8 @@ def base(node: Node, path: TreePath, text: str, name: str = "base") -> Vector:
         if vector is not None:
             return vector
     raise BadRequestError(
-        f"{name} is no ETag of {path}; send the ETag this cluster gave for this very path"
+        f"{name} is not an ETag of {path}; send the ETag that this cluster returned for this "
+        "exact path"
     )
 
 
@@ -151,7 +179,7 @@ class Validators:
         Raises `PreconditionError` if ``If-Match`` or ``If-Unmodified-Since`` is not satisfied.
         """
         if self._holds(headers, b"if-match", b"if-unmodified-since") is False:
-            raise PreconditionError("what is there is not what was asked for")
+            raise PreconditionError("the entry does not satisfy If-Match or If-Unmodified-Since")
         if self._holds(headers, b"if-none-match", b"if-modified-since"):
             return FileResponse(304, [(b"etag", self.tag.encode())])
         return None

@@ -33,9 +33,12 @@ ROWS: Final = 1000
 AFTER: Final = Parameter(
     "after",
     {"type": "string"},
-    "Only what comes after this name; empty for the first page, then `next` of the answer.",
+    "Return only entries after this name. Pass an empty value for the first page, then "
+    "`next` from the previous response.",
 )
-LIMIT: Final = Parameter("limit", {"type": "integer", "minimum": 1}, "Rows at most.")
+LIMIT: Final = Parameter(
+    "limit", {"type": "integer", "minimum": 1}, "Maximum number of entries to return."
+)
 BY_NAME: Final = (AFTER, LIMIT)
 
 

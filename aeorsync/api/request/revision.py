@@ -84,7 +84,7 @@ def find_fork(node: Node, text: str) -> Fork:
     """Return the fork with this id or name, if this node has its whole tree. Blocking."""
     fork = choose(forks(node.repository), text, "fork")
     if not node.repository.has_trees(fork.trees):
-        raise not_here(f"what the fork {text} began with")
+        raise not_here(f"the base of the fork {text}")
     return fork
 
 
