@@ -66,9 +66,9 @@ class FeedPositions:
         keyed = blake3(b"root\0" + self.access.digest, key=blake3(self._key()).digest())
         return keyed.update(root.encode()).hexdigest()
 
-    def encrypt_position(self, place: FeedPosition) -> str:
+    def encrypt_position(self, position: FeedPosition) -> str:
         """Encrypt a position in the changes; returns hex digits."""
-        return self._encrypt(b"place", _encode(place), _KEY_BLOCK if place.cursor.key else _BLOCK)
+        return self._encrypt(b"place", _encode(position), _KEY_BLOCK if position.cursor.key else _BLOCK)
 
     def open_place(self, text: str) -> FeedPosition | None:
         """Decrypt a position in the change feed. Return None if ``text`` is invalid."""
