@@ -89,18 +89,18 @@ class BatchResults(msgspec.Struct, frozen=True):
 )
 async def batch(call: Call) -> Json[BatchResults]:
     """Delete, move and restore multiple paths. Each change succeeds or fails independently."""
-    wanted = {str(at): one for at, one in enumerate((await call.body(BatchRequest)).changes)}
-    _check(list(wanted.values()))
+    requested = {str(at): one for at, one in enumerate((await call.body(BatchRequest)).changes)}
+    _check(list(requested.values()))
     steps = Steps(call, list[Kept])
-    await steps.load_results(wanted)
+    await steps.load_results(requested)
     results: list[BatchResult] = []
 
     async def make(call: Call, labels: list[str]) -> None:
-        prepared = await _prepare(call, {at: wanted[at] for at in labels if at not in steps.done})
+        prepared = await _prepare(call, {at: requested[at] for at in labels if at not in steps.done})
         begun = [_begin(steps, label, prepared.get(label)) for label in labels]
         results.extend([await _result(one) for one in begun])
 
-    await in_groups(call, {label: _extent(one) for label, one in wanted.items()}, make)
+    await in_groups(call, {label: _extent(one) for label, one in requested.items()}, make)
     return json_response(BatchResults(results))
 
 
@@ -110,10 +110,10 @@ def _extent(change: BatchChange) -> Extent:
     return Extent(change.path, change.to)
 
 
-def _check(wanted: list[BatchChange]) -> None:
-    if len(wanted) > limits.MAX_BATCH:
+def _check(requested: list[BatchChange]) -> None:
+    if len(requested) > limits.MAX_BATCH:
         raise TooLargeError(f"a batch has at most {limits.MAX_BATCH} changes; nothing was changed")
-    for one in wanted:
+    for one in requested:
         if bool(one.to) != (one.op == "move") or (one.recursive and one.op != "delete"):
             text = (
                 "`to` is required for a move and invalid otherwise, and `recursive` is only "
@@ -122,10 +122,10 @@ def _check(wanted: list[BatchChange]) -> None:
             raise BadRequestError(f"{text}; nothing was changed")
 
 
-async def _prepare(call: Call, wanted: dict[str, BatchChange]) -> dict[str, _Prepared]:
+async def _prepare(call: Call, requested: dict[str, BatchChange]) -> dict[str, _Prepared]:
     """Return the operation, or the error, for each change by label."""
     prepared: dict[str, _Prepared] = {}
-    rest = iter(wanted.items())
+    rest = iter(requested.items())
 
     async def work() -> None:
         for label, change in rest:
