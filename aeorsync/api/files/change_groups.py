@@ -80,9 +80,9 @@ async def run_apart(
     """Prepare a large change outside the writer thread. Return the operation to commit."""
     repository, limit = call.node.repository, _limit(call)
 
-    def count(most: int) -> int:
+    def count(maximum: int) -> int:
         with repository.view() as view:
-            return _count_entries(view, path, most)
+            return _count_entries(view, path, maximum)
 
     def prepare() -> Callable[[Draft], T]:
         call.share.take(_ENTRY_COST * count(_MAX_CHARGED))
@@ -115,8 +115,8 @@ def _limit(call: Call) -> int:
     return FEW if call.caller.access.is_slow else LARGE
 
 
-def _count_entries(view: View, path: TreePath, most: int) -> int:
-    return sum(1 for _ in islice(view.walk(path), most))
+def _count_entries(view: View, path: TreePath, maximum: int) -> int:
+    return sum(1 for _ in islice(view.walk(path), maximum))
 
 
 def _overlap(one: TreePath, other: TreePath) -> bool:
