@@ -343,6 +343,6 @@ def _wants_snapshot(repository: Repository, path: TreePath, now_ms: int) -> bool
 
 def _check_kind(draft: Draft, path: TreePath, *, is_folder: bool) -> None:
     """Reject a file or symlink if the path ended in a slash."""
-    sight = draft.live(path) if is_folder else None
-    if sight is not None and sight.winner.kind != Kind.DIRECTORY:
+    visible = draft.live(path) if is_folder else None
+    if visible is not None and visible.winner.kind != Kind.DIRECTORY:
         raise NotFoundError(f"{path} is not a folder")
