@@ -212,38 +212,38 @@ async def get_named(call: Call, path: TreePath) -> Response:
 
 async def get_version(call: Call, path: TreePath, version_id: str) -> Response:
     """Read one version of a file whose path is not in the URL."""
-    question = replace(ReadRequest.read(call, path), version=version_id)
-    return await _read(call.node, question)
+    request = replace(ReadRequest.read(call, path), version=version_id)
+    return await _read(call.node, request)
 
 
-async def _read(node: Node, question: ReadRequest) -> Response:
+async def _read(node: Node, request: ReadRequest) -> Response:
     """Respond to a read, fetching missing chunks from peers."""
     try:
-        response = await with_recovery(node, respond, node, question)
+        response = await with_recovery(node, respond, node, request)
         # With ``nofollow``, clients request only metadata, which outlives the content.
-        if question.is_head and question.follow and question.version is not None:
-            await _require_content(node, question, question.version)
+        if request.is_head and request.follow and request.version is not None:
+            await _require_content(node, request, request.version)
     except LostChunkError as error:
-        if question.version is None or not await bridge.run(
-            _may_be_evicted, node, question.path, question.version
+        if request.version is None or not await bridge.run(
+            _may_be_evicted, node, request.path, request.version
         ):
             raise
         raise NotFoundError(
-            f"this node no longer has the content of version {question.version} of"
-            f" {question.path}, and no node that can be reached has it. Old versions give way"
+            f"this node no longer has the content of version {request.version} of"
+            f" {request.path}, and no node that can be reached has it. Old versions give way"
             " when disk space is short; try another version, or a backup"
         ) from error
     return response
 
 
-async def _require_content(node: Node, question: ReadRequest, version_id: str) -> None:
+async def _require_content(node: Node, request: ReadRequest, version_id: str) -> None:
     """Raise `LostChunkError` if a version was evicted and no peer has a missing chunk."""
 
     def evicted_chunks() -> list[bytes]:
         with node.tree.view() as view:
-            _, _, version = _chosen(node, view, question, version_id)
+            _, _, version = _chosen(node, view, request, version_id)
         chunks = missing_chunks(node, version.content) if version.kind == Kind.FILE else []
-        return chunks if chunks and _may_be_evicted(node, question.path, version_id) else []
+        return chunks if chunks and _may_be_evicted(node, request.path, version_id) else []
 
     sample = (await bridge.run(evicted_chunks))[:1]
     if sample and not await node.member.source.bring(sample):
@@ -262,64 +262,64 @@ def _may_be_evicted(node: Node, path: TreePath, version_id: str) -> bool:
     return snapshot is None
 
 
-def respond(node: Node, question: ReadRequest) -> Response:
+def respond(node: Node, request: ReadRequest) -> Response:
     """Return the response to a read. Blocking."""
     with node.tree.view() as view:
-        if question.version is not None:
-            node, found, version = _chosen(node, view, question, question.version)
-            marks = Validators(print_etag(version.id), Entry((version,)).changed)
+        if request.version is not None:
+            node, found, version = _chosen(node, view, request, request.version)
+            validators = Validators(print_etag(version.id), Entry((version,)).changed)
         else:
-            found = _find(view, question)
+            found = _find(view, request)
             if found.entry is None or found.sight is None or found.kind == Kind.DIRECTORY:
-                return _folder(node, view, found, question)
+                return _folder(node, view, found, request)
             version = found.sight.winner
             is_dated = found.path == found.asked and node.is_present
-            marks = Validators(
+            validators = Validators(
                 etag_headers.etag(node, found.path, found.entry),
                 found.entry.changed if is_dated else None,
             )
-    return respond_with(node, found, version, marks, question)
+    return respond_with(node, found, version, validators, request)
 
 
 def respond_with(
-    node: Node, found: Found, version: Version, marks: Validators, question: ReadRequest
+    node: Node, found: Found, version: Version, validators: Validators, request: ReadRequest
 ) -> Response:
     """Return the response for one version of a file or symlink. Blocking."""
-    known = marks.judge(question.headers)
+    known = validators.judge(request.headers)
     if known is not None:
         return known
-    if version.kind == Kind.SYMLINK and not question.is_head:
+    if version.kind == Kind.SYMLINK and not request.is_head:
         return json_response(
-            link_reply(found.path, version, marks.tag), headers={"ETag": marks.tag}
+            link_reply(found.path, version, validators.tag), headers={"ETag": validators.tag}
         )
-    fields = [*marks.fields(node.wall.now_ms()), *_entry_fields(node, found, version)]
+    fields = [*validators.fields(node.wall.now_ms()), *_entry_fields(node, found, version)]
     if version.kind == Kind.SYMLINK:
         fields.append((b"x-aeordb-link-target", print_path(version.target).encode()))
         return FileResponse(200, [*fields, (b"content-type", b"application/json")])
-    part = None if question.is_head else marks.part(question.headers, version.content.size)
-    return _file(node, version, question, [*fields, *_file_fields(found, version)], part)
+    part = None if request.is_head else validators.part(request.headers, version.content.size)
+    return _file(node, version, request, [*fields, *_file_fields(found, version)], part)
 
 
-def _find(view: View, question: ReadRequest) -> Found:
+def _find(view: View, request: ReadRequest) -> Found:
     """Return the entry at the path. For HEAD, a dangling symlink exists, as in listings."""
     find = partial(
-        resolve.find, view, question.path, folder=question.is_folder, access=question.access
+        resolve.find, view, request.path, folder=request.is_folder, access=request.access
     )
     try:
-        return find(follow=question.follow)
+        return find(follow=request.follow)
     except (NotFoundError, BadRequestError):
-        if question.is_head and not question.is_folder:
+        if request.is_head and not request.is_folder:
             return find(follow=False)
         raise
 
 
 def _chosen(
-    node: Node, view: View, question: ReadRequest, version_id: str
+    node: Node, view: View, request: ReadRequest, version_id: str
 ) -> tuple[Node, Found, Version]:
     """Find a version of a path, visible or not, and the node at the revision that has it."""
-    path = question.path
+    path = request.path
     refusal = NotFoundError(f"{path} has no version {version_id} that could be read")
-    if not question.access.may(path, Op.READ):
+    if not request.access.may(path, Op.READ):
         raise refusal
     entry = view.live_entry(path)
     version = None if entry is None else entry.version(version_id)
@@ -327,7 +327,7 @@ def _chosen(
         version = None  # a tombstone holds the deleted file, which the history may list
     if version is None and node.is_present:
         version, snapshot = find_version(node.repository, path, version_id) or (None, None)
-        version = version or find_earlier(view, path, version_id, question.access)
+        version = version or find_earlier(view, path, version_id, request.access)
         if snapshot is not None:
             node = replace(node, tree=PastRevision(node.repository, snapshot.trees))
     if version is None or version.deleted or version.kind == Kind.DIRECTORY:
@@ -335,10 +335,10 @@ def _chosen(
     return node, Found(path, path, entry, None), version
 
 
-def _folder(node: Node, view: View, found: Found, question: ReadRequest) -> Response:
-    if question.is_head:
+def _folder(node: Node, view: View, found: Found, request: ReadRequest) -> Response:
+    if request.is_head:
         return FileResponse(200, _folder_fields(node, found))
-    return list_folder(node, view, found.path, question.options, question.access, question.share)
+    return list_folder(node, view, found.path, request.options, request.access, request.share)
 
 
 def _folder_fields(node: Node, found: Found) -> Fields:
@@ -370,7 +370,7 @@ def link_reply(path: TreePath, version: Version, tag: str) -> LinkReply:
 def _file(
     node: Node,
     version: Version,
-    question: ReadRequest,
+    request: ReadRequest,
     fields: Fields,
     part: tuple[int, int] | None,
 ) -> Response:
@@ -378,16 +378,16 @@ def _file(
     size = version.content.size
     start, stop = part or (0, size)
     fields.append((b"content-length", b"%d" % (stop - start)))
-    if question.is_head:
+    if request.is_head:
         return FileResponse(200, fields)
     if part is not None:
         fields.append((b"content-range", print_range(start, stop, size).encode()))
     content, tree = version.content, node.tree
-    batch = SMALL_BATCH if question.share.should_save else BATCH
-    question.share.take(min(stop - start, COPIES * (batch + limits.MAX_CHUNK)))
+    batch = SMALL_BATCH if request.share.should_save else BATCH
+    request.share.take(min(stop - start, COPIES * (batch + limits.MAX_CHUNK)))
     pieces = Pieces(lambda at: tree.read(content, at, stop), start, batch)
     first = pieces.gather()
-    if part is None and b"text/html" in question.headers.get(b"accept", b""):
+    if part is None and b"text/html" in request.headers.get(b"accept", b""):
         fields = media_types.for_page(fields, first)
     is_all = len(first) == stop - start
     return FileResponse(206 if part else 200, fields, first, None if is_all else pieces, node)
