@@ -288,14 +288,14 @@ def _items(request: FetchRequest) -> list[FetchItem]:
 def _plan(node: Node, caller: Caller, request: FetchRequest, items: list[FetchItem]) -> _Plan:
     """Plan all items from one view of the tree. Blocking."""
     plan: _Plan = []
-    room, effort = request.max_bytes, _Effort(limits.MAX_FETCH)
+    room, scan_budget = request.max_bytes, _Effort(limits.MAX_FETCH)
     with node.tree.view() as view:
         if not request.continue_on_error:
             _foresee(view, caller, items)
         for item in items:
             bridge.wait_for_end()
             try:
-                planned = _plan_item(view, node.tree, caller, item, effort)
+                planned = _plan_item(view, node.tree, caller, item, scan_budget)
                 if planned.stop - planned.start > room:
                     text = f"{planned.path} does not fit: the response is limited to"
                     raise TooLargeError(f"{text} {request.max_bytes} bytes")
@@ -313,7 +313,7 @@ def _plan(node: Node, caller: Caller, request: FetchRequest, items: list[FetchIt
 
 def _foresee(view: View, caller: Caller, items: list[FetchItem]) -> None:
     """Reject a request up front if its file sizes show that it would scan too much."""
-    effort = _Effort(limits.MAX_FETCH)
+    scan_budget = _Effort(limits.MAX_FETCH)
     for item in (item for item in items if item.range.mode in _SEARCHED):
         bridge.wait_for_end()
         sight = None
@@ -322,11 +322,11 @@ def _foresee(view: View, caller: Caller, items: list[FetchItem]) -> None:
         size = 0 if sight is None else sight.winner.content.size
         if item.range.mode == "lines" and item.range.end is not None:
             size = min(size, max(0, item.range.end))  # a line has at least one byte
-        effort.take(TreePath(item.path), size)
+        scan_budget.take(TreePath(item.path), size)
 
 
 def _plan_item(
-    view: View, tree: Revision, caller: Caller, item: FetchItem, effort: _Effort
+    view: View, tree: Revision, caller: Caller, item: FetchItem, scan_budget: _Effort
 ) -> _Planned:
     path = paths.parse(item.path)
     found = resolve.find(view, path, access=caller.access)
@@ -337,7 +337,7 @@ def _plan_item(
         raise StaleError(f"{path} no longer matches content_hash; read it again")
     if item.max_bytes is not None and item.max_bytes < 0:
         raise BadRequestError("max_bytes must not be negative")
-    start, stop = _span(tree, path, version, item.range, effort)
+    start, stop = _span(tree, path, version, item.range, scan_budget)
     # A truncated JSON value would be invalid, so it is rejected instead.
     most = stop if item.max_bytes is None else start + item.max_bytes
     if item.range.mode == "json_pointer" and most < stop:
@@ -346,7 +346,7 @@ def _plan_item(
 
 
 def _span(
-    tree: Revision, path: TreePath, version: Version, span: Span, effort: _Effort
+    tree: Revision, path: TreePath, version: Version, span: Span, scan_budget: _Effort
 ) -> tuple[int, int]:
     """Return the offsets at which a part of a file begins and ends.
 
@@ -356,21 +356,21 @@ def _span(
     if span.mode == "full":
         return 0, size
     if span.mode == "json_pointer":
-        return 0, len(_value(tree, path, version, span, effort))
+        return 0, len(_value(tree, path, version, span, scan_budget))
     end = size if span.end is None else span.end
     if not 0 <= span.start <= end:
         raise BadRangeError(
             f"the range of {path} must begin at 0 or later, and not end before", size
         )
     if span.mode == "lines":
-        return _lines(tree, path, version, span, effort)
+        return _lines(tree, path, version, span, scan_budget)
     if span.start > size:
         raise BadRangeError(f"the range begins after the end of {path}", size)
     return span.start, min(end, size)
 
 
 def _lines(
-    tree: Revision, path: TreePath, version: Version, span: Span, effort: _Effort
+    tree: Revision, path: TreePath, version: Version, span: Span, scan_budget: _Effort
 ) -> tuple[int, int]:
     """Return the offsets of the lines ``span.start`` to ``span.end``."""
     size = version.content.size
@@ -380,7 +380,7 @@ def _lines(
     number, offset = 0, 0
     for piece in tree.read(version.content):
         data = bytes(piece)
-        effort.take(path, len(data))
+        scan_budget.take(path, len(data))
         bridge.wait_for_end()
         count = data.count(b"\n")
         if number < span.start <= number + count:
@@ -405,11 +405,11 @@ def _behind(data: bytes, lines: int) -> int:
     return high
 
 
-def _value(tree: Revision, path: TreePath, version: Version, span: Span, effort: _Effort) -> bytes:
+def _value(tree: Revision, path: TreePath, version: Version, span: Span, scan_budget: _Effort) -> bytes:
     """Return the value in a JSON document that the pointer names."""
     if version.content.size > limits.MAX_PATCH:
         raise TooLargeError(f"{path} is over {limits.MAX_PATCH} bytes; ask for bytes of it")
-    effort.take(path, version.content.size)
+    scan_budget.take(path, version.content.size)
     document = b"".join(tree.read(version.content))
     check_json(document, str(path))
     return resolve_pointer(document, span.pointer or "")
@@ -427,7 +427,7 @@ def _files(node: Node, reader: GeneratedBody, plan: _Plan) -> Generator[bytes, N
             yield _encode(_failure(planned, msgspec.UNSET))
         else:
             version = planned.version
-            facts = FetchedFile(
+            metadata = FetchedFile(
                 path=planned.path,
                 name=paths.name(planned.path),
                 size=version.content.size,
@@ -438,7 +438,7 @@ def _files(node: Node, reader: GeneratedBody, plan: _Plan) -> Generator[bytes, N
                 content_hash=version.content.hash.hex(),
                 etag=etag_headers.etag(node, planned.path, planned.entry),
             )
-            yield from _with_content(reader, planned, _encode(facts))
+            yield from _with_content(reader, planned, _encode(metadata))
         before = b","
     yield b"{}" if before == b"{" else b"}"
 
@@ -489,10 +489,10 @@ def _fetched(node: Node, planned: _Planned) -> FetchedItem:
 
 
 def _with_content(
-    reader: GeneratedBody, planned: _Planned, facts: bytes
+    reader: GeneratedBody, planned: _Planned, metadata: bytes
 ) -> Generator[bytes, None, None]:
     """Yield an encoded object, with ``content`` and ``lossy`` added as its last fields."""
-    yield facts[:-1] + b',"content":"'
+    yield metadata[:-1] + b',"content":"'
     if planned.item.encoding == "base64":
         yield from _as_base64(_bytes(reader, planned))
         is_lossy = False
