@@ -91,21 +91,21 @@ class Asked:
         )
 
 
-def answer_here(node: Node, index: Search, asked: Asked, after: str | None) -> SearchReply:
+def answer_here(node: Node, index: Search, request: Asked, after: str | None) -> SearchReply:
     """Return this node's search results. Blocking.
 
     ``after`` is ``next`` from the previous page, or None or empty for the first page.
     """
-    positions = FeedPositions(node.seal_secret, asked.access)
+    positions = FeedPositions(node.seal_secret, request.access)
     start = positions.open_sealed(_purpose(node), after, Place) if after else Place()
     if start is None:
         raise BadRequestError("after must be a value that this node returned as next")
-    page = index.read(partial(_page, node, asked, asked.question(node), start))
+    page = index.read(partial(_page, node, request, request.question(node), start))
     items, place = page or ([], None)
     return SearchReply(
         items=items,
         next=None if place is None else positions.seal(_purpose(node), place),
-        indexed=index.indexed if asked.access.is_everything else float(index.was_whole),
+        indexed=index.indexed if request.access.is_everything else float(index.was_whole),
     )
 
 
@@ -134,12 +134,12 @@ def may_find(node: Node, access: Access, key: bytes, found_in: FoundIn) -> bool:
 
 
 def _page(
-    node: Node, asked: Asked, question: Question, start: Place, index: sqlite3.Connection
+    node: Node, request: Asked, question: Question, start: Place, index: sqlite3.Connection
 ) -> tuple[list[Match], Place | None]:
     finder = Finder(index, question)
-    found, place = finder.page(start, asked.limit)
+    found, place = finder.page(start, request.limit)
     with node.repository.view() as view:
-        matches = [_match(node, view, asked.access, one, finder) for one in found]
+        matches = [_match(node, view, request.access, one, finder) for one in found]
     return [match for match in matches if match is not None], place
 
 
