@@ -74,39 +74,39 @@ class _Old:
 
 async def merge(call: Call) -> Json[FileReply]:
     """Apply a merge patch."""
-    statement = Statement.read(call, call.headers())
+    upload = Statement.read(call, call.headers())
     depth = Query.of(call).whole("depth", _DEEPEST, ALL)
     with call.node.limits.budget.share(call.caller.payer) as share:
         patch = await call.bytes(limits.MAX_PATCH, share.take)
         patch = await bridge.run(_plain, patch, "the patch")
-        lock = _locks.setdefault(statement.path, asyncio.Lock())
+        lock = _locks.setdefault(upload.path, asyncio.Lock())
         async with lock:
             for _ in range(_TRIES):
                 try:
-                    return await _try(call, statement, patch, ALL if depth is None else depth)
+                    return await _try(call, upload, patch, ALL if depth is None else depth)
                 except StaleError:
                     continue
-    raise StaleError(f"{statement.path} keeps changing; nothing was changed, try again")
+    raise StaleError(f"{upload.path} keeps changing; nothing was changed, try again")
 
 
-async def _try(call: Call, statement: Statement, patch: bytes, depth: int) -> Json[FileReply]:
-    old = await bridge.run(_find, call.node.tree, statement, call.caller.access)
+async def _try(call: Call, upload: Statement, patch: bytes, depth: int) -> Json[FileReply]:
+    old = await bridge.run(_find, call.node.tree, upload, call.caller.access)
     with call.node.limits.budget.share(call.caller.payer) as share:
-        content = await _merged(call, statement, old, share, patch, depth)
-    operation = _operation(statement, old, content, call.caller.access)
+        content = await _merged(call, upload, old, share, patch, depth)
+    operation = _operation(upload, old, content, call.caller.access)
     status = 200 if old.entry is not None and visible_versions(old.entry).is_live else 201
     return await call.commit(
         lambda by: call.node.tree.commit(operation, by),
-        lambda done: uploads.reply(call, statement, *done, status=status),
+        lambda done: uploads.reply(call, upload, *done, status=status),
     )
 
 
 async def _merged(
-    call: Call, statement: Statement, old: _Old, share: Share, patch: bytes, depth: int
+    call: Call, upload: Statement, old: _Old, share: Share, patch: bytes, depth: int
 ) -> Content:
     node, document = call.node, None
     if old.version is not None:
-        _check_document(statement.path, old.version)
+        _check_document(upload.path, old.version)
         # Reserve memory for the original and the patched document.
         share.take(_COPIES * old.version.content.size)
         document = await with_recovery(node, _read, node.tree, old.version.content)
@@ -116,7 +116,7 @@ async def _merged(
     )
 
 
-def _find(tree: Revision, statement: Statement, access: Access) -> _Old:
+def _find(tree: Revision, upload: Statement, access: Access) -> _Old:
     """Find the document to patch. Blocking.
 
     Raises:
@@ -124,16 +124,16 @@ def _find(tree: Revision, statement: Statement, access: Access) -> _Old:
         PreconditionError: The version that the base covers is not stored any more.
     """
     with tree.view() as view:
-        entry = view.entry(to_key(statement.path))
+        entry = view.entry(to_key(upload.path))
     sight = None if entry is None else visible_versions(entry)
     is_there = sight is not None and sight.is_live
     # The response includes the hash and size of the result, which reveal the document.
     ops = (Op.UPDATE, Op.READ) if is_there else (Op.CREATE,)
-    if not all(access.may(statement.path, op) for op in ops):
-        raise missing(statement.path)
+    if not all(access.may(upload.path, op) for op in ops):
+        raise missing(upload.path)
     if entry is None or sight is None:
         return _Old(None, None)
-    base = statement.conditions.base
+    base = upload.conditions.base
     if base is None:
         return _Old(entry, sight.winner if sight.is_live else None)
     if not base:
@@ -141,7 +141,7 @@ def _find(tree: Revision, statement: Statement, access: Access) -> _Old:
     known = [version for version in entry.versions if covers(base, version.dot)]
     if not known:
         raise PreconditionError(
-            f"the version of {statement.path} that was edited is not kept any more;"
+            f"the version of {upload.path} that was edited is not kept any more;"
             " nothing was changed, read it again"
         )
     edited = visible_versions(Entry(tuple(known))).winner
@@ -183,17 +183,17 @@ def _patched(patch: bytes, depth: int, repository: Repository, document: bytes |
 
 
 def _operation(
-    statement: Statement, old: _Old, content: Content, access: Access
+    upload: Statement, old: _Old, content: Content, access: Access
 ) -> Callable[[Draft], tuple[Version, Entry]]:
     kind = _JSON if old.version is None else old.version.media_type
 
     def operation(draft: Draft) -> tuple[Version, Entry]:
-        require_put(draft, statement.path, access)
-        if draft.entry(to_key(statement.path)) != old.entry:
-            raise StaleError(f"{statement.path} was written meanwhile")
-        file = FileState(content, kind or _JSON, statement.executable, statement.mtime)
-        version = put_file(draft, statement.path, file, statement.conditions)
-        return version, draft.entry(to_key(statement.path)) or Entry((version,))
+        require_put(draft, upload.path, access)
+        if draft.entry(to_key(upload.path)) != old.entry:
+            raise StaleError(f"{upload.path} was written meanwhile")
+        file = FileState(content, kind or _JSON, upload.executable, upload.mtime)
+        version = put_file(draft, upload.path, file, upload.conditions)
+        return version, draft.entry(to_key(upload.path)) or Entry((version,))
 
     return operation
 
