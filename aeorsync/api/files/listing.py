@@ -468,7 +468,7 @@ class LongListing(Response):
     def __init__(  # all that a listing depends on
         self,
         node: Node,
-        question: Callable[[View], bytes],
+        cache_key: Callable[[View], bytes],
         rows: Callable[[View], Iterator[Child]],
         order: Order,
         item: Callable[[Child], Any],
@@ -476,7 +476,7 @@ class LongListing(Response):
     ) -> None:
         super().__init__()
         self._node = node
-        self._question = question
+        self._question = cache_key
         self._rows = rows
         self._order = order
         self._item = item
