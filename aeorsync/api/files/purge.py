@@ -229,7 +229,7 @@ def _states(
     with node.repository.view() as view:
         for one in read_purges(node.repository, view):
             key, read = to_key(one.path), view.cache.read
-            told = [
+            affected = [
                 at
                 for at in sorted(members)
                 if all(scope.access.may_enter(one.path) for scope in filtered.get(at, ()))
@@ -242,7 +242,7 @@ def _states(
                     purged_at=one.written.updated,
                     author=node.files.authors.of(one.written),
                     entries=last - first,
-                    nodes=[_node(node, one, at, at in linked) for at in told],
+                    nodes=[_node(node, one, at, at in linked) for at in affected],
                     old_versions=one.current is not None,
                 )
             )
