@@ -32,7 +32,7 @@ class Found:
 
 def find(
     view: View,
-    asked: TreePath,
+    requested_path: TreePath,
     *,
     follow: bool = True,
     folder: bool = False,
@@ -46,36 +46,36 @@ def find(
         NotFoundError: The path is missing, is not a folder as required, or is a dangling symlink.
         BadRequestError: The symlinks form a loop, or there are too many.
     """
-    path = asked
+    path = requested_path
     passed = {path}
     while len(passed) <= MAX_LINK_HOPS + 1:
-        found = _at(view, asked, path, folder=folder)
+        found = _at(view, requested_path, path, folder=folder)
         if not _may_read(view, found, access):
-            raise missing(asked)
+            raise missing(requested_path)
         if not follow or found.sight is None or found.kind != Kind.SYMLINK:
             if folder and found.kind == Kind.FILE:
-                raise NotFoundError(f"{asked} is not a folder")
+                raise NotFoundError(f"{requested_path} is not a folder")
             return found
         target = resolve_link(path, found.sight.winner.target)
         if target is None:
             raise NotFoundError(f"{path} is a symlink that leads nowhere")
         if target in passed:
-            raise BadRequestError(f"{asked} is a symlink that leads back to itself")
+            raise BadRequestError(f"{requested_path} is a symlink that leads back to itself")
         passed.add(target)
         path = target
-    raise BadRequestError(f"{asked} leads through more than {MAX_LINK_HOPS} symlinks")
+    raise BadRequestError(f"{requested_path} leads through more than {MAX_LINK_HOPS} symlinks")
 
 
-def _at(view: View, asked: TreePath, path: TreePath, *, folder: bool) -> Found:
+def _at(view: View, requested_path: TreePath, path: TreePath, *, folder: bool) -> Found:
     entry = view.live_entry(path)
-    sight = visible_versions(entry) if entry is not None else None
-    is_leaf = sight is not None and sight.winner.kind != Kind.DIRECTORY
-    if sight is None or (folder and is_leaf):
-        if view.has_inside(to_key(path)) or (sight is None and path == "/"):
-            return Found(asked, path, None, None)
-        if sight is None:
-            raise missing(asked)
-    return Found(asked, path, entry, sight)
+    visible = visible_versions(entry) if entry is not None else None
+    is_leaf = visible is not None and visible.winner.kind != Kind.DIRECTORY
+    if visible is None or (folder and is_leaf):
+        if view.has_inside(to_key(path)) or (visible is None and path == "/"):
+            return Found(requested_path, path, None, None)
+        if visible is None:
+            raise missing(requested_path)
+    return Found(requested_path, path, entry, visible)
 
 
 def _may_read(view: View, found: Found, access: Access) -> bool:
