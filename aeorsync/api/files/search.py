@@ -120,22 +120,22 @@ async def search(call: Call) -> Json[SearchReply]:
     permissions.require_enter(call, folder)
     if folder != paths.ROOT:
         await bridge.run(_refuse_private, call.node, folder)
-    asked = Asked(
+    search_request = Asked(
         words=query.text("q") or "",
         folder=folder,
         looks=cast("Looks", query.word("kind", LOOKS, "both")),
         limit=min(query.whole("limit", 1) or USUAL, MAX_FOUND),
         access=call.caller.access,
     )
-    parse_question(asked.words)  # reject an invalid query before queuing
+    parse_question(search_request.words)  # reject an invalid query before queuing
     after = query.text("after")
     usual = "all" if call.node.repository.placement.is_limited and not after else "own"
     if query.word("nodes", ("own", "all"), usual) == "all":
         if after:
             raise BadRequestError("nodes=all returns a single page: omit after")
-        return json_response(await _everywhere(call, index, asked))
+        return json_response(await _everywhere(call, index, search_request))
     await index.prepare()
-    return await walk_response(call, partial(answer_here, call.node, index, asked, after))
+    return await walk_response(call, partial(answer_here, call.node, index, search_request, after))
 
 
 @routes.add("POST", "/sync/search", request=NodeSearch, errors=(NotFoundError,))
@@ -148,7 +148,7 @@ async def search_for_node(call: Call) -> Json[SearchReply]:
     own = rules.Access.of(
         [pair for rule in layer for pair in rule.items()] for layer in request.rules
     )
-    asked = Asked(
+    search_request = Asked(
         words=request.q,
         folder=paths.parse(request.folder),
         looks=request.kind,
@@ -156,7 +156,7 @@ async def search_for_node(call: Call) -> Json[SearchReply]:
         access=rules.Access((*own.layers, *given.layers), given.is_nobody),
     )
     await index.prepare()
-    return await walk_response(call, partial(answer_here, call.node, index, asked, None))
+    return await walk_response(call, partial(answer_here, call.node, index, search_request, None))
 
 
 def _index(node: Node) -> Search:
@@ -171,32 +171,32 @@ def _refuse_private(node: Node, folder: TreePath) -> None:
             raise BadRequestError(f"{root} is private: nodes cannot search it")
 
 
-async def _everywhere(call: Call, index: Search, asked: Asked) -> SearchReply:
+async def _everywhere(call: Call, index: Search, search_request: Asked) -> SearchReply:
     """Return the merged results of all nodes as a single page."""
     node = call.node
-    ways = {way.address: way for way in node.member.dial_active_peers()}
+    remotes = {remote.address: remote for remote in node.member.dial_active_peers()}
     peers = await links_of(node)
-    body = NodeSearch(asked.words, asked.folder, asked.looks, asked.limit, asked.access.stated)
+    body = NodeSearch(search_request.words, search_request.folder, search_request.looks, search_request.limit, search_request.access.stated)
 
     async def here() -> SearchReply:
         await index.prepare()
-        find = partial(answer_here, node, index, asked, None)
+        find = partial(answer_here, node, index, search_request, None)
         return await node.limits.walks.run(find, call.share.owner)
 
-    own, told = await asyncio.gather(
-        here(), asyncio.gather(*(_ask(way, body) for way in ways.values()))
+    own, peer_results = await asyncio.gather(
+        here(), asyncio.gather(*(_ask(remote, body) for remote in remotes.values()))
     )
-    reasons = {way: found for way, found in zip(ways, told, strict=True) if isinstance(found, str)}
-    replies = [own, *(found for found in told if not isinstance(found, str))]
+    reasons = {remote: found for remote, found in zip(remotes, peer_results, strict=True) if isinstance(found, str)}
+    replies = [own, *(found for found in peer_results if not isinstance(found, str))]
     best = _merged([reply.items for reply in replies])
     return SearchReply(
-        items=await node.limits.walks.run(partial(_shown, node, asked, best), call.share.owner),
+        items=await node.limits.walks.run(partial(_shown, node, search_request, best), call.share.owner),
         next=None,
         indexed=min(reply.indexed for reply in replies),
         unanswered=[
-            _unanswered(peer, reasons.get(peer.address, "it is not connected"), asked.access)
+            _unanswered(peer, reasons.get(peer.address, "it is not connected"), search_request.access)
             for peer in peers
-            if peer.address in reasons or peer.address not in ways
+            if peer.address in reasons or peer.address not in remotes
         ],
     )
 
@@ -208,10 +208,10 @@ def _unanswered(peer: PeerState, reason: str, access: rules.Access) -> Unanswere
     return Unanswered(peer.node_id, None, "it did not answer")
 
 
-async def _ask(way: Remote, body: NodeSearch) -> SearchReply | str:
+async def _ask(remote: Remote, body: NodeSearch) -> SearchReply | str:
     """Return the results of another node, or the reason why it returned none."""
     try:
-        found = await way.connection.call(
+        found = await remote.connection.call(
             "POST", "/sync/search", msgspec.json.encode(body), deadline_s=PATIENCE_S
         )
         return msgspec.json.decode(found, type=SearchReply)
@@ -222,7 +222,7 @@ async def _ask(way: Remote, body: NodeSearch) -> SearchReply | str:
     except msgspec.MsgspecError:
         return "its response is malformed"
     finally:
-        await way.close()
+        await remote.close()
 
 
 def _merged(lists: Sequence[Sequence[Match]]) -> list[Match]:
@@ -238,16 +238,16 @@ def _merged(lists: Sequence[Sequence[Match]]) -> list[Match]:
     return [msgspec.structs.replace(first[path], score=round(scores[path], 5)) for path in best]
 
 
-def _shown(node: Node, asked: Asked, matches: Sequence[Match]) -> list[Match]:
+def _shown(node: Node, search_request: Asked, matches: Sequence[Match]) -> list[Match]:
     """Return the top matches that the caller may see, with this node's entries."""
     shown = []
     with node.repository.view() as view:
         for match in matches:
             path = TreePath(match.entry.path)
-            if not may_find(node, asked.access, to_key(path), match.found_in):
+            if not may_find(node, search_request.access, to_key(path), match.found_in):
                 continue
-            entry = entry_now(node, view, path, asked.access)
+            entry = entry_now(node, view, path, search_request.access)
             shown.append(match if entry is None else msgspec.structs.replace(match, entry=entry))
-            if len(shown) == asked.limit:
+            if len(shown) == search_request.limit:
                 break
     return shown
