@@ -237,18 +237,18 @@ async def put(call: Call) -> Json[FileReply]:
     The status is 201 even if the file already existed.
     """
     headers = call.headers()
-    statement = Statement.read(call, headers)
+    request = Statement.read(call, headers)
 
     def make_reply(written: Written, kept: list[Kept]) -> Json[FileReply]:
-        return reply(call, statement, *written, kept=kept)
+        return reply(call, request, *written, kept=kept)
 
-    return await store(call, headers, statement, make_reply)
+    return await store(call, headers, request, make_reply)
 
 
 async def store(
     call: Call,
     headers: etag_headers.Headers,
-    statement: Statement,
+    request: Statement,
     make_reply: Callable[[Written, list[Kept]], Reply],
     around: Around = _plainly,
 ) -> Reply:
@@ -261,11 +261,11 @@ async def store(
     body = Body(call, headers)
     if body.size > SMALL or b"expect" in headers:
         # A client that sent ``Expect: 100-continue`` can skip a body that would be rejected.
-        await _foresee(call, statement, around, body.size)
+        await _foresee(call, request, around, body.size)
     head, get_content = await received(call, body)
-    operation = _operation(call, statement, around, get_content, statement.kind(head))
+    operation = _operation(call, request, around, get_content, request.kind(head))
     whole = partial(
-        with_given_up, path=statement.path, operation=operation, access=call.caller.access
+        with_given_up, path=request.path, operation=operation, access=call.caller.access
     )
     await call.stop_if_repeated()
     return await call.commit(
@@ -286,9 +286,9 @@ async def received(call: Call, body: Body) -> tuple[bytes, Callable[[], Content]
     return head, lambda: content
 
 
-async def _foresee(call: Call, statement: Statement, around: Around, size: int) -> None:
+async def _foresee(call: Call, request: Statement, around: Around, size: int) -> None:
     """Reject an upload before its body arrives, if it would be rejected afterwards."""
-    operation = _operation(call, statement, around, lambda: NO_CONTENT, "")
+    operation = _operation(call, request, around, lambda: NO_CONTENT, "")
     try:
         await bridge.run(call.node.repository.store.room.require, size)
         await bridge.run(call.node.tree.dry_run, operation, call.intent)
@@ -299,15 +299,15 @@ async def _foresee(call: Call, statement: Statement, around: Around, size: int) 
 
 
 def _operation(
-    call: Call, statement: Statement, around: Around, get_content: Callable[[], Content], kind: str
+    call: Call, request: Statement, around: Around, get_content: Callable[[], Content], kind: str
 ) -> Callable[[Draft], Written]:
-    path = statement.path
+    path = request.path
 
     def operation(draft: Draft) -> Written:
         require_put(draft, path, call.caller.access)
-        media_type = modes.close(kind, statement.closed)
-        file = FileState(get_content(), media_type, statement.executable, statement.mtime)
-        version = put_file(draft, path, file, statement.conditions)
+        media_type = modes.close(kind, request.closed)
+        file = FileState(get_content(), media_type, request.executable, request.mtime)
+        version = put_file(draft, path, file, request.conditions)
         return version, draft.entry(to_key(path)) or Entry((version,))
 
     return lambda draft: around(draft, operation)
@@ -354,7 +354,7 @@ def _finish(upload: Upload, pieces: list[bytes]) -> Content:
 
 def reply(
     call: Call,
-    statement: Statement,
+    request: Statement,
     version: Version,
     entry: Entry,
     *,
@@ -362,12 +362,12 @@ def reply(
     kept: Sequence[Kept] = (),
 ) -> Json[FileReply]:
     """Return the response to a successful upload."""
-    path = statement.path
+    path = request.path
     # A client that wrote from an older base has not seen later versions, so its ETag must not
     # cover them.
-    has_seen = entry if statement.conditions.base is None else Entry((version,))
+    has_seen = entry if request.conditions.base is None else Entry((version,))
     tag = etag_headers.etag(call.node, path, has_seen)
-    facts = FileReply(
+    metadata = FileReply(
         path=path,
         content_type=version.media_type,
         size=version.content.size,
@@ -379,7 +379,7 @@ def reply(
         conflict=bool(call.node.repository.shown(path, visible_versions(entry)).losers),
         kept=list(kept) or UNSET,
     )
-    return json_response(facts, status, {"ETag": tag})
+    return json_response(metadata, status, {"ETag": tag})
 
 
 class _Sum(Protocol):
