@@ -130,7 +130,7 @@ def check_conditions(call: Call, path: TreePath, sight: Visible | None) -> None:
     elif not call.caller.access.may_know(path):
         if any(one.name.lower().encode() in headers for one in CONDITIONS):
             raise PreconditionError("this key may not ask what is there; nothing was changed")
-    elif resources.validators(sight.winner).judge(headers) is not None:
+    elif resources.validators(sight.winner).check_conditions(headers) is not None:
         raise PreconditionError("something is there already; nothing was changed")
 
 

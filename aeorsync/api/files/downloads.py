@@ -285,7 +285,7 @@ def respond_with(
     node: Node, found: Found, version: Version, validators: Validators, request: ReadRequest
 ) -> Response:
     """Return the response for one version of a file or symlink. Blocking."""
-    known = validators.judge(request.headers)
+    known = validators.check_conditions(request.headers)
     if known is not None:
         return known
     if version.kind == Kind.SYMLINK and not request.is_head:

@@ -173,7 +173,7 @@ class Validators:
             fields.append((b"last-modified", date.encode()))
         return fields
 
-    def judge(self, headers: Headers) -> Response | None:
+    def check_conditions(self, headers: Headers) -> Response | None:
         """Return a 304 response if the client's copy is current, otherwise None.
 
         Raises `PreconditionError` if ``If-Match`` or ``If-Unmodified-Since`` is not satisfied.
