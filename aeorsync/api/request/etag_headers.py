@@ -194,11 +194,11 @@ class Validators:
         if header is None:
             return None
         unchanged = headers.get(b"if-range")
-        if unchanged is None or self._is(unchanged.decode("latin-1").strip()):
+        if unchanged is None or self._is_current(unchanged.decode("latin-1").strip()):
             return parse_range(header.decode("latin-1"), size)
         return None
 
-    def _is(self, text: str) -> bool:
+    def _is_current(self, text: str) -> bool:
         """Whether an ETag or a date is exactly the current one."""
         try:
             return self._is_among(parse_etags(text))
