@@ -178,9 +178,9 @@ class Validators:
 
         Raises `PreconditionError` if ``If-Match`` or ``If-Unmodified-Since`` is not satisfied.
         """
-        if self._holds(headers, b"if-match", b"if-unmodified-since") is False:
+        if self._matches(headers, b"if-match", b"if-unmodified-since") is False:
             raise PreconditionError("the entry does not satisfy If-Match or If-Unmodified-Since")
-        if self._holds(headers, b"if-none-match", b"if-modified-since"):
+        if self._matches(headers, b"if-none-match", b"if-modified-since"):
             return FileResponse(304, [(b"etag", self.tag.encode())])
         return None
 
@@ -208,7 +208,7 @@ class Validators:
     def _is_among(self, tags: ETags) -> bool:
         return self.tag in map(print_etag, tags.names())
 
-    def _holds(self, headers: Headers, by_tag: bytes, by_date: bytes) -> bool | None:
+    def _matches(self, headers: Headers, by_tag: bytes, by_date: bytes) -> bool | None:
         """Whether the ETag header, or else the date header, matches. None if neither is set."""
         if by_tag in headers:
             tags = parse_etags(headers[by_tag].decode("latin-1"))
