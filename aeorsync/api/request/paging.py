@@ -141,10 +141,10 @@ class _DeferredPage(Response):
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Wait for a walk slot, build the page, and send it."""
-        reply = await self._node.limits.walks.run(self._answer, self._share.owner, receive)
+        reply = await self._node.limits.walks.run(self._build_response, self._share.owner, receive)
         self._share.take(len(reply.body))
         await reply(scope, receive, send)
 
-    def _answer(self) -> Response:
+    def _build_response(self) -> Response:
         with self._node.tree.view() as view:
             return json_response(self._make(view))
