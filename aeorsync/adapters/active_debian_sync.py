@@ -443,8 +443,8 @@ async def show_history(call: Call) -> Json[ClusterEvents]:
     rows = await bridge.run(
         call.node.sync_stats.history.rows,
         peer=await _wanted(call.node, query.text("node") or ""),
-        direction=query.word("direction", (*DIRECTIONS, ""), "") or None,
-        status=query.word("status", (*STATUSES, ""), "") or None,
+        direction=query.choice("direction", (*DIRECTIONS, ""), "") or None,
+        status=query.choice("status", (*STATUSES, ""), "") or None,
         limit=min(query.whole("limit", 1, _ROWS) or _ROWS, MAX_LIMIT),
     )
     return json_response(ClusterEvents([_event(row, names) for row in rows]))

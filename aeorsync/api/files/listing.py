@@ -240,8 +240,8 @@ class Options:
             name=NameFilter(name) if name else WordFilter(words) if words else None,
             limit=query.whole("limit", 0),
             offset=query.whole("offset", 0) or 0,
-            sort=query.word("sort", _SORTS, "name"),
-            is_descending=query.word("order", _ORDERS, "asc") == "desc",
+            sort=query.choice("sort", _SORTS, "name"),
+            is_descending=query.choice("order", _ORDERS, "asc") == "desc",
             paging=paging,
         )
 

@@ -123,14 +123,14 @@ async def search(call: Call) -> Json[SearchReply]:
     search_request = Asked(
         words=query.text("q") or "",
         folder=folder,
-        looks=cast("Looks", query.word("kind", LOOKS, "both")),
+        looks=cast("Looks", query.choice("kind", LOOKS, "both")),
         limit=min(query.whole("limit", 1) or USUAL, MAX_FOUND),
         access=call.caller.access,
     )
     parse_question(search_request.words)  # reject an invalid query before queuing
     after = query.text("after")
     usual = "all" if call.node.repository.placement.is_limited and not after else "own"
-    if query.word("nodes", ("own", "all"), usual) == "all":
+    if query.choice("nodes", ("own", "all"), usual) == "all":
         if after:
             raise BadRequestError("nodes=all returns a single page: omit after")
         return json_response(await _everywhere(call, index, search_request))

@@ -140,7 +140,7 @@ async def show_history(call: Call) -> Json[CyclesReply]:
 
 
 def _word(query: Query, name: str, words: Sequence[str]) -> str | None:
-    return query.word(name, words, "") if query.text(name) else None
+    return query.choice(name, words, "") if query.text(name) else None
 
 
 def _number(query: Query, name: str) -> int | None:

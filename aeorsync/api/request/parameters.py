@@ -95,7 +95,7 @@ class Query:
             raise BadRequestError(f"{name} must be a whole number of at least {least}")
         return int(text)
 
-    def word(self, name: str, words: Collection[str], default: str) -> str:
+    def choice(self, name: str, words: Collection[str], default: str) -> str:
         """Return a parameter that must be one of ``words``, or the default if it is missing."""
         text = self.text(name)
         if text is not None and text not in words:

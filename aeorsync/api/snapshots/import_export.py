@@ -198,7 +198,7 @@ async def import_(call: Call) -> Json[ImportReply]:
     system = query.flag("system")
     query.flag("force")
     query.flag("promote")
-    if query.word("mode", ("merge", "restore"), "merge") == "restore":
+    if query.choice("mode", ("merge", "restore"), "merge") == "restore":
         raise BadRequestError(
             "an import is always merged, so that nothing is lost; import it, then restore the"
             " snapshot you want by POST /versions/restore; nothing was changed"

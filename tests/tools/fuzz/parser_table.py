@@ -620,7 +620,7 @@ def query(data: bytes) -> object:
             except AeorError:
                 continue
         try:
-            found.word(name, ("x",), "x")
+            found.choice(name, ("x",), "x")
         except AeorError:
             continue
     return None
