@@ -315,7 +315,7 @@ def _base(
 def _place(repository: Repository, since: str, positions: FeedPositions) -> FeedPosition | None:
     """Return the position in a token; None if it is not valid any more."""
     if not positions.access.is_everything:
-        return positions.open_place(since)
+        return positions.decrypt_position(since)
     token = parse_hex(since)
     if token is not None:
         return FeedPosition(token, exact=False)

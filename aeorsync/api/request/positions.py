@@ -70,7 +70,7 @@ class FeedPositions:
         """Encrypt a position in the changes; returns hex digits."""
         return self._encrypt(b"place", _encode(position), _KEY_BLOCK if position.cursor.key else _BLOCK)
 
-    def open_place(self, text: str) -> FeedPosition | None:
+    def decrypt_position(self, text: str) -> FeedPosition | None:
         """Decrypt a position in the change feed. Return None if ``text`` is invalid."""
         return _decode(self._open(b"place", text), FeedPosition)
 

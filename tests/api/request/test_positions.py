@@ -22,10 +22,10 @@ PLACES = st.builds(FeedPosition, CURSORS, st.booleans())
 @given(PLACES)
 def test_what_is_sealed_is_opened_under_the_same_rules_and_no_others(place: FeedPosition) -> None:
     text = MINE.encrypt_position(place)
-    assert MINE.open_place(text) == place
+    assert MINE.decrypt_position(text) == place
     assert FeedPositions(SECRET, RULES).encrypt_position(place) == text
-    assert FeedPositions(SECRET, OTHER).open_place(text) is None
-    assert FeedPositions(b"t" * 32, RULES).open_place(text) is None
+    assert FeedPositions(SECRET, OTHER).decrypt_position(text) is None
+    assert FeedPositions(b"t" * 32, RULES).decrypt_position(text) is None
     assert MINE.open_row(text) is None
 
 
@@ -49,7 +49,7 @@ def test_a_seal_that_was_tampered_with_opens_nothing(
 ) -> None:
     sealed = bytearray.fromhex(MINE.encrypt_position(place))
     sealed[at % len(sealed)] ^= flip
-    assert MINE.open_place(sealed.hex()) is None
+    assert MINE.decrypt_position(sealed.hex()) is None
 
 
 @settings(max_examples=25)
@@ -67,7 +67,7 @@ def test_its_length_tells_no_length_of_a_path() -> None:
 
 @pytest.mark.parametrize("text", ["", "zz", "ab", "ab" * 40, "é", "00" * 20_000, " "])
 def test_any_other_text_opens_nothing(text: str) -> None:
-    assert MINE.open_place(text) is None
+    assert MINE.decrypt_position(text) is None
     assert MINE.open_row(text) is None
 
 

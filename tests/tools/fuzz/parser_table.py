@@ -952,7 +952,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "sealed place",
-        lambda data: cursor_or_refusal(PLACES.open_place(text(data))),
+        lambda data: cursor_or_refusal(PLACES.decrypt_position(text(data))),
         [raw(PLACES.encrypt_position(positions.FeedPosition(cursors.Cursor(1, 2), exact=True)))],
         (
             "api.request.positions:FeedPositions.open_place",
