@@ -133,7 +133,7 @@ class _Filter:
 
     def row(self, repository: Repository, text: str) -> int:
         """Return the row that an event id names; `_LOST` if the stream cannot go on from it."""
-        place = _parse(text) if self.hears_all else self.positions.open_row(text)
+        place = _parse(text) if self.hears_all else self.positions.decrypt_row(text)
         if place is None:
             return _LOST
         seq, epoch = place

@@ -87,7 +87,7 @@ class FeedPositions:
         """Encrypt the number of a row of the feed; returns hex digits."""
         return self._encrypt(b"row", _encode(_Row(seq, epoch)), 32)
 
-    def open_row(self, text: str) -> tuple[int, int] | None:
+    def decrypt_row(self, text: str) -> tuple[int, int] | None:
         """Decrypt a feed row number and its epoch. Return None if ``text`` is invalid."""
         row = _decode(self._open(b"row", text), _Row)
         return None if row is None else (row.seq, row.epoch)

@@ -26,7 +26,7 @@ def test_what_is_sealed_is_opened_under_the_same_rules_and_no_others(place: Feed
     assert FeedPositions(SECRET, RULES).encrypt_position(place) == text
     assert FeedPositions(SECRET, OTHER).decrypt_position(text) is None
     assert FeedPositions(b"t" * 32, RULES).decrypt_position(text) is None
-    assert MINE.open_row(text) is None
+    assert MINE.decrypt_row(text) is None
 
 
 def test_a_seal_is_the_one_that_released_nodes_make() -> None:
@@ -56,8 +56,8 @@ def test_a_seal_that_was_tampered_with_opens_nothing(
 @given(NUMBERS, NUMBERS)
 def test_a_row_of_the_feed_is_sealed_likewise(seq: int, epoch: int) -> None:
     text = MINE.encrypt_row(seq, epoch)
-    assert MINE.open_row(text) == (seq, epoch)
-    assert FeedPositions(SECRET, OTHER).open_row(text) is None
+    assert MINE.decrypt_row(text) == (seq, epoch)
+    assert FeedPositions(SECRET, OTHER).decrypt_row(text) is None
 
 
 def test_its_length_tells_no_length_of_a_path() -> None:
@@ -68,7 +68,7 @@ def test_its_length_tells_no_length_of_a_path() -> None:
 @pytest.mark.parametrize("text", ["", "zz", "ab", "ab" * 40, "é", "00" * 20_000, " "])
 def test_any_other_text_opens_nothing(text: str) -> None:
     assert MINE.decrypt_position(text) is None
-    assert MINE.open_row(text) is None
+    assert MINE.decrypt_row(text) is None
 
 
 def test_a_root_goes_by_another_name_for_whom_rules_bind() -> None:

@@ -962,7 +962,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "sealed row",
-        lambda data: cursor_or_refusal(PLACES.open_row(text(data))),
+        lambda data: cursor_or_refusal(PLACES.decrypt_row(text(data))),
         [raw(PLACES.encrypt_row(5, 6))],
         ("api.request.positions:FeedPositions.open_row",),
     ),
