@@ -72,7 +72,7 @@ class FeedPositions:
 
     def decrypt_position(self, text: str) -> FeedPosition | None:
         """Decrypt a position in the change feed. Return None if ``text`` is invalid."""
-        return _decode(self._open(b"place", text), FeedPosition)
+        return _decode(self._decrypt(b"place", text), FeedPosition)
 
     def at(self, head: Head, epoch: int) -> str:
         """Return the encoded position of a client that is up to date with a head.
@@ -89,7 +89,7 @@ class FeedPositions:
 
     def decrypt_row(self, text: str) -> tuple[int, int] | None:
         """Decrypt a feed row number and its epoch. Return None if ``text`` is invalid."""
-        row = _decode(self._open(b"row", text), _Row)
+        row = _decode(self._decrypt(b"row", text), _Row)
         return None if row is None else (row.seq, row.epoch)
 
     def seal(self, purpose: bytes, position: object) -> str:
@@ -98,13 +98,13 @@ class FeedPositions:
 
     def open_sealed(self, purpose: bytes, text: str, shape: type[T]) -> T | None:
         """Decrypt a value that `seal` encrypted for this purpose. Return None if it is invalid."""
-        return _decode(self._open(purpose, text), shape)
+        return _decode(self._decrypt(purpose, text), shape)
 
     def _encrypt(self, purpose: bytes, data: bytes, block: int) -> str:
         padded = data + b"\x80" + b"\0" * (-(len(data) + 1) % block)
         return AESSIV(self._key()).encrypt(padded, [purpose, self.access.digest]).hex()
 
-    def _open(self, purpose: bytes, text: str) -> bytes | None:
+    def _decrypt(self, purpose: bytes, text: str) -> bytes | None:
         if not text or len(text) > _MAX_TEXT:
             return None
         try:
