@@ -126,7 +126,7 @@ class NameFilter:
     def __init__(self, text: str) -> None:
         self.text = fold(text)
 
-    def _may_have(self, key: str) -> bool:
+    def _can_match(self, key: str) -> bool:
         """Whether a folded key, or one of its parent folders, can match."""
         return self.text in key
 
@@ -141,7 +141,7 @@ class NameFilter:
         """
         for key, data in items:
             folded = fold(key.decode())
-            if self._may_have(folded):
+            if self._can_match(folded):
                 yield from self._found(key, data, folded.split("\0"), before)
             before = key
 
@@ -173,7 +173,7 @@ class WordFilter(NameFilter):
         self._patterns = [re.split(r"\*+", word) for word in words if "*" in word]
         self._parts = {*self._plain, *(part for parts in self._patterns for part in parts)}
 
-    def _may_have(self, key: str) -> bool:
+    def _can_match(self, key: str) -> bool:
         return all(part in key for part in self._parts)
 
     def _is_found(self, names: list[str]) -> bool:
