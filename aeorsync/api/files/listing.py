@@ -130,7 +130,7 @@ class NameFilter:
         """Whether a folded key, or one of its parent folders, can match."""
         return self.text in key
 
-    def _is_found(self, names: list[str]) -> bool:
+    def _matches(self, names: list[str]) -> bool:
         """Whether a path, given as its folded components, matches."""
         return self.text in names[-1]
 
@@ -151,9 +151,9 @@ class NameFilter:
         pairs = zip(names, before.split(b"\0"), strict=False)
         passed = sum(1 for _ in takewhile(lambda pair: pair[0] == pair[1], pairs))
         for count in range(passed + 1, len(names)):
-            if self._is_found(folded[:count]):
+            if self._matches(folded[:count]):
                 yield Child(from_key(b"\0".join(names[:count])))
-        if self._is_found(folded):
+        if self._matches(folded):
             entry = decode_entry(data)
             yield Child(from_key(key), entry, visible_versions(entry))
 
@@ -176,7 +176,7 @@ class WordFilter(NameFilter):
     def _can_match(self, key: str) -> bool:
         return all(part in key for part in self._parts)
 
-    def _is_found(self, names: list[str]) -> bool:
+    def _matches(self, names: list[str]) -> bool:
         name, path = names[-1], "/".join(names)
         if not all(word in path for word in self._plain):
             return False
