@@ -215,7 +215,7 @@ class Options:
     paging: Paging | None
 
     @property
-    def mark(self) -> bytes:
+    def digest(self) -> bytes:
         """A hash of the parameters that select and sort rows. It is the same for all pages."""
         glob = "" if self.glob is None else self.glob.text
         name = None if self.name is None else self.name.text
@@ -280,7 +280,7 @@ def list_folder(
         if options.name or len(found) > most:
             return LongListing(
                 node,
-                lambda view: options.mark + access.digest + view.mark(folder),
+                lambda view: options.digest + access.digest + view.mark(folder),
                 lambda view: chosen(view, _rows(view, folder, options)),
                 order,
                 item,
