@@ -476,7 +476,7 @@ class LongListing(Response):
     ) -> None:
         super().__init__()
         self._node = node
-        self._question = cache_key
+        self._cache_key = cache_key
         self._rows = rows
         self._order = order
         self._item = item
@@ -499,7 +499,7 @@ class LongListing(Response):
 
     def _gather(self, held: "_HeldView") -> tuple[list[bytes], int]:
         view = held.begin()
-        question = self._question(view)
+        question = self._cache_key(view)
         keys = self._node.files.sorted_folders.get(question)
         total = 0 if keys is None else len(keys)
         if keys is None:
