@@ -489,7 +489,7 @@ class LongListing(Response):
         with closing(_HeldView(self._node.tree)) as held:
             gather = partial(self._gather, held)
             page, total = await self._node.limits.walks.run(gather, self._share.owner, receive)
-            parts = streamed(self._print(held, page, total), self._in_turn)
+            parts = streamed(self._serialize(held, page, total), self._in_turn)
             async with aclosing(parts):
                 answer = StreamingResponse(parts, media_type="application/json")
                 await answer(scope, receive, send)
@@ -520,7 +520,7 @@ class LongListing(Response):
             self._node.files.sorted_folders.keep(question, found, folders.size + others.size)
         return found, total
 
-    def _print(
+    def _serialize(
         self, held: "_HeldView", page: list[bytes], total: int
     ) -> Generator[bytes, None, None]:
         order, skip = self._order, 0 if self._order.sort == "name" else 9
