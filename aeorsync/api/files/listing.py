@@ -489,12 +489,12 @@ class LongListing(Response):
         with closing(_HeldView(self._node.tree)) as held:
             gather = partial(self._gather, held)
             page, total = await self._node.limits.walks.run(gather, self._share.owner, receive)
-            parts = streamed(self._serialize(held, page, total), self._in_turn)
+            parts = streamed(self._serialize(held, page, total), self._run_queued)
             async with aclosing(parts):
                 answer = StreamingResponse(parts, media_type="application/json")
                 await answer(scope, receive, send)
 
-    async def _in_turn(self, print_some: Callable[[], bytes]) -> bytes:
+    async def _run_queued(self, print_some: Callable[[], bytes]) -> bytes:
         return await self._node.limits.walks.go_on(print_some, self._share.owner)
 
     def _gather(self, held: "_HeldView") -> tuple[list[bytes], int]:
