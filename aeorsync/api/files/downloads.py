@@ -273,7 +273,7 @@ def respond(node: Node, request: ReadRequest) -> Response:
             if found.entry is None or found.sight is None or found.kind == Kind.DIRECTORY:
                 return _folder(node, view, found, request)
             version = found.sight.winner
-            is_dated = found.path == found.asked and node.is_present
+            is_dated = found.path == found.requested_path and node.is_present
             validators = Validators(
                 etag_headers.etag(node, found.path, found.entry),
                 found.entry.changed if is_dated else None,
@@ -345,7 +345,7 @@ def _folder_fields(node: Node, found: Found) -> Fields:
     fields = [
         (b"content-type", b"application/json"),
         (b"x-aeordb-type", b"directory"),
-        (b"x-aeordb-path", print_path(found.asked).encode()),
+        (b"x-aeordb-path", print_path(found.requested_path).encode()),
     ]
     if found.entry is not None and found.sight is not None:
         fields.append((b"etag", etag_headers.etag(node, found.path, found.entry).encode()))
@@ -397,7 +397,7 @@ def _entry_fields(node: Node, found: Found, version: Version) -> Fields:
     sight = None if found.sight is None else node.repository.shown(found.path, found.sight)
     return [
         (b"x-aeordb-type", _WORDS[Kind(version.kind)]),
-        (b"x-aeordb-path", print_path(found.asked).encode()),
+        (b"x-aeordb-path", print_path(found.requested_path).encode()),
         (b"x-aeordb-size", b"%d" % version.content.size),
         *_time_fields(version),
         (b"x-aeorsync-version", version.id.encode()),
@@ -417,7 +417,7 @@ def _file_fields(found: Found, version: Version) -> Fields:
     return [
         *(
             [(b"x-aeordb-link-target", print_path(found.path).encode())]
-            if found.path != found.asked
+            if found.path != found.requested_path
             else []
         ),
         (b"accept-ranges", b"bytes"),

@@ -19,7 +19,7 @@ from aeorsync.wire.limits import MAX_LINK_HOPS
 class Found:
     """The entry that a path resolves to."""
 
-    asked: TreePath
+    requested_path: TreePath
     path: TreePath  # differs from the requested path only if a symlink was followed
     entry: Entry | None  # None for an implicit folder
     sight: Visible | None

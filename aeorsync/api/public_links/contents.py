@@ -127,7 +127,7 @@ def _list(here: Visit) -> SharedReply:
     with here.call.node.repository.view() as view:
         found = _find(view, here)
         if found.sight is not None and found.kind != Kind.DIRECTORY:
-            only = [_item(paths.name(found.asked), found.sight.winner)]
+            only = [_item(paths.name(found.requested_path), found.sight.winner)]
             return msgspec.structs.replace(reply, entry_type=Kind.FILE, items=only)
         rows = _rows(view, here, found.path, paging.after)
         items, last = paging.cut(rows, lambda one: one.name)
@@ -247,7 +247,7 @@ async def sent(here: Visit) -> Response:
     if is_preview and here.link.downloads is not None:
         raise DeniedError("this link has a number of downloads, so there are no previews")
     found = await bridge.run(_look_up, here)
-    name = paths.name(found.asked) or here.link.title
+    name = paths.name(found.requested_path) or here.link.title
     if found.kind == Kind.DIRECTORY:
         if is_head:
             whole = Response(media_type="application/zip")
@@ -260,7 +260,7 @@ async def sent(here: Visit) -> Response:
     if here.link.downloads is not None and not here.is_paid:
         headers.pop(b"range", None)  # each request is a download, so it gets the whole file
     question = ReadRequest(
-        path=found.asked,
+        path=found.requested_path,
         is_folder=False,
         follow=True,
         version=None,
