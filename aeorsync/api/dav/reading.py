@@ -100,9 +100,9 @@ def _respond(call: Call, asked: TreePath) -> tuple[Response, Read | None]:
     with node.tree.view() as view:
         path = locate(view, asked, access)
         found = _find(call, view, path)
-        if found.sight is None or view.is_folder(found.path):
+        if found.visible is None or view.is_folder(found.path):
             return _page(), None
-        version, client = found.sight.winner, Client(call, view)
+        version, client = found.visible.winner, Client(call, view)
         headers: Headers = fields_of(call)
         undated = _without_dates(headers)
         if undated != headers and version.vector and not client.has_read(found.path, version):

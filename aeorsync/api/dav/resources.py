@@ -245,5 +245,5 @@ def _shown(view: View, row: Child, access: Access, *, may_see: bool = False) -> 
         found = resolve.find(view, row.path, access=access)
     except (NotFoundError, BadRequestError):
         return None
-    target = None if found.sight is None else found.sight.winner
+    target = None if found.visible is None else found.visible.winner
     return Resource(row.path, found.path, target, found.kind == Kind.DIRECTORY)

@@ -270,9 +270,9 @@ def respond(node: Node, request: ReadRequest) -> Response:
             validators = Validators(print_etag(version.id), Entry((version,)).changed)
         else:
             found = _find(view, request)
-            if found.entry is None or found.sight is None or found.kind == Kind.DIRECTORY:
+            if found.entry is None or found.visible is None or found.kind == Kind.DIRECTORY:
                 return _folder(node, view, found, request)
-            version = found.sight.winner
+            version = found.visible.winner
             is_dated = found.path == found.requested_path and node.is_present
             validators = Validators(
                 etag_headers.etag(node, found.path, found.entry),
@@ -347,10 +347,10 @@ def _folder_fields(node: Node, found: Found) -> Fields:
         (b"x-aeordb-type", b"directory"),
         (b"x-aeordb-path", print_path(found.requested_path).encode()),
     ]
-    if found.entry is not None and found.sight is not None:
+    if found.entry is not None and found.visible is not None:
         fields.append((b"etag", etag_headers.etag(node, found.path, found.entry).encode()))
-        fields.append((b"x-aeorsync-mode", b"%o" % found.sight.winner.mode))
-        fields += _time_fields(found.sight.winner)
+        fields.append((b"x-aeorsync-mode", b"%o" % found.visible.winner.mode))
+        fields += _time_fields(found.visible.winner)
     return fields
 
 
@@ -394,7 +394,7 @@ def _file(
 
 
 def _entry_fields(node: Node, found: Found, version: Version) -> Fields:
-    sight = None if found.sight is None else node.repository.shown(found.path, found.sight)
+    sight = None if found.visible is None else node.repository.shown(found.path, found.visible)
     return [
         (b"x-aeordb-type", _WORDS[Kind(version.kind)]),
         (b"x-aeordb-path", print_path(found.requested_path).encode()),

@@ -318,7 +318,7 @@ def _foresee(view: View, caller: Caller, items: list[FetchItem]) -> None:
         bridge.wait_for_end()
         sight = None
         with suppress(AeorError):  # planning reports the error
-            sight = resolve.find(view, paths.parse(item.path), access=caller.access).sight
+            sight = resolve.find(view, paths.parse(item.path), access=caller.access).visible
         size = 0 if sight is None else sight.winner.content.size
         if item.range.mode == "lines" and item.range.end is not None:
             size = min(size, max(0, item.range.end))  # a line has at least one byte
@@ -330,9 +330,9 @@ def _plan_item(
 ) -> _Planned:
     path = paths.parse(item.path)
     found = resolve.find(view, path, access=caller.access)
-    if found.entry is None or found.sight is None or found.kind != Kind.FILE:
+    if found.entry is None or found.visible is None or found.kind != Kind.FILE:
         raise NotFoundError(f"{path} is a folder, not a file")
-    version = found.sight.winner
+    version = found.visible.winner
     if item.content_hash is not None and item.content_hash.lower() != version.content.hash.hex():
         raise StaleError(f"{path} no longer matches content_hash; read it again")
     if item.max_bytes is not None and item.max_bytes < 0:

@@ -22,12 +22,12 @@ class Found:
     requested_path: TreePath
     path: TreePath  # differs from the requested path only if a symlink was followed
     entry: Entry | None  # None for an implicit folder
-    sight: Visible | None
+    visible: Visible | None
 
     @property
     def kind(self) -> Kind:
         """The kind of the entry."""
-        return Kind.DIRECTORY if self.sight is None else Kind(self.sight.winner.kind)
+        return Kind.DIRECTORY if self.visible is None else Kind(self.visible.winner.kind)
 
 
 def find(
@@ -52,11 +52,11 @@ def find(
         found = _at(view, requested_path, path, folder=folder)
         if not _may_read(view, found, access):
             raise missing(requested_path)
-        if not follow or found.sight is None or found.kind != Kind.SYMLINK:
+        if not follow or found.visible is None or found.kind != Kind.SYMLINK:
             if folder and found.kind == Kind.FILE:
                 raise NotFoundError(f"{requested_path} is not a folder")
             return found
-        target = resolve_link(path, found.sight.winner.target)
+        target = resolve_link(path, found.visible.winner.target)
         if target is None:
             raise NotFoundError(f"{path} is a symlink that leads nowhere")
         if target in passed:
@@ -86,4 +86,4 @@ def _may_read(view: View, found: Found, access: Access) -> bool:
     if not access.may_enter(found.path):
         return False
     # An implicit folder exists only for callers that may know of an entry in it.
-    return found.path == "/" or found.sight is not None or has_shown(access, view, found.path)
+    return found.path == "/" or found.visible is not None or has_shown(access, view, found.path)

@@ -128,8 +128,8 @@ class _Plan:
         if path.startswith(HIDDEN):
             raise missing(path)
         data = None if found.entry is None else encode_entry(found.entry)
-        if found.sight is not None and found.kind != Kind.DIRECTORY:
-            self._take_entry(top, path, data, found.sight.winner)
+        if found.visible is not None and found.kind != Kind.DIRECTORY:
+            self._take_entry(top, path, data, found.visible.winner)
             return
         if top:
             self._take(top + "/", data)

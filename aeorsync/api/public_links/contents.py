@@ -126,8 +126,8 @@ def _list(here: Visit) -> SharedReply:
     paging = Paging.read(query) if is_paged else Paging("", MAX_DOWNLOAD_ENTRIES)
     with here.call.node.repository.view() as view:
         found = _find(view, here)
-        if found.sight is not None and found.kind != Kind.DIRECTORY:
-            only = [_item(paths.name(found.requested_path), found.sight.winner)]
+        if found.visible is not None and found.kind != Kind.DIRECTORY:
+            only = [_item(paths.name(found.requested_path), found.visible.winner)]
             return msgspec.structs.replace(reply, entry_type=Kind.FILE, items=only)
         rows = _rows(view, here, found.path, paging.after)
         items, last = paging.cut(rows, lambda one: one.name)
@@ -166,7 +166,7 @@ def _resolved(view: View, here: Visit, path: TreePath) -> Found | None:
         found = resolve.find(view, path, access=here.call.caller.access)
     except AeorError:
         return None
-    version = None if found.sight is None else found.sight.winner
+    version = None if found.visible is None else found.visible.winner
     is_hidden = path.startswith(HIDDEN) or _is_hidden(view, here, found.path, version)
     return None if is_hidden else found
 
@@ -188,8 +188,8 @@ def _shown(
     if found is None:
         return None
     name = paths.name(child.path)
-    if found.sight is not None and found.kind != Kind.DIRECTORY:
-        return _item(name, found.sight.winner)
+    if found.visible is not None and found.kind != Kind.DIRECTORY:
+        return _item(name, found.visible.winner)
     figures = counted()
     is_counted = figures.is_whole and found.path == child.path
     return SharedItem(
