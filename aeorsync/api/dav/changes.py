@@ -158,7 +158,7 @@ async def put(call: Call) -> Response:
         conditions=conditions,
         content_type=headers.get(b"content-type"),
         executable=None,
-        closed=0,
+        restricted_mode_bits=0,
         mtime=mtime,
     )
     writing = _Writing(call, path, call.node.wall.now_ms())

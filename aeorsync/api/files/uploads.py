@@ -119,7 +119,7 @@ class Statement:
     conditions: Conditions
     content_type: bytes | None
     executable: bool | None
-    closed: int
+    restricted_mode_bits: int
     mtime: int | None
 
     @classmethod
@@ -138,7 +138,7 @@ class Statement:
             conditions=etag_headers.conditions(call.node, path, headers),
             content_type=headers.get(b"content-type"),
             executable=None if mode is None else parse_mode(mode.decode("latin-1")),
-            closed=0 if mode is None else parse_closed(mode.decode("latin-1")),
+            restricted_mode_bits=0 if mode is None else parse_closed(mode.decode("latin-1")),
             mtime=None if mtime is None else parse_mtime(mtime.decode("latin-1")),
         )
 
@@ -305,7 +305,7 @@ def _operation(
 
     def operation(draft: Draft) -> Written:
         require_put(draft, path, call.caller.access)
-        media_type = modes.close(kind, request.closed)
+        media_type = modes.close(kind, request.restricted_mode_bits)
         file = FileState(get_content(), media_type, request.executable, request.mtime)
         version = put_file(draft, path, file, request.conditions)
         return version, draft.entry(to_key(path)) or Entry((version,))
