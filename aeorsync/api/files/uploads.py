@@ -401,7 +401,7 @@ class Checksums:
 
     def __init__(self, headers: Mapping[bytes, bytes]) -> None:
         """Read the expected checksums from the headers."""
-        self._wanted: list[tuple[str, _Sum, bytes]] = []
+        self._expected: list[tuple[str, _Sum, bytes]] = []
         if text := headers.get(b"content-md5"):
             self._add("Content-MD5", hashlib.md5(usedforsecurity=False), _from_base64, text)
         for field in ("Content-Digest", "Repr-Digest"):
@@ -416,7 +416,7 @@ class Checksums:
 
     def _add(self, field: str, made: _Sum, decode: Callable[[bytes], bytes], text: bytes) -> None:
         try:
-            self._wanted.append((field, made, decode(text)))
+            self._expected.append((field, made, decode(text)))
         except Error as error:
             raise BadRequestError(
                 f"{field} is not a valid checksum; nothing was stored"
@@ -424,12 +424,12 @@ class Checksums:
 
     def update(self, data: bytes) -> None:
         """Add the next bytes of the body to the checksums."""
-        for _, made, _ in self._wanted:
+        for _, made, _ in self._expected:
             made.update(data)
 
     def check(self) -> None:
         """Reject a body that does not match a checksum. Call this after the whole body."""
-        for field, made, wanted in self._wanted:
+        for field, made, wanted in self._expected:
             if made.digest() != wanted:
                 raise BadRequestError(
                     f"the body does not have the checksum in {field}; nothing was stored. Send it"
