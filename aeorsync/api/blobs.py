@@ -43,7 +43,7 @@ from aeorsync.api.bodies.sending import with_recovery
 from aeorsync.api.files.downloads import FILE_FIELDS, get_version
 from aeorsync.api.files.uploads import PIECE, UPLOAD_COST, Body, check_body
 from aeorsync.api.request import permissions
-from aeorsync.api.request.etag_headers import PART, READ_CONDITIONS
+from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
@@ -236,7 +236,7 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
     "/blobs/{hash}",
     access=Access.USER,
     errors=(NotFoundError, PreconditionError, BadRangeError),
-    parameters=(*READ_CONDITIONS, *PART),
+    parameters=(*READ_CONDITIONS, *RANGE_HEADERS),
     media=("*/*",),
     also=(206, 304),
     tells=(*FILE_FIELDS, Parameter("X-AeorDB-Hash", {"type": "string"}, "As asked.", "header")),

@@ -25,7 +25,7 @@ from aeorsync.api.dav.saves import Client
 from aeorsync.api.files import resolve
 from aeorsync.api.files.downloads import ReadRequest, respond_with
 from aeorsync.api.files.resolve import Found
-from aeorsync.api.request.etag_headers import PART, READ_CONDITIONS, Headers
+from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, Headers
 from aeorsync.api.web.endpoint import Call, Routes
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import Visible
@@ -77,13 +77,13 @@ async def tell_methods(_call: Call) -> Response:
     PATH,
     **FOR_PROGRAMS,
     summary="The fields of a GET.",
-    parameters=(*READ_CONDITIONS, *PART, AGENT),
+    parameters=(*READ_CONDITIONS, *RANGE_HEADERS, AGENT),
 )
 @routes.add(
     "GET",
     PATH,
     **FOR_PROGRAMS,
-    parameters=(*READ_CONDITIONS, *PART, AGENT),
+    parameters=(*READ_CONDITIONS, *RANGE_HEADERS, AGENT),
     media=("*/*",),
 )
 async def get(call: Call) -> Response:

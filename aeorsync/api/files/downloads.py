@@ -25,7 +25,7 @@ from aeorsync.api.files.listing import PARAMETERS, Options, list_folder
 from aeorsync.api.files.resolve import Found
 from aeorsync.api.given_up import missing_chunks
 from aeorsync.api.request import etag_headers
-from aeorsync.api.request.etag_headers import PART, READ_CONDITIONS, TOLD, Validators
+from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, TOLD, Validators
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.revision import VERSION_ID
 from aeorsync.api.state.caller_limits import Share
@@ -194,7 +194,7 @@ async def get_root(call: Call) -> Response:
     "/files/{path:path}",
     access=Access.USER,
     errors=(PreconditionError, BadRangeError),
-    parameters=(*_QUERY, *READ_CONDITIONS, *PART),
+    parameters=(*_QUERY, *READ_CONDITIONS, *RANGE_HEADERS),
     media=("*/*",),
     also=(206, 304),
     sees=Revisions.ALL,

@@ -23,7 +23,7 @@ from aeorsync.api.console.pages import FIELDS, FOR_LINKS
 from aeorsync.api.public_links import contents
 from aeorsync.api.public_links.contents import DownloadAddress, SharedReply
 from aeorsync.api.public_links.visits import HOME, WHO, Visit, visit
-from aeorsync.api.request.etag_headers import PART, READ_CONDITIONS, TOLD
+from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, TOLD
 from aeorsync.api.request.paging import BY_NAME
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import ATTACHMENT, Access, Call, Json, Parameter, Routes
@@ -47,7 +47,7 @@ _LOOKING: Final = (
     Parameter("pass", _TEXT, "What a counted download goes on with."),
     *BY_NAME,
     *READ_CONDITIONS,
-    *PART,
+    *RANGE_HEADERS,
 )
 _ERRORS: Final = (NotFoundError, EndedError)
 _PATH: Final = f"{HOME}{{path:path}}"

@@ -67,7 +67,7 @@ READ_CONDITIONS = (
         "header",
     ),
 )
-PART = (
+RANGE_HEADERS = (
     Parameter("Range", {"type": "string"}, "A single byte range, such as `bytes=0-99`.", "header"),
     Parameter(
         "If-Range",
