@@ -25,7 +25,7 @@ from aeorsync.api.files.listing import PARAMETERS, Options, list_folder
 from aeorsync.api.files.resolve import Found
 from aeorsync.api.given_up import missing_chunks
 from aeorsync.api.request import etag_headers
-from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, TOLD, Validators
+from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, VALIDATOR_HEADERS, Validators
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.revision import VERSION_ID
 from aeorsync.api.state.caller_limits import Share
@@ -85,7 +85,7 @@ _KIND = Parameter(
     "X-AeorDB-Type", {"enum": ["file", "directory", "symlink"]}, "The type of the entry.", "header"
 )
 FILE_FIELDS = (
-    *TOLD,
+    *VALIDATOR_HEADERS,
     _KIND,
     Parameter("X-AeorDB-Path", _TEXT, "The requested path, percent-encoded.", "header"),
     Parameter(

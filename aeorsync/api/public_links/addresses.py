@@ -23,7 +23,7 @@ from aeorsync.api.console.pages import FIELDS, FOR_LINKS
 from aeorsync.api.public_links import contents
 from aeorsync.api.public_links.contents import DownloadAddress, SharedReply
 from aeorsync.api.public_links.visits import HOME, WHO, Visit, visit
-from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, TOLD
+from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, VALIDATOR_HEADERS
 from aeorsync.api.request.paging import BY_NAME
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import ATTACHMENT, Access, Call, Json, Parameter, Routes
@@ -87,7 +87,7 @@ routes = Routes()
     parameters=_LOOKING,
     also=(304,),
     is_watched=True,
-    tells=(*TOLD, ATTACHMENT),
+    tells=(*VALIDATOR_HEADERS, ATTACHMENT),
 )
 @routes.add(
     "GET",
@@ -99,7 +99,7 @@ routes = Routes()
     parameters=_LOOKING,
     also=(206, 304),
     is_watched=True,
-    tells=(*TOLD, ATTACHMENT),
+    tells=(*VALIDATOR_HEADERS, ATTACHMENT),
 )
 async def look(call: Call) -> Response:
     """Show what a public link leads to: a page, a file or a list."""

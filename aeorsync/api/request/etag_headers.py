@@ -76,7 +76,7 @@ RANGE_HEADERS = (
         "header",
     ),
 )
-TOLD = (
+VALIDATOR_HEADERS = (
     ETAG,
     Parameter(
         "Last-Modified",
