@@ -89,7 +89,7 @@ VALIDATOR_HEADERS = (
 
 def etag(node: Node, path: TreePath, entry: Entry) -> str:
     """Return the ETag of a path, quotes included."""
-    return _print(node, path, entry.context)
+    return _format_etag(node, path, entry.context)
 
 
 def conditions(node: Node, path: TreePath, headers: Headers) -> Conditions:
@@ -147,10 +147,10 @@ def base(node: Node, path: TreePath, text: str, name: str = "base") -> Vector:
 
 def version_etag(node: Node, path: TreePath, version: Version) -> str:
     """Return a quoted ETag that covers only one version, for use as the base of an edit."""
-    return _print(node, path, version.context)
+    return _format_etag(node, path, version.context)
 
 
-def _print(node: Node, path: TreePath, seen: Vector) -> str:
+def _format_etag(node: Node, path: TreePath, seen: Vector) -> str:
     return print_etag(etags.make_etag(node.seal_secret, path, seen))
 
 
