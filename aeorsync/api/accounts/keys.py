@@ -40,7 +40,7 @@ from aeorsync.api.accounts.replies import (
     UserName,
     UserNames,
 )
-from aeorsync.api.request.paging import BY_NAME, listed
+from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import (
@@ -113,7 +113,7 @@ def _made(text: str, record: KeyRecord) -> KeyMade:
 async def list_keys(call: Call) -> Json[list[KeyItem]]:
     """List the keys of the one who asks, those that were revoked too."""
     reply = await bridge.run(_list, call.node, call.caller, address(call))
-    return listed(call, reply, lambda one: one.key_id)
+    return list_response(call, reply, lambda one: one.key_id)
 
 
 @routes.add("GET", "/auth/keys/users", access=Access.USER, parameters=BY_NAME)
@@ -124,7 +124,7 @@ async def list_names(call: Call) -> Json[UserNames]:
     if not call.caller.is_root:
         names = {user: names[user]} if user in names else {}
     reply = UserNames([UserName(*pair) for pair in names.items()])
-    return listed(call, reply, lambda one: one.user_id)
+    return list_response(call, reply, lambda one: one.user_id)
 
 
 @routes.add(
@@ -201,7 +201,7 @@ def _made_by_admin(text: str, record: KeyRecord) -> AdminKeyMade:
 async def list_all_keys(call: Call) -> Json[KeysReply]:
     """List the keys of everybody."""
     reply = await bridge.run(_list_all, call.node, call.caller, address(call))
-    return listed(call, reply, lambda one: one.key_id)
+    return list_response(call, reply, lambda one: one.key_id)
 
 
 @routes.add(

@@ -15,7 +15,7 @@ from aeorsync.api.accounts.replies import (
     UserRequest,
     UsersReply,
 )
-from aeorsync.api.request.paging import BY_NAME, listed
+from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Call, Json, Routes, json_response
 from aeorsync.core.auth.api_keys import read_rules
@@ -69,7 +69,7 @@ async def make_user(call: Call) -> Json[UserReply]:
 async def list_users(call: Call) -> Json[UsersReply]:
     """List the users."""
     reply = UsersReply(await bridge.run(_replies, call.node))
-    return listed(call, reply, lambda one: one.user_id)
+    return list_response(call, reply, lambda one: one.user_id)
 
 
 @routes.add("GET", "/system/users/{user_id}", errors=(NotFoundError,))

@@ -8,7 +8,7 @@ from starlette.responses import Response
 
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import parse_id
-from aeorsync.api.request.paging import BY_NAME, listed
+from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
@@ -73,7 +73,7 @@ async def list_certificates(call: Call) -> Json[CertificatesReply]:
         fingerprint=(await bridge.run(authority_of, node.signing_key)).fingerprint,
         items=[_state(node, one, names.get(one)) for one in sorted(known)],
     )
-    return listed(call, reply, lambda one: one.node_id)
+    return list_response(call, reply, lambda one: one.node_id)
 
 
 @routes.add(

@@ -10,7 +10,7 @@ import msgspec
 
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import caller_id, parse_id
-from aeorsync.api.request.paging import BY_NAME, listed
+from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
@@ -100,7 +100,7 @@ async def list_members(call: Call) -> Json[MembersReply]:
     links = _links(node)
     told = await bridge.run(_told, node, links)
     reply = MembersReply([_state(node, member, links, told) for member in known.values()])
-    return listed(call, reply, lambda one: one.node_id)
+    return list_response(call, reply, lambda one: one.node_id)
 
 
 @routes.add(

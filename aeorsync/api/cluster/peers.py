@@ -13,7 +13,7 @@ from aeorsync import __version__
 from aeorsync.api.cluster.peer_filters import with_stored_paths
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import base_url
-from aeorsync.api.request.paging import BY_NAME, listed
+from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, NO_STORE, Call, Json, Parameter, Routes, json_response
@@ -89,7 +89,7 @@ class JoinRecord(msgspec.Struct, frozen=True):
 @routes.add("GET", "/sync/peers", parameters=BY_NAME)
 async def list_peers(call: Call) -> Json[PeersReply]:
     """List the links."""
-    return listed(call, PeersReply(await links_of(call.node)), lambda one: one.node_id)
+    return list_response(call, PeersReply(await links_of(call.node)), lambda one: one.node_id)
 
 
 async def links_of(node: Node) -> list[PeerState]:

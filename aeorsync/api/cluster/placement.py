@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.api.request import permissions
-from aeorsync.api.request.paging import BY_NAME, listed
+from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Call, Json, Parameter, Routes, json_response
@@ -157,7 +157,7 @@ async def show_placement(call: Call) -> Json[PlacementReply]:
     path = None if text is None else parse(text)
     present = await call.node.member.roster.present()
     reply = await bridge.run(_placement, call.node, present, path)
-    return listed(call, reply, lambda one: one.folders[0])
+    return list_response(call, reply, lambda one: one.folders[0])
 
 
 def _placement(node: Node, present: frozenset[int], path: TreePath | None) -> PlacementReply:

@@ -8,7 +8,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from aeorsync.api.request import permissions
-from aeorsync.api.request.paging import BY_NAME, listed
+from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import ID, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.replies import ListReply
@@ -120,7 +120,7 @@ async def list_policies(call: Call) -> Json[PoliciesReply]:
     table, nodes = await bridge.run(lambda: policies.table), await _nodes(call)
     items = [_state(policy, nodes, table) for policy in table.stated.values()]
     reply = PoliciesReply(items, unreadable=len(policies.unreadable))
-    return listed(call, reply, lambda one: one.path)
+    return list_response(call, reply, lambda one: one.path)
 
 
 @routes.add(

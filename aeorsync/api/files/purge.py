@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.api.request.paging import BY_NAME, listed
+from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
@@ -193,7 +193,7 @@ async def list_purges(call: Call) -> Json[PurgesReply]:
     members = await node.member.roster.present()
     filtered = (await node.member.guarantees.voters()).filtered
     reply = await bridge.run(_states, node, members | {node.member.node_id}, filtered)
-    return listed(call, reply, lambda one: one.id)
+    return list_response(call, reply, lambda one: one.id)
 
 
 def _unpurged(node: Node, path: TreePath) -> list[UnpurgedPath]:

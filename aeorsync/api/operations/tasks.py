@@ -6,7 +6,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from aeorsync.api.operations.jobs import Cleaned, GcArgs, ReindexArgs, check_job, clean_up
-from aeorsync.api.request.paging import BY_NAME, listed
+from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
@@ -140,7 +140,7 @@ class CronRemoved(msgspec.Struct, frozen=True):
 async def list_tasks(call: Call) -> Json[TasksReply]:
     """List the tasks, the latest first."""
     reply = TasksReply([_task(call.node, task) for task in call.node.tasks.all()])
-    return listed(call, reply, lambda one: one.id)
+    return list_response(call, reply, lambda one: one.id)
 
 
 @routes.add("GET", "/system/tasks/{id}", errors=(NotFoundError,))
@@ -210,7 +210,7 @@ async def list_items(call: Call) -> Json[CronListing]:
     """List what is done by the clock."""
     items = call.node.tasks.timetable.all()
     reply = CronListing([_item(call.node, item) for item in items])
-    return listed(call, reply, lambda one: one.id)
+    return list_response(call, reply, lambda one: one.id)
 
 
 @routes.add(

@@ -71,7 +71,7 @@ class Paging:
         return page, name(page[-1]) if next(rows, None) is not None else None
 
 
-def listed(call: Call, reply: L, name: Callable[[Any], object]) -> Json[L]:
+def list_response(call: Call, reply: L, name: Callable[[Any], object]) -> Json[L]:
     """Respond with a whole list, or with a page sorted by name if the client requests one.
 
     ``reply`` is the list, in any order, or an object with the list in ``items``. The ``name`` of

@@ -10,7 +10,7 @@ from functools import partial
 import msgspec
 
 from aeorsync.api.request import permissions
-from aeorsync.api.request.paging import BY_NAME, listed
+from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.snapshots.snapshots import commit_alone
 from aeorsync.api.state.node import Node
@@ -112,7 +112,7 @@ async def list_forks(call: Call) -> Json[ForksReply]:
     found = []
     if call.caller.access.may_know(ROOT):
         found = await bridge.run(_list, call.node, permissions.positions_of(call))
-    return listed(call, ForksReply(found), lambda one: one.id)
+    return list_response(call, ForksReply(found), lambda one: one.id)
 
 
 @routes.add(

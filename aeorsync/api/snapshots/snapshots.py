@@ -16,7 +16,7 @@ from starlette.responses import Response
 
 from aeorsync.api.given_up import have_here, kept_now
 from aeorsync.api.request import permissions, revision
-from aeorsync.api.request.paging import BY_NAME, listed
+from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.snapshots.restores import (
     MomentReply,
@@ -219,7 +219,7 @@ async def list_snapshots(call: Call) -> Json[SnapshotsReply]:
     found = []
     if call.caller.access.may_know(ROOT):
         found = await bridge.run(_list, call.node, permissions.positions_of(call))
-    return listed(call, SnapshotsReply(found), lambda one: one.id)
+    return list_response(call, SnapshotsReply(found), lambda one: one.id)
 
 
 @routes.add(
