@@ -29,7 +29,7 @@ from starlette.types import Receive, Scope, Send
 
 from aeorsync.api.bodies.sending import streamed
 from aeorsync.api.request import etag_headers, permissions
-from aeorsync.api.request.paging import AFTER, Paging, brief, key_of, paged
+from aeorsync.api.request.paging import AFTER, Paging, brief, key_of, page_response
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.chunk_access import identity_of
@@ -272,7 +272,7 @@ def list_folder(
             part, last = paging.cut(rows, lambda row: _within(folder, row.path))
             return Listing(items=list(map(item, part)), limit=paging.limit, next=last)
 
-        return paged(node, view, page, paging.limit + SHORT, (share, access))
+        return page_response(node, view, page, paging.limit + SHORT, (share, access))
     order = Order(options.sort, options.is_descending, options.limit, options.offset)
     with node.limits.walks.at_once(share.owner, access, SHORT) as most:
         # A search may read far more rows than it finds.

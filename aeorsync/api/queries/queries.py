@@ -23,7 +23,7 @@ from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import SHORT, item_of
 from aeorsync.api.queries import live
 from aeorsync.api.queries.questions import FACTS, QueryRequest, Question
-from aeorsync.api.request.paging import ROWS, Paging, brief, key_of, paged
+from aeorsync.api.request.paging import ROWS, Paging, brief, key_of, page_response
 from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.files import MAX_SORTED
 from aeorsync.api.state.node import Node
@@ -196,7 +196,7 @@ def _page_by_name(node: Node, question: Question, page: _Page, share: Share) -> 
         return Listing(items=_items(node, question, rows), limit=page.limit, next=last)
 
     with node.tree.view() as view:
-        return paged(node, view, make, page.limit + SHORT, (share, question.access))
+        return page_response(node, view, make, page.limit + SHORT, (share, question.access))
 
 
 def _sorted_page(node: Node, question: Question, page: _Page, share: Share) -> Listing:

@@ -101,7 +101,7 @@ def brief(rows: Iterator[T], most: int) -> Iterator[T]:
         raise _LongWalkError
 
 
-def paged(
+def page_response(
     node: Node,
     view: View,
     page: Callable[[View, int | None], object],
