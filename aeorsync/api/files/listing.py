@@ -29,7 +29,7 @@ from starlette.types import Receive, Scope, Send
 
 from aeorsync.api.bodies.sending import streamed
 from aeorsync.api.request import etag_headers, permissions
-from aeorsync.api.request.paging import AFTER, Paging, brief, key_of, page_response
+from aeorsync.api.request.paging import AFTER, Paging, limit_rows, key_of, page_response
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.chunk_access import identity_of
@@ -316,12 +316,12 @@ def _rows(
     if options.name is not None:
         items = view.walk(folder, after=start)
         before = start or paths.to_key(folder)
-        found = options.name.rows(items if most is None else brief(items, most), before)
+        found = options.name.rows(items if most is None else limit_rows(items, most), before)
         if is_in_store(view, folder):
             return found
         return (row for row in found if not is_in_store(view, row.path))  # encrypted names
     rows = _rows_to(view, folder, options.depth, start)
-    return rows if most is None else brief(rows, most)
+    return rows if most is None else limit_rows(rows, most)
 
 
 def _rows_to(view: View, folder: TreePath, depth: int, start: bytes) -> Iterator[Child]:

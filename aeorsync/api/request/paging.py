@@ -94,7 +94,7 @@ class _LongWalkError(Exception):
     """A page needs more rows than may be read without queuing for a walk slot."""
 
 
-def brief(rows: Iterator[T], most: int) -> Iterator[T]:
+def limit_rows(rows: Iterator[T], most: int) -> Iterator[T]:
     """Yield up to ``most`` rows. Reading more makes `page_response` defer the page."""
     yield from islice(rows, most)
     if next(rows, None) is not None:
