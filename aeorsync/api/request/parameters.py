@@ -15,7 +15,7 @@ from aeorsync.core.suggestions import no_such
 from aeorsync.errors import BadRequestError, InvalidFieldError
 from aeorsync.wire.limits import MAX_JSON
 
-ADDED: Final = re.compile(
+IGNORED_PARAMETERS: Final = re.compile(
     r"_.*"  # cache busters of jQuery, Ext JS and others: `_`, `_t`, `_dc`
     r"|t|ts|cb|nocache|[0-9]{10,}"  # hand-written cache busters
     r"|utm_.*|fbclid|gclid"  # tracking parameters of sites that shared the URL
@@ -62,7 +62,7 @@ class Query:
     def check(self, known: Collection[str]) -> None:
         """Reject unknown parameters, which may be typos, except those in `IGNORED_PARAMETERS`."""
         for name, values in self._values.items():
-            if name not in known and not ADDED.fullmatch(name):
+            if name not in known and not IGNORED_PARAMETERS.fullmatch(name):
                 hint = "" if any(values) else "; where it belongs to a path, write its ? as %3F"
                 raise BadRequestError(no_such("parameter", name, sorted(known)) + hint)
 
