@@ -266,7 +266,7 @@ async def _change(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
 
 
 async def _handle(call: Call, endpoint: Endpoint) -> Response:
-    await parameters.refuse_ignored(call, endpoint)
+    await parameters.reject_unused_input(call, endpoint)
     return await endpoint.handler(await revision.with_revision(call, endpoint))
 
 

@@ -103,7 +103,7 @@ class Query:
         return default if text is None else text
 
 
-async def refuse_ignored(call: Call, endpoint: Endpoint) -> None:
+async def reject_unused_input(call: Call, endpoint: Endpoint) -> None:
     """Reject a request that the endpoint would partly ignore.
 
     Requests from other nodes are exempt, because a newer node may send additional input.
