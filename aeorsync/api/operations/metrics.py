@@ -58,7 +58,7 @@ class SyncHealthReply(msgspec.Struct, frozen=True, rename="camel"):
 @routes.add("GET", "/metrics", access=Access.USER, media=("text/plain",), is_watched=True)
 async def show_metrics(call: Call) -> Response:
     """Everything that is counted, for Prometheus."""
-    permissions.require_insight(call)
+    permissions.require_node_access(call)
     node = call.node
     peers = node.member.peers()
     facts = Facts(

@@ -152,7 +152,7 @@ _recent: "WeakKeyDictionary[Bus[Committed], tuple[float, asyncio.Task[StatsReply
 @routes.add("GET", "/system/stats", access=Access.USER)
 async def show(call: Call) -> Json[StatsReply]:
     """The node in figures."""
-    permissions.require_insight(call)
+    permissions.require_node_access(call)
     return json_response(await figures(call.node))
 
 

@@ -72,7 +72,7 @@ def require_writer(call: Call) -> None:
         raise DeniedError("Permission denied")
 
 
-def require_insight(call: Call) -> None:
+def require_node_access(call: Call) -> None:
     """Reject a caller that may not see node-wide state: `Op.CONFIGURE` at the root."""
     if not call.caller.access.may(ROOT, Op.CONFIGURE):
         raise DeniedError("Permission denied")
