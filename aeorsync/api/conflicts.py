@@ -134,7 +134,7 @@ def visible(node: Node, conflict: Conflict, access: rules.Access) -> Conflict | 
     if not conflict.is_file_and_folder or access.is_everything:
         return conflict
     with node.repository.view() as view:
-        is_both = permissions.has_shown(access, view, conflict.path)
+        is_both = permissions.has_visible_entry(access, view, conflict.path)
     return (
         msgspec.structs.replace(conflict, is_file_and_folder=is_both)
         if conflict.sight.losers or is_both

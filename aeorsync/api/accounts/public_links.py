@@ -11,7 +11,7 @@ from uuid import UUID
 import msgspec
 
 from aeorsync.api.request.credentials import base_url
-from aeorsync.api.request.permissions import has_shown
+from aeorsync.api.request.permissions import has_visible_entry
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core import paths
@@ -174,7 +174,7 @@ def _find(node: Node, access: Access, path: TreePath, *, hand_in: bool) -> int:
         elif hand_in or path == ROOT:
             is_folder = view.is_folder(path)
         else:
-            is_folder = has_shown(access, view, path)
+            is_folder = has_visible_entry(access, view, path)
         is_private = is_private_part(view, path, None if sight is None else sight.winner)
     if hand_in:
         is_known = access.may_enter(path) or access.may(path, Op.CREATE)

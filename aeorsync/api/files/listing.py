@@ -365,7 +365,7 @@ def is_listed(view: View, row: Child, access: Access) -> bool:
         return True
     if not permissions.is_shown(access, row.path, row.kind):
         return False
-    return row.entry is not None or permissions.has_shown(access, view, row.path)
+    return row.entry is not None or permissions.has_visible_entry(access, view, row.path)
 
 
 def item_of(node: Node, row: Child, access: Access) -> Item:

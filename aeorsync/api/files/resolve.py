@@ -5,7 +5,7 @@ A symlink to a path that the caller may not read is treated as dangling.
 
 from dataclasses import dataclass
 
-from aeorsync.api.request.permissions import has_shown
+from aeorsync.api.request.permissions import has_visible_entry
 from aeorsync.core.auth.access import EVERYTHING, Access, Op, missing
 from aeorsync.core.merge import Visible, visible_versions
 from aeorsync.core.paths import TreePath, resolve_link, to_key
@@ -86,4 +86,4 @@ def _may_read(view: View, found: Found, access: Access) -> bool:
     if not access.may_enter(found.path):
         return False
     # An implicit folder exists only for callers that may know of an entry in it.
-    return found.path == "/" or found.visible is not None or has_shown(access, view, found.path)
+    return found.path == "/" or found.visible is not None or has_visible_entry(access, view, found.path)

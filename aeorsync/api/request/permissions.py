@@ -98,7 +98,7 @@ def is_shown(access: Access, path: TreePath, kind: Kind) -> bool:
     return access.may_enter(path) if kind == Kind.DIRECTORY else access.may(path, Op.LIST)
 
 
-def has_shown(access: Access, view: View, folder: TreePath) -> bool:
+def has_visible_entry(access: Access, view: View, folder: TreePath) -> bool:
     """Whether the caller may know of any entry in a folder, at any depth.
 
     An implicit folder exists for the caller only if it contains such an entry.
