@@ -26,7 +26,7 @@ from aeorsync.errors import DeniedError, NotFoundError
 from aeorsync.runtime.bridge import wait_for_end
 from aeorsync.storage.tree.views import View
 
-_ON_THE_WAY = "rl"
+_ANCESTOR_FLAGS = "rl"
 
 
 def require(call: Call, path: TreePath, op: Op, text: str | None = None) -> None:
@@ -122,5 +122,5 @@ def shown_flags(access: Access, path: TreePath, kind: Kind) -> str:
     if kind != Kind.DIRECTORY or Op.LIST.value in flags or not access.may_enter(path):
         return flags
     return "".join(
-        op.value if op.value in _ON_THE_WAY else flag for op, flag in zip(Op, flags, strict=True)
+        op.value if op.value in _ANCESTOR_FLAGS else flag for op, flag in zip(Op, flags, strict=True)
     )
