@@ -53,7 +53,7 @@ async def with_revision(call: Call, endpoint: Endpoint) -> Call:
         chosen = await bridge.run(find_fork, call.node, fork)
         return replace(call, node=in_fork(call.node, chosen))
     if snapshot or root:
-        trees = await bridge.run(_past, call.node, snapshot, root, permissions.positions_of(call))
+        trees = await bridge.run(_find_past_trees, call.node, snapshot, root, permissions.positions_of(call))
         past = PastRevision(call.node.repository, trees)
         return replace(call, node=replace(call.node, tree=past))
     return call
@@ -152,7 +152,7 @@ def _root(query: Query) -> str | None:
     return text
 
 
-def _past(
+def _find_past_trees(
     node: Node, snapshot: str | None, root: str | None, positions: FeedPositions
 ) -> tuple[bytes, bytes]:
     return (
