@@ -48,7 +48,7 @@ async def with_revision(call: Call, endpoint: Endpoint) -> Call:
         return call
     query = Query(raw)
     fork, snapshot, root = query.text("fork"), query.text("snapshot"), _root(query)
-    _check_state(endpoint.sees, query, root)
+    _check_revision_supported(endpoint.sees, query, root)
     if fork:
         chosen = await bridge.run(find_fork, call.node, fork)
         return replace(call, node=in_fork(call.node, chosen))
@@ -59,7 +59,7 @@ async def with_revision(call: Call, endpoint: Endpoint) -> Call:
     return call
 
 
-def _check_state(sees: Revisions, query: Query, root: str | None) -> None:
+def _check_revision_supported(sees: Revisions, query: Query, root: str | None) -> None:
     """Reject a revision that the endpoint does not serve, rather than ignoring it."""
     is_fork, is_past = bool(query.text("fork")), bool(query.text("snapshot") or root)
     if is_fork and sees is Revisions.PRESENT:
