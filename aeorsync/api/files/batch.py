@@ -24,7 +24,7 @@ from aeorsync.wire import limits
 from aeorsync.wire.conflicts import Kept
 
 _Prepared: TypeAlias = Callable[[Draft], list[Kept]] | AeorError
-_AT_ONCE: Final = 4
+_CONCURRENCY: Final = 4
 """Number of changes that are prepared concurrently, each in a thread."""
 
 routes = Routes()
@@ -134,7 +134,7 @@ async def _prepare(call: Call, requested: dict[str, BatchChange]) -> dict[str, _
             except AeorError as error:
                 prepared[label] = error
 
-    await asyncio.gather(*(work() for _ in range(_AT_ONCE)))
+    await asyncio.gather(*(work() for _ in range(_CONCURRENCY)))
     return prepared
 
 
