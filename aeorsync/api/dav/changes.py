@@ -30,7 +30,7 @@ from aeorsync.api.dav.gate import Gate, require_folder_above, run_limited
 from aeorsync.api.dav.resources import parse_place, refuse_symlink_above
 from aeorsync.api.dav.saves import Client, Source, warning_once
 from aeorsync.api.files import uploads
-from aeorsync.api.files.change_groups import run_apart
+from aeorsync.api.files.change_groups import prepare_if_large
 from aeorsync.api.files.changes import keep_before
 from aeorsync.api.files.uploads import CHECKSUMS, Statement, Written
 from aeorsync.api.request.etag_headers import Headers
@@ -276,7 +276,7 @@ async def delete(call: Call) -> Response:
         client.save(draft)
 
     await keep_before(call, path)
-    ready = await run_apart(call, path, operation)
+    ready = await prepare_if_large(call, path, operation)
     reply = await warning_once(
         call, call.commit(lambda by: call.node.tree.commit(ready, by), lambda _: answer(204))
     )

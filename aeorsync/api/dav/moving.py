@@ -30,7 +30,7 @@ from aeorsync.api.dav.conflict_copies import ConflictCopy, find_copy
 from aeorsync.api.dav.gate import Gate, require_folder_above, run_limited
 from aeorsync.api.dav.resources import parse_address, parse_place, refuse_symlink_above
 from aeorsync.api.dav.saves import Client, Source, warning_once
-from aeorsync.api.files.change_groups import run_apart
+from aeorsync.api.files.change_groups import prepare_if_large
 from aeorsync.api.files.changes import keep_before
 from aeorsync.api.request.credentials import is_forwarded
 from aeorsync.api.web.endpoint import ID, Call, Routes
@@ -174,7 +174,7 @@ class _Transfer:
         call = self.call
         if self.replaces:
             await keep_before(call, self.to)
-        ready = await run_apart(call, self.path, self._apply)
+        ready = await prepare_if_large(call, self.path, self._apply)
         committing = call.commit(
             lambda by: call.node.tree.commit(ready, by),
             lambda replaced: answer(204 if replaced else 201),

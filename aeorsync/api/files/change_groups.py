@@ -74,7 +74,7 @@ async def result_or_error(change: "Future[T] | AeorError") -> T | AeorError:
         return error
 
 
-async def run_apart(
+async def prepare_if_large(
     call: Call, path: TreePath, operation: Callable[[Draft], T]
 ) -> Callable[[Draft], T]:
     """Prepare a large change outside the writer thread. Return the operation to commit."""

@@ -13,7 +13,7 @@ from typing import Final, Literal
 from msgspec import UNSET
 
 from aeorsync.api.files import json_patch
-from aeorsync.api.files.change_groups import Extent, in_groups, result_or_error, run_apart
+from aeorsync.api.files.change_groups import Extent, in_groups, result_or_error, prepare_if_large
 from aeorsync.api.files.uploads import CONDITIONS, MODE_FIELD, MTIME_FIELD
 from aeorsync.api.given_up import with_given_up
 from aeorsync.api.request import etag_headers, permissions
@@ -137,7 +137,7 @@ async def prepare_delete(
 
     await keep_before(call, path)
     whole = partial(with_given_up, path=path, operation=operation, access=call.caller.access)
-    return await run_apart(call, path, whole)
+    return await prepare_if_large(call, path, whole)
 
 
 @routes.add(
@@ -205,7 +205,7 @@ async def prepare_move(
 
     if replaces:
         await keep_before(call, to)
-    return await run_apart(call, path, operation)
+    return await prepare_if_large(call, path, operation)
 
 
 @routes.add(
@@ -293,7 +293,7 @@ async def _copy_to(call: Call, request: CopyRequest) -> Json[CopiedReply]:
 
     if request.replace:
         await keep_before(call, to)
-    ready = await run_apart(call, path, operation)
+    ready = await prepare_if_large(call, path, operation)
     return await call.commit(
         lambda by: call.node.tree.commit(ready, by),
         lambda copied: json_response(CopiedReply(copied, [])),
@@ -310,7 +310,7 @@ async def _begin_copy(
         def operation(draft: Draft) -> list[TreePath]:
             return operations.copy(draft, path, folder, call.caller.access)
 
-        ready = operation if label in steps.done else await run_apart(call, path, operation)
+        ready = operation if label in steps.done else await prepare_if_large(call, path, operation)
     except AeorError as error:
         return error
     return steps.commit(label, ready)
