@@ -31,7 +31,7 @@ from aeorsync.api.dav.resources import parse_place, refuse_symlink_above
 from aeorsync.api.dav.saves import Client, Source, warning_once
 from aeorsync.api.files import uploads
 from aeorsync.api.files.change_groups import prepare_if_large
-from aeorsync.api.files.changes import keep_before
+from aeorsync.api.files.changes import snapshot_before_delete
 from aeorsync.api.files.uploads import CHECKSUMS, Statement, Written
 from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.web.endpoint import ETAG, ID, Call, Routes
@@ -275,7 +275,7 @@ async def delete(call: Call) -> Response:
             client.note_removed(draft, source)
         client.save(draft)
 
-    await keep_before(call, path)
+    await snapshot_before_delete(call, path)
     ready = await prepare_if_large(call, path, operation)
     reply = await warning_once(
         call, call.commit(lambda by: call.node.tree.commit(ready, by), lambda _: answer(204))

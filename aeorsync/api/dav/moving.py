@@ -31,7 +31,7 @@ from aeorsync.api.dav.gate import Gate, require_folder_above, run_limited
 from aeorsync.api.dav.resources import parse_address, parse_place, refuse_symlink_above
 from aeorsync.api.dav.saves import Client, Source, warning_once
 from aeorsync.api.files.change_groups import prepare_if_large
-from aeorsync.api.files.changes import keep_before
+from aeorsync.api.files.changes import snapshot_before_delete
 from aeorsync.api.request.credentials import is_forwarded
 from aeorsync.api.web.endpoint import ID, Call, Routes
 from aeorsync.core.auth.access import Op, missing
@@ -173,7 +173,7 @@ class _Transfer:
         """Make the change, and return the response."""
         call = self.call
         if self.replaces:
-            await keep_before(call, self.to)
+            await snapshot_before_delete(call, self.to)
         ready = await prepare_if_large(call, self.path, self._apply)
         committing = call.commit(
             lambda by: call.node.tree.commit(ready, by),

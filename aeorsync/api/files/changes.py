@@ -135,7 +135,7 @@ async def prepare_delete(
             confirmations.confirm(draft)
         return kind
 
-    await keep_before(call, path)
+    await snapshot_before_delete(call, path)
     whole = partial(with_given_up, path=path, operation=operation, access=call.caller.access)
     return await prepare_if_large(call, path, whole)
 
@@ -204,7 +204,7 @@ async def prepare_move(
         return operations.rename(draft, path, to, conditions, access=access, replaces=replaces), 0
 
     if replaces:
-        await keep_before(call, to)
+        await snapshot_before_delete(call, to)
     return await prepare_if_large(call, path, operation)
 
 
@@ -292,7 +292,7 @@ async def _copy_to(call: Call, request: CopyRequest) -> Json[CopiedReply]:
         return [to, *(to + one[len(path) :] for one in inside)]
 
     if request.replace:
-        await keep_before(call, to)
+        await snapshot_before_delete(call, to)
     ready = await prepare_if_large(call, path, operation)
     return await call.commit(
         lambda by: call.node.tree.commit(ready, by),
@@ -316,7 +316,7 @@ async def _begin_copy(
     return steps.commit(label, ready)
 
 
-async def keep_before(call: Call, path: TreePath) -> None:
+async def snapshot_before_delete(call: Call, path: TreePath) -> None:
     """Take a snapshot before a deletion, if automatic snapshots are enabled for that."""
     repository, access = call.node.repository, call.caller.access
     if not call.node.is_present:

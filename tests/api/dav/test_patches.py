@@ -86,11 +86,11 @@ def test_a_file_keeps_its_notes_if_another_gets_some_while_it_moves(
         await call.client.request("PROPPATCH", "/dav/b", content=update("<x:color/>"))
         await keep_before(*values)
 
-    keep_before = changes.keep_before
+    keep_before = changes.snapshot_before_delete
     dav("PUT", "/a", b"1")
     dav("PUT", "/b", b"1")
     dav("PROPPATCH", "/a", update("<x:color>red</x:color>"))
-    with patch.object(changes, "keep_before", later):
+    with patch.object(changes, "snapshot_before_delete", later):
         dav("MOVE", "/a", destination="/c")
     assert color(dav, "/c") == "red"
 
