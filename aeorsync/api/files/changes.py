@@ -67,7 +67,7 @@ from aeorsync.wire import limits
 from aeorsync.wire.conflicts import Kept
 from aeorsync.wire.headers import CONFIRMED
 
-_WORDS: dict[Kind, Literal["file", "symlink", "directory"]] = {
+_KIND_NAMES: dict[Kind, Literal["file", "symlink", "directory"]] = {
     Kind.FILE: "file",
     Kind.SYMLINK: "symlink",
     Kind.DIRECTORY: "directory",
@@ -105,7 +105,7 @@ async def delete(call: Call) -> Json[DeletedReply]:
 
     def make_reply(done: tuple[Kind, list[Kept]]) -> Json[DeletedReply]:
         kind, kept = done
-        word = _WORDS[kind]
+        word = _KIND_NAMES[kind]
         shown = path.removeprefix("/")
         entry_type = UNSET if word == "file" else word
         reply = DeletedReply(deleted=True, path=shown, entry_type=entry_type, kept=kept or UNSET)
@@ -177,7 +177,7 @@ async def rename(call: Call) -> Json[RenamedReply] | Json[FileReply]:
 
     def make_reply(done: tuple[Kind, int]) -> Json[RenamedReply]:
         kind, links = done
-        return json_response(RenamedReply(path, to, _WORDS[kind], links or UNSET))
+        return json_response(RenamedReply(path, to, _KIND_NAMES[kind], links or UNSET))
 
     return await call.commit(lambda by: call.node.tree.commit(ready, by), make_reply)
 
