@@ -146,7 +146,7 @@ async def list_links(call: Call) -> Json[ShareLinks]:
     "/files/share-links/{key_id}",
     access=Access.USER,
     errors=(NotFoundError, ConflictError, PreconditionError),
-    parameters=changes.DELETING,
+    parameters=changes.DELETE_PARAMETERS,
     sees=Revisions.FORKS,
 )
 async def end(call: Call) -> Json[ShareLinkRevoked] | Json[DeletedReply]:

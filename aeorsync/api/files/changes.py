@@ -76,7 +76,7 @@ _KIND_NAMES: dict[Kind, Literal["file", "symlink", "directory"]] = {
 CONFIRMED_FIELD: Final = Parameter(
     CONFIRMED, {"type": "boolean"}, "A person has confirmed the deletion.", "header"
 )
-DELETING: Final = (
+DELETE_PARAMETERS: Final = (
     Parameter("recursive", {"type": "boolean"}, "Delete a folder with all its contents."),
     CONFIRMED_FIELD,
     *CONDITIONS,
@@ -92,7 +92,7 @@ routes = Routes()
     "/files/{path:path}",
     access=Access.USER,
     errors=(ConflictError, PreconditionError),
-    parameters=DELETING,
+    parameters=DELETE_PARAMETERS,
     sees=Revisions.FORKS,
 )
 async def delete(call: Call) -> Json[DeletedReply]:
