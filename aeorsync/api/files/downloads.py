@@ -241,7 +241,7 @@ async def _require_content(node: Node, request: ReadRequest, version_id: str) ->
 
     def evicted_chunks() -> list[bytes]:
         with node.tree.view() as view:
-            _, _, version = _chosen(node, view, request, version_id)
+            _, _, version = _find_requested_version(node, view, request, version_id)
         chunks = missing_chunks(node, version.content) if version.kind == Kind.FILE else []
         return chunks if chunks and _may_be_evicted(node, request.path, version_id) else []
 
@@ -266,7 +266,7 @@ def respond(node: Node, request: ReadRequest) -> Response:
     """Return the response to a read. Blocking."""
     with node.tree.view() as view:
         if request.version is not None:
-            node, found, version = _chosen(node, view, request, request.version)
+            node, found, version = _find_requested_version(node, view, request, request.version)
             validators = Validators(print_etag(version.id), Entry((version,)).changed)
         else:
             found = _find(view, request)
@@ -313,7 +313,7 @@ def _find(view: View, request: ReadRequest) -> Found:
         raise
 
 
-def _chosen(
+def _find_requested_version(
     node: Node, view: View, request: ReadRequest, version_id: str
 ) -> tuple[Node, Found, Version]:
     """Find a version of a path, visible or not, and the node at the revision that has it."""
