@@ -271,7 +271,7 @@ def respond(node: Node, request: ReadRequest) -> Response:
         else:
             found = _find(view, request)
             if found.entry is None or found.visible is None or found.kind == Kind.DIRECTORY:
-                return _folder(node, view, found, request)
+                return _folder_response(node, view, found, request)
             version = found.visible.winner
             is_dated = found.path == found.requested_path and node.is_present
             validators = Validators(
@@ -335,7 +335,7 @@ def _find_requested_version(
     return node, Found(path, path, entry, None), version
 
 
-def _folder(node: Node, view: View, found: Found, request: ReadRequest) -> Response:
+def _folder_response(node: Node, view: View, found: Found, request: ReadRequest) -> Response:
     if request.is_head:
         return FileResponse(200, _folder_fields(node, found))
     return list_folder(node, view, found.path, request.options, request.access, request.share)
