@@ -297,7 +297,7 @@ def respond_with(
         fields.append((b"x-aeordb-link-target", print_path(version.target).encode()))
         return FileResponse(200, [*fields, (b"content-type", b"application/json")])
     part = None if request.is_head else validators.part(request.headers, version.content.size)
-    return _file(node, version, request, [*fields, *_file_fields(found, version)], part)
+    return _file_response(node, version, request, [*fields, *_file_fields(found, version)], part)
 
 
 def _find(view: View, request: ReadRequest) -> Found:
@@ -367,7 +367,7 @@ def link_reply(path: TreePath, version: Version, tag: str) -> LinkReply:
     )
 
 
-def _file(
+def _file_response(
     node: Node,
     version: Version,
     request: ReadRequest,
