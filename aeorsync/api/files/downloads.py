@@ -68,7 +68,7 @@ _UPDATED = (b"x-aeordb-updated", b"x-aeordb-updated-at")
 
 Fields = list[tuple[bytes, bytes]]
 
-_USUAL = Options.read(Query(b""))
+_DEFAULT_OPTIONS = Options.read(Query(b""))
 _QUERY = (
     Parameter(
         "version",
@@ -138,7 +138,7 @@ class ReadRequest:
             is_folder=raw_path.endswith("/"),
             follow=not query.flag("nofollow"),
             version=_version_id(query),
-            options=Options.read(query) if raw else _USUAL,
+            options=Options.read(query) if raw else _DEFAULT_OPTIONS,
             headers=dict(scope["headers"]),
             is_head=scope["method"] == "HEAD",
             access=call.caller.access,
