@@ -62,7 +62,7 @@ from aeorsync.wire.headers import (
     print_range,
 )
 
-_WORDS = {Kind.FILE: b"file", Kind.DIRECTORY: b"directory", Kind.SYMLINK: b"symlink"}
+_KIND_NAMES = {Kind.FILE: b"file", Kind.DIRECTORY: b"directory", Kind.SYMLINK: b"symlink"}
 _CREATED = (b"x-aeordb-created", b"x-aeordb-created-at")
 _UPDATED = (b"x-aeordb-updated", b"x-aeordb-updated-at")
 
@@ -396,7 +396,7 @@ def _file_response(
 def _entry_fields(node: Node, found: Found, version: Version) -> Fields:
     sight = None if found.visible is None else node.repository.shown(found.path, found.visible)
     return [
-        (b"x-aeordb-type", _WORDS[Kind(version.kind)]),
+        (b"x-aeordb-type", _KIND_NAMES[Kind(version.kind)]),
         (b"x-aeordb-path", print_path(found.requested_path).encode()),
         (b"x-aeordb-size", b"%d" % version.content.size),
         *_time_fields(version),
