@@ -223,7 +223,7 @@ _Plan = list[_Planned | _Failed]
 
 
 @dataclass(slots=True)
-class _Effort:
+class _ScanBudget:
     """The remaining number of bytes that a request may scan for lines and JSON values."""
 
     left: int
@@ -288,7 +288,7 @@ def _items(request: FetchRequest) -> list[FetchItem]:
 def _plan(node: Node, caller: Caller, request: FetchRequest, items: list[FetchItem]) -> _Plan:
     """Plan all items from one view of the tree. Blocking."""
     plan: _Plan = []
-    room, scan_budget = request.max_bytes, _Effort(limits.MAX_FETCH)
+    room, scan_budget = request.max_bytes, _ScanBudget(limits.MAX_FETCH)
     with node.tree.view() as view:
         if not request.continue_on_error:
             _foresee(view, caller, items)
@@ -313,7 +313,7 @@ def _plan(node: Node, caller: Caller, request: FetchRequest, items: list[FetchIt
 
 def _foresee(view: View, caller: Caller, items: list[FetchItem]) -> None:
     """Reject a request up front if its file sizes show that it would scan too much."""
-    scan_budget = _Effort(limits.MAX_FETCH)
+    scan_budget = _ScanBudget(limits.MAX_FETCH)
     for item in (item for item in items if item.range.mode in _SEARCHED):
         bridge.wait_for_end()
         sight = None
@@ -326,7 +326,7 @@ def _foresee(view: View, caller: Caller, items: list[FetchItem]) -> None:
 
 
 def _plan_item(
-    view: View, tree: Revision, caller: Caller, item: FetchItem, scan_budget: _Effort
+    view: View, tree: Revision, caller: Caller, item: FetchItem, scan_budget: _ScanBudget
 ) -> _Planned:
     path = paths.parse(item.path)
     found = resolve.find(view, path, access=caller.access)
@@ -346,7 +346,7 @@ def _plan_item(
 
 
 def _span(
-    tree: Revision, path: TreePath, version: Version, span: Span, scan_budget: _Effort
+    tree: Revision, path: TreePath, version: Version, span: Span, scan_budget: _ScanBudget
 ) -> tuple[int, int]:
     """Return the offsets at which a part of a file begins and ends.
 
@@ -370,7 +370,7 @@ def _span(
 
 
 def _lines(
-    tree: Revision, path: TreePath, version: Version, span: Span, scan_budget: _Effort
+    tree: Revision, path: TreePath, version: Version, span: Span, scan_budget: _ScanBudget
 ) -> tuple[int, int]:
     """Return the offsets of the lines ``span.start`` to ``span.end``."""
     size = version.content.size
@@ -405,7 +405,7 @@ def _behind(data: bytes, lines: int) -> int:
     return high
 
 
-def _value(tree: Revision, path: TreePath, version: Version, span: Span, scan_budget: _Effort) -> bytes:
+def _value(tree: Revision, path: TreePath, version: Version, span: Span, scan_budget: _ScanBudget) -> bytes:
     """Return the value in a JSON document that the pointer names."""
     if version.content.size > limits.MAX_PATCH:
         raise TooLargeError(f"{path} is over {limits.MAX_PATCH} bytes; ask for bytes of it")
