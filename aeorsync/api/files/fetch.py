@@ -291,7 +291,7 @@ def _plan(node: Node, caller: Caller, request: FetchRequest, items: list[FetchIt
     room, scan_budget = request.max_bytes, _ScanBudget(limits.MAX_FETCH)
     with node.tree.view() as view:
         if not request.continue_on_error:
-            _foresee(view, caller, items)
+            _check_scan_size(view, caller, items)
         for item in items:
             bridge.wait_for_end()
             try:
@@ -311,7 +311,7 @@ def _plan(node: Node, caller: Caller, request: FetchRequest, items: list[FetchIt
     return plan
 
 
-def _foresee(view: View, caller: Caller, items: list[FetchItem]) -> None:
+def _check_scan_size(view: View, caller: Caller, items: list[FetchItem]) -> None:
     """Reject a request up front if its file sizes show that it would scan too much."""
     scan_budget = _ScanBudget(limits.MAX_FETCH)
     for item in (item for item in items if item.range.mode in _SEARCHED):
