@@ -384,15 +384,15 @@ def _lines(
         bridge.wait_for_end()
         count = data.count(b"\n")
         if number < span.start <= number + count:
-            start = offset + _behind(data, span.start - number)
+            start = offset + _offset_after_lines(data, span.start - number)
         if span.end is not None and number < span.end <= number + count:
-            return start, offset + _behind(data, span.end - number)
+            return start, offset + _offset_after_lines(data, span.end - number)
         number += count
         offset += len(data)
     return start, start if span.end == 0 else size
 
 
-def _behind(data: bytes, lines: int) -> int:
+def _offset_after_lines(data: bytes, lines: int) -> int:
     """Return the offset after the given number of lines, which ``data`` must contain."""
     low, high = 0, len(data)
     while high - low > 1:
