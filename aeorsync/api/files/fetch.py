@@ -515,7 +515,7 @@ def _as_text(pieces: Iterator[bytes]) -> Generator[bytes, None, bool]:
     decode = codecs.getincrementaldecoder("utf-8")("replace").decode
     check = codecs.getincrementaldecoder("utf-8")("strict").decode
     is_lossy = False
-    for data, is_end in _ended(pieces):
+    for data, is_end in _with_end_flag(pieces):
         if not is_lossy:
             try:
                 check(data, is_end)
@@ -525,7 +525,7 @@ def _as_text(pieces: Iterator[bytes]) -> Generator[bytes, None, bool]:
     return is_lossy
 
 
-def _ended(pieces: Iterator[bytes]) -> Iterator[tuple[bytes, bool]]:
+def _with_end_flag(pieces: Iterator[bytes]) -> Iterator[tuple[bytes, bool]]:
     """Yield each piece with False, then an empty piece with True."""
     for piece in pieces:
         yield piece, False
