@@ -71,7 +71,7 @@ class SearchReply(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class SearchRequest:
     """The parameters of a search and the caller's permissions."""
 
     words: str  # the search terms, as entered
@@ -91,7 +91,7 @@ class Asked:
         )
 
 
-def answer_here(node: Node, index: Search, request: Asked, after: str | None) -> SearchReply:
+def answer_here(node: Node, index: Search, request: SearchRequest, after: str | None) -> SearchReply:
     """Return this node's search results. Blocking.
 
     ``after`` is ``next`` from the previous page, or None or empty for the first page.
@@ -134,7 +134,7 @@ def may_find(node: Node, access: Access, key: bytes, found_in: FoundIn) -> bool:
 
 
 def _page(
-    node: Node, request: Asked, question: Question, start: Place, index: sqlite3.Connection
+    node: Node, request: SearchRequest, question: Question, start: Place, index: sqlite3.Connection
 ) -> tuple[list[Match], Place | None]:
     finder = Finder(index, question)
     found, place = finder.page(start, request.limit)

@@ -18,7 +18,7 @@ from aeorsync.api.cluster.members import admit_caller, scope_of_caller
 from aeorsync.api.cluster.peers import links_of
 from aeorsync.api.files.found import (
     MAX_FOUND,
-    Asked,
+    SearchRequest,
     Match,
     SearchReply,
     answer_here,
@@ -120,7 +120,7 @@ async def search(call: Call) -> Json[SearchReply]:
     permissions.require_enter(call, folder)
     if folder != paths.ROOT:
         await bridge.run(_refuse_private, call.node, folder)
-    search_request = Asked(
+    search_request = SearchRequest(
         words=query.text("q") or "",
         folder=folder,
         looks=cast("Looks", query.choice("kind", LOOKS, "both")),
@@ -148,7 +148,7 @@ async def search_for_node(call: Call) -> Json[SearchReply]:
     own = rules.Access.of(
         [pair for rule in layer for pair in rule.items()] for layer in request.rules
     )
-    search_request = Asked(
+    search_request = SearchRequest(
         words=request.q,
         folder=paths.parse(request.folder),
         looks=request.kind,
@@ -171,7 +171,7 @@ def _refuse_private(node: Node, folder: TreePath) -> None:
             raise BadRequestError(f"{root} is private: nodes cannot search it")
 
 
-async def _everywhere(call: Call, index: Search, search_request: Asked) -> SearchReply:
+async def _everywhere(call: Call, index: Search, search_request: SearchRequest) -> SearchReply:
     """Return the merged results of all nodes as a single page."""
     node = call.node
     remotes = {remote.address: remote for remote in node.member.dial_active_peers()}
@@ -238,7 +238,7 @@ def _merged(lists: Sequence[Sequence[Match]]) -> list[Match]:
     return [msgspec.structs.replace(first[path], score=round(scores[path], 5)) for path in best]
 
 
-def _shown(node: Node, search_request: Asked, matches: Sequence[Match]) -> list[Match]:
+def _shown(node: Node, search_request: SearchRequest, matches: Sequence[Match]) -> list[Match]:
     """Return the top matches that the caller may see, with this node's entries."""
     shown = []
     with node.repository.view() as view:
