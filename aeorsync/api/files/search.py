@@ -21,7 +21,7 @@ from aeorsync.api.files.found import (
     SearchRequest,
     Match,
     SearchReply,
-    answer_here,
+    search_locally,
     entry_now,
     may_find,
 )
@@ -135,7 +135,7 @@ async def search(call: Call) -> Json[SearchReply]:
             raise BadRequestError("nodes=all returns a single page: omit after")
         return json_response(await _everywhere(call, index, search_request))
     await index.prepare()
-    return await walk_response(call, partial(answer_here, call.node, index, search_request, after))
+    return await walk_response(call, partial(search_locally, call.node, index, search_request, after))
 
 
 @routes.add("POST", "/sync/search", request=NodeSearch, errors=(NotFoundError,))
@@ -156,7 +156,7 @@ async def search_for_node(call: Call) -> Json[SearchReply]:
         access=rules.Access((*own.layers, *given.layers), given.is_nobody),
     )
     await index.prepare()
-    return await walk_response(call, partial(answer_here, call.node, index, search_request, None))
+    return await walk_response(call, partial(search_locally, call.node, index, search_request, None))
 
 
 def _index(node: Node) -> Search:
@@ -180,7 +180,7 @@ async def _everywhere(call: Call, index: Search, search_request: SearchRequest) 
 
     async def here() -> SearchReply:
         await index.prepare()
-        find = partial(answer_here, node, index, search_request, None)
+        find = partial(search_locally, node, index, search_request, None)
         return await node.limits.walks.run(find, call.share.owner)
 
     own, peer_results = await asyncio.gather(
