@@ -145,7 +145,7 @@ def _page(
 
 def _match(node: Node, view: View, access: Access, found: Found, finder: Finder) -> Match | None:
     """Return a result with its current entry, or None if it was deleted or has changed."""
-    entry = entry_now(node, view, from_key(found.key), access)
+    entry = current_item(node, view, from_key(found.key), access)
     if entry is None:
         return None
     if found.text is not None and entry.content_hash != finder.content(found.text).hex():
@@ -158,7 +158,7 @@ def _match(node: Node, view: View, access: Access, found: Found, finder: Finder)
     )
 
 
-def entry_now(node: Node, view: View, path: TreePath, access: Access) -> Item | None:
+def current_item(node: Node, view: View, path: TreePath, access: Access) -> Item | None:
     """Return the current listing item for a path, or None if there is no entry."""
     entry = view.live_entry(path)
     return (

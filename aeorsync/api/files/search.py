@@ -22,7 +22,7 @@ from aeorsync.api.files.found import (
     Match,
     SearchReply,
     search_locally,
-    entry_now,
+    current_item,
     may_find,
 )
 from aeorsync.api.request import permissions
@@ -246,7 +246,7 @@ def _shown(node: Node, search_request: SearchRequest, matches: Sequence[Match]) 
             path = TreePath(match.entry.path)
             if not may_find(node, search_request.access, to_key(path), match.found_in):
                 continue
-            entry = entry_now(node, view, path, search_request.access)
+            entry = current_item(node, view, path, search_request.access)
             shown.append(match if entry is None else msgspec.structs.replace(match, entry=entry))
             if len(shown) == search_request.limit:
                 break
