@@ -65,7 +65,7 @@ _locks: WeakValueDictionary[TreePath, asyncio.Lock] = WeakValueDictionary()
 
 
 @dataclass(frozen=True, slots=True)
-class _Old:
+class _Original:
     """The document that a patch is applied to."""
 
     entry: Entry | None  # the entry at the path when it was read; None if there was none
@@ -102,7 +102,7 @@ async def _try(call: Call, upload: Statement, patch: bytes, depth: int) -> Json[
 
 
 async def _merged(
-    call: Call, upload: Statement, old: _Old, share: Share, patch: bytes, depth: int
+    call: Call, upload: Statement, old: _Original, share: Share, patch: bytes, depth: int
 ) -> Content:
     node, document = call.node, None
     if old.version is not None:
@@ -116,7 +116,7 @@ async def _merged(
     )
 
 
-def _find(tree: Revision, upload: Statement, access: Access) -> _Old:
+def _find(tree: Revision, upload: Statement, access: Access) -> _Original:
     """Find the document to patch. Blocking.
 
     Raises:
@@ -132,12 +132,12 @@ def _find(tree: Revision, upload: Statement, access: Access) -> _Old:
     if not all(access.may(upload.path, op) for op in ops):
         raise missing(upload.path)
     if entry is None or sight is None:
-        return _Old(None, None)
+        return _Original(None, None)
     base = upload.conditions.base
     if base is None:
-        return _Old(entry, sight.winner if sight.is_live else None)
+        return _Original(entry, sight.winner if sight.is_live else None)
     if not base:
-        return _Old(entry, None)
+        return _Original(entry, None)
     known = [version for version in entry.versions if covers(base, version.dot)]
     if not known:
         raise PreconditionError(
@@ -145,7 +145,7 @@ def _find(tree: Revision, upload: Statement, access: Access) -> _Old:
             " nothing was changed, read it again"
         )
     edited = visible_versions(Entry(tuple(known))).winner
-    return _Old(entry, None if edited.deleted else edited)
+    return _Original(entry, None if edited.deleted else edited)
 
 
 def _check_document(path: TreePath, version: Version) -> None:
@@ -183,7 +183,7 @@ def _patched(patch: bytes, depth: int, repository: Repository, document: bytes |
 
 
 def _operation(
-    upload: Statement, old: _Old, content: Content, access: Access
+    upload: Statement, old: _Original, content: Content, access: Access
 ) -> Callable[[Draft], tuple[Version, Entry]]:
     kind = _JSON if old.version is None else old.version.media_type
 
