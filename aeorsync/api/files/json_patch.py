@@ -83,13 +83,13 @@ async def merge(call: Call) -> Json[FileReply]:
         async with lock:
             for _ in range(_TRIES):
                 try:
-                    return await _try(call, upload, patch, ALL if depth is None else depth)
+                    return await _try_merge(call, upload, patch, ALL if depth is None else depth)
                 except StaleError:
                     continue
     raise StaleError(f"{upload.path} keeps changing; nothing was changed, try again")
 
 
-async def _try(call: Call, upload: Statement, patch: bytes, depth: int) -> Json[FileReply]:
+async def _try_merge(call: Call, upload: Statement, patch: bytes, depth: int) -> Json[FileReply]:
     old = await bridge.run(_find, call.node.tree, upload, call.caller.access)
     with call.node.limits.budget.share(call.caller.payer) as share:
         content = await _merged(call, upload, old, share, patch, depth)
