@@ -78,7 +78,7 @@ async def merge(call: Call) -> Json[FileReply]:
     depth = Query.of(call).whole("depth", _DEEPEST, ALL)
     with call.node.limits.budget.share(call.caller.payer) as share:
         patch = await call.bytes(limits.MAX_PATCH, share.take)
-        patch = await bridge.run(_plain, patch, "the patch")
+        patch = await bridge.run(_to_utf8_json, patch, "the patch")
         lock = _locks.setdefault(upload.path, asyncio.Lock())
         async with lock:
             for _ in range(_TRIES):
@@ -162,7 +162,7 @@ def _read(tree: Revision, content: Content) -> bytes:
     return b"".join(tree.read(content))
 
 
-def _plain(text: bytes, what: str) -> bytes:
+def _to_utf8_json(text: bytes, what: str) -> bytes:
     """Convert JSON from any Unicode encoding to UTF-8 without a byte order mark."""
     plain = decode_text(text).encode()
     check_json(plain, what)
@@ -173,7 +173,7 @@ def _patched(patch: bytes, depth: int, repository: Repository, document: bytes |
     """Patch the document and store the result; ``document`` is None to create it. Blocking."""
     if document is not None:
         try:
-            document = _plain(document, "the existing file")
+            document = _to_utf8_json(document, "the existing file")
         except BadRequestError as error:
             raise MediaTypeError(f"{error.message}; nothing was changed") from error
     merged = merge_patch(document, patch, depth)
