@@ -236,7 +236,7 @@ class Options:
             raise BadRequestError("after paginates by name: omit sort, order and offset")
         return cls(
             depth=min(query.whole("depth", -1) or 0, MAX_DEPTH),
-            glob=asked_glob(glob) if glob else None,
+            glob=parse_glob(glob) if glob else None,
             name=NameFilter(name) if name else WordFilter(words) if words else None,
             limit=query.whole("limit", 0),
             offset=query.whole("offset", 0) or 0,
@@ -343,7 +343,7 @@ def _rows_to(view: View, folder: TreePath, depth: int, start: bytes) -> Iterator
             yield child
 
 
-def asked_glob(text: str) -> Glob:
+def parse_glob(text: str) -> Glob:
     """Parse the glob of a request, for `is_selected`."""
     glob = (parse_stated if "/" in text else Glob.parse)(text)
     require_light([glob])

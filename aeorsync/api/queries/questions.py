@@ -12,7 +12,7 @@ from typing import Final, Literal, Self
 import msgspec
 from blake3 import blake3
 
-from aeorsync.api.files.listing import asked_glob, is_wanted
+from aeorsync.api.files.listing import parse_glob, is_wanted
 from aeorsync.api.request.permissions import is_shown
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.globs import Glob, require_light
@@ -111,7 +111,7 @@ class Question:
         among: dict[Fact, Between | None] = {fact: getattr(request, fact) for fact in FACTS}
         return cls(
             folder=folder,
-            glob=asked_glob(glob) if glob else None,
+            glob=parse_glob(glob) if glob else None,
             kind=Kind.FILE if request.size or media_type else kind,
             media_type=media,
             ranges=tuple(
