@@ -257,7 +257,7 @@ def list_folder(
     def chosen(view: View, rows: Iterator[Child]) -> Iterator[Child]:
         for row in rows:
             wait_for_end()
-            if is_wanted(row.path, options.glob) and is_listed(view, row, access):
+            if is_selected(row.path, options.glob) and is_listed(view, row, access):
                 yield row
 
     def item(row: Child) -> Item:
@@ -350,7 +350,7 @@ def parse_glob(text: str) -> Glob:
     return glob
 
 
-def is_wanted(path: TreePath, glob: Glob | None) -> bool:
+def is_selected(path: TreePath, glob: Glob | None) -> bool:
     """Whether a path is not hidden and the glob, if any, matches the path or its name."""
     if path.startswith(HIDDEN):
         return False

@@ -12,7 +12,7 @@ from typing import Final, Literal, Self
 import msgspec
 from blake3 import blake3
 
-from aeorsync.api.files.listing import parse_glob, is_wanted
+from aeorsync.api.files.listing import parse_glob, is_selected
 from aeorsync.api.request.permissions import is_shown
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.globs import Glob, require_light
@@ -138,14 +138,14 @@ class Question:
         wait_for_end()
         if data is None or key < self._first or self.is_past(key):
             return None
-        if self.glob is not None and not is_wanted(from_key(key), self.glob):
+        if self.glob is not None and not is_selected(from_key(key), self.glob):
             return None
         entry = decode_entry(data)
         sight = visible_versions(entry)
         if not self._has(sight.winner):
             return None
         row = Child(from_key(key), entry, sight)
-        return row if is_wanted(row.path, None) and self._shows(row) else None
+        return row if is_selected(row.path, None) and self._shows(row) else None
 
     def _has(self, version: Version) -> bool:
         if self.kind is not None and version.kind != self.kind:
