@@ -373,7 +373,7 @@ def item_of(node: Node, row: Child, access: Access) -> Item:
     version = row.version
     flags = UNSET if access.is_everything else permissions.shown_flags(access, row.path, row.kind)
     if version is None or row.entry is None:
-        return _implied(row.path, flags)
+        return _implicit_folder_item(row.path, flags)
     is_file = version.kind == Kind.FILE
     return Item(
         path=row.path,
@@ -395,7 +395,7 @@ def item_of(node: Node, row: Child, access: Access) -> Item:
     )
 
 
-def _implied(path: TreePath, flags: str | UnsetType) -> Item:
+def _implicit_folder_item(path: TreePath, flags: str | UnsetType) -> Item:
     """Return the listing item for an implicit folder, which has no entry of its own."""
     return Item(
         path=path,
