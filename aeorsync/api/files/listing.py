@@ -181,11 +181,11 @@ class WordFilter(NameFilter):
         if not all(word in path for word in self._plain):
             return False
         if self._patterns:
-            return all(_fits(name, parts) for parts in self._patterns)
+            return all(_matches_pattern(name, parts) for parts in self._patterns)
         return any(word in name for word in self._plain)
 
 
-def _fits(name: str, parts: list[str]) -> bool:
+def _matches_pattern(name: str, parts: list[str]) -> bool:
     """Whether a name consists of these parts with any text between them. No backtracking."""
     first, *middle, last = parts
     if not name.startswith(first):
