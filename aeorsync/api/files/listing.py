@@ -509,7 +509,7 @@ class LongListing(Response):
     def _sort(self, view: View, question: bytes) -> tuple[list[bytes], int]:
         """Walk the folder; returns sorted keys, at least to the end of the page, and the total."""
         key_of = sort_key(self._order.sort)
-        folders, others = (_Keys(self._order, self._share) for _ in range(2))
+        folders, others = (_SortKeys(self._order, self._share) for _ in range(2))
         for row in self._rows(view):
             (folders if row.kind == Kind.DIRECTORY else others).add(key_of(row))
         for keys in (folders, others):
@@ -538,7 +538,7 @@ class LongListing(Response):
 
 
 @dataclass(slots=True)
-class _Keys:
+class _SortKeys:
     """Sort keys of either folders or other rows: all, or those that can be on the page."""
 
     order: Order
