@@ -24,7 +24,7 @@ from aeorsync.api.dav.resources import locate, parse_place
 from aeorsync.api.dav.saves import Client
 from aeorsync.api.files import resolve
 from aeorsync.api.files.downloads import ReadRequest, respond_with
-from aeorsync.api.files.resolve import Found
+from aeorsync.api.files.resolve import ResolvedEntry
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, Headers
 from aeorsync.api.web.endpoint import Call, Routes
 from aeorsync.core.auth.access import Op
@@ -116,13 +116,13 @@ def _respond(call: Call, asked: TreePath) -> tuple[Response, Read | None]:
     return respond_with(node, found, version, resources.validators(version), question), read
 
 
-def _find(call: Call, view: View, path: TreePath) -> Found:
+def _find(call: Call, view: View, path: TreePath) -> ResolvedEntry:
     """Return the entry that a path leads to, or the conflict copy that it names."""
     access = call.caller.access
     copy = find_copy(call.node.repository, view, path, access)
     if copy is None or not (access.may(path, Op.READ) and access.may(copy.original, Op.READ)):
         return resolve.find(view, path, access=access)
-    return Found(path, path, None, Visible(copy.version))
+    return ResolvedEntry(path, path, None, Visible(copy.version))
 
 
 def _without_dates(headers: Headers) -> Headers:

@@ -22,7 +22,7 @@ from aeorsync.api.bodies.sending import (
 )
 from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import PARAMETERS, Options, list_folder
-from aeorsync.api.files.resolve import Found
+from aeorsync.api.files.resolve import ResolvedEntry
 from aeorsync.api.given_up import missing_chunks
 from aeorsync.api.request import etag_headers
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, VALIDATOR_HEADERS, Validators
@@ -282,7 +282,7 @@ def respond(node: Node, request: ReadRequest) -> Response:
 
 
 def respond_with(
-    node: Node, found: Found, version: Version, validators: Validators, request: ReadRequest
+    node: Node, found: ResolvedEntry, version: Version, validators: Validators, request: ReadRequest
 ) -> Response:
     """Return the response for one version of a file or symlink. Blocking."""
     known = validators.check_conditions(request.headers)
@@ -300,7 +300,7 @@ def respond_with(
     return _file_response(node, version, request, [*fields, *_file_fields(found, version)], part)
 
 
-def _find(view: View, request: ReadRequest) -> Found:
+def _find(view: View, request: ReadRequest) -> ResolvedEntry:
     """Return the entry at the path. For HEAD, a dangling symlink exists, as in listings."""
     find = partial(
         resolve.find, view, request.path, folder=request.is_folder, access=request.access
@@ -315,7 +315,7 @@ def _find(view: View, request: ReadRequest) -> Found:
 
 def _find_requested_version(
     node: Node, view: View, request: ReadRequest, version_id: str
-) -> tuple[Node, Found, Version]:
+) -> tuple[Node, ResolvedEntry, Version]:
     """Find a version of a path, visible or not, and the node at the revision that has it."""
     path = request.path
     refusal = NotFoundError(f"{path} has no version {version_id} that could be read")
@@ -332,16 +332,16 @@ def _find_requested_version(
             node = replace(node, tree=PastRevision(node.repository, snapshot.trees))
     if version is None or version.deleted or version.kind == Kind.DIRECTORY:
         raise refusal
-    return node, Found(path, path, entry, None), version
+    return node, ResolvedEntry(path, path, entry, None), version
 
 
-def _folder_response(node: Node, view: View, found: Found, request: ReadRequest) -> Response:
+def _folder_response(node: Node, view: View, found: ResolvedEntry, request: ReadRequest) -> Response:
     if request.is_head:
         return FileResponse(200, _folder_fields(node, found))
     return list_folder(node, view, found.path, request.options, request.access, request.share)
 
 
-def _folder_fields(node: Node, found: Found) -> Fields:
+def _folder_fields(node: Node, found: ResolvedEntry) -> Fields:
     fields = [
         (b"content-type", b"application/json"),
         (b"x-aeordb-type", b"directory"),
@@ -393,7 +393,7 @@ def _file_response(
     return FileResponse(206 if part else 200, fields, first, None if is_all else pieces, node)
 
 
-def _entry_fields(node: Node, found: Found, version: Version) -> Fields:
+def _entry_fields(node: Node, found: ResolvedEntry, version: Version) -> Fields:
     sight = None if found.visible is None else node.repository.shown(found.path, found.visible)
     return [
         (b"x-aeordb-type", _KIND_NAMES[Kind(version.kind)]),
@@ -413,7 +413,7 @@ def _time_fields(version: Version) -> Fields:
     ]
 
 
-def _file_fields(found: Found, version: Version) -> Fields:
+def _file_fields(found: ResolvedEntry, version: Version) -> Fields:
     return [
         *(
             [(b"x-aeordb-link-target", print_path(found.path).encode())]

@@ -16,7 +16,7 @@ from aeorsync.wire.limits import MAX_LINK_HOPS
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class ResolvedEntry:
     """The entry that a path resolves to."""
 
     requested_path: TreePath
@@ -37,7 +37,7 @@ def find(
     follow: bool = True,
     folder: bool = False,
     access: Access = EVERYTHING,
-) -> Found:
+) -> ResolvedEntry:
     """Return the entry at a path.
 
     With ``folder``, only a folder matches, even if a file has the same path.
@@ -66,19 +66,19 @@ def find(
     raise BadRequestError(f"{requested_path} leads through more than {MAX_LINK_HOPS} symlinks")
 
 
-def _at(view: View, requested_path: TreePath, path: TreePath, *, folder: bool) -> Found:
+def _at(view: View, requested_path: TreePath, path: TreePath, *, folder: bool) -> ResolvedEntry:
     entry = view.live_entry(path)
     visible = visible_versions(entry) if entry is not None else None
     is_leaf = visible is not None and visible.winner.kind != Kind.DIRECTORY
     if visible is None or (folder and is_leaf):
         if view.has_inside(to_key(path)) or (visible is None and path == "/"):
-            return Found(requested_path, path, None, None)
+            return ResolvedEntry(requested_path, path, None, None)
         if visible is None:
             raise missing(requested_path)
-    return Found(requested_path, path, entry, visible)
+    return ResolvedEntry(requested_path, path, entry, visible)
 
 
-def _may_read(view: View, found: Found, access: Access) -> bool:
+def _may_read(view: View, found: ResolvedEntry, access: Access) -> bool:
     if access.is_everything:
         return True
     if found.kind != Kind.DIRECTORY:

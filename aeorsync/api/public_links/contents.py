@@ -21,7 +21,7 @@ from aeorsync.api.bodies.sending import with_recovery
 from aeorsync.api.files import resolve
 from aeorsync.api.files.downloads import ReadRequest, respond
 from aeorsync.api.files.listing import HIDDEN, Options
-from aeorsync.api.files.resolve import Found
+from aeorsync.api.files.resolve import ResolvedEntry
 from aeorsync.api.files.zip_download import archive
 from aeorsync.api.public_links.visits import Visit, count_download, nothing_here
 from aeorsync.api.request.paging import Paging, key_of
@@ -149,7 +149,7 @@ def _rows(view: View, here: Visit, folder: TreePath, after: str) -> Iterator[Sha
             yield item
 
 
-def _find(view: View, here: Visit) -> Found:
+def _find(view: View, here: Visit) -> ResolvedEntry:
     """Return what is at the path."""
     shared = view.sight(TreePath(here.link.path)) if here.below else None
     if shared is not None and shared.winner.kind != Kind.DIRECTORY:
@@ -160,7 +160,7 @@ def _find(view: View, here: Visit) -> Found:
     return found
 
 
-def _resolved(view: View, here: Visit, path: TreePath) -> Found | None:
+def _resolved(view: View, here: Visit, path: TreePath) -> ResolvedEntry | None:
     """Return what a path leads to; None for what no link shows."""
     try:
         found = resolve.find(view, path, access=here.call.caller.access)
@@ -286,7 +286,7 @@ def _saved_as(name: str, response: Response) -> Response:
     return response
 
 
-def _look_up(here: Visit) -> Found:
+def _look_up(here: Visit) -> ResolvedEntry:
     with here.call.node.repository.view() as view:
         return _find(view, here)
 
@@ -297,7 +297,7 @@ def _goes_on(response: Response) -> bool:
     return part != "" and not part.startswith("bytes 0-")
 
 
-async def _archived(here: Visit, found: Found) -> Response:
+async def _archived(here: Visit, found: ResolvedEntry) -> Response:
     try:
         return await archive(here.call, [found.path], shared=TreePath(here.link.path))
     except NotFoundError as error:
