@@ -50,7 +50,7 @@ from aeorsync.search.words import MAX_QUESTION, parse_question
 from aeorsync.storage.tree.private_folders import private_root
 from aeorsync.wire.answers import Unanswered
 
-USUAL: Final = 20
+DEFAULT_LIMIT: Final = 20
 """The page size if the client sets no limit."""
 PATIENCE_S: Final = 5.0
 """Timeout for other nodes, in seconds."""
@@ -75,7 +75,7 @@ class NodeSearch(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     q: str
     folder: str = "/"
     kind: Looks = "both"
-    limit: int = USUAL
+    limit: int = DEFAULT_LIMIT
     rules: list[list[dict[str, str]]] = []
 
 
@@ -90,7 +90,7 @@ class NodeSearch(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         Parameter("kind", {"enum": list(LOOKS)}, "Whether to search names, contents or both."),
         Parameter(
             "limit",
-            {"type": "integer", "minimum": 1, "maximum": MAX_FOUND, "default": USUAL},
+            {"type": "integer", "minimum": 1, "maximum": MAX_FOUND, "default": DEFAULT_LIMIT},
             "Maximum number of results.",
         ),
         Parameter(
@@ -124,7 +124,7 @@ async def search(call: Call) -> Json[SearchReply]:
         words=query.text("q") or "",
         folder=folder,
         looks=cast("Looks", query.choice("kind", LOOKS, "both")),
-        limit=min(query.whole("limit", 1) or USUAL, MAX_FOUND),
+        limit=min(query.whole("limit", 1) or DEFAULT_LIMIT, MAX_FOUND),
         access=call.caller.access,
     )
     parse_question(search_request.words)  # reject an invalid query before queuing
