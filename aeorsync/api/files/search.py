@@ -52,7 +52,7 @@ from aeorsync.wire.answers import Unanswered
 
 DEFAULT_LIMIT: Final = 20
 """The page size if the client sets no limit."""
-PATIENCE_S: Final = 5.0
+PEER_TIMEOUT_S: Final = 5.0
 """Timeout for other nodes, in seconds."""
 _RANK: Final = 60
 """The constant of reciprocal rank fusion. A larger value gives the top ranks less weight."""
@@ -212,7 +212,7 @@ async def _ask(remote: Remote, body: NodeSearch) -> SearchReply | str:
     """Return the results of another node, or the reason why it returned none."""
     try:
         found = await remote.connection.call(
-            "POST", "/sync/search", msgspec.json.encode(body), deadline_s=PATIENCE_S
+            "POST", "/sync/search", msgspec.json.encode(body), deadline_s=PEER_TIMEOUT_S
         )
         return msgspec.json.decode(found, type=SearchReply)
     except NotFoundError:
