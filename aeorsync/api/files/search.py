@@ -133,7 +133,7 @@ async def search(call: Call) -> Json[SearchReply]:
     if query.choice("nodes", ("own", "all"), usual) == "all":
         if after:
             raise BadRequestError("nodes=all returns a single page: omit after")
-        return json_response(await _everywhere(call, index, search_request))
+        return json_response(await _search_all_nodes(call, index, search_request))
     await index.prepare()
     return await walk_response(call, partial(search_locally, call.node, index, search_request, after))
 
@@ -171,7 +171,7 @@ def _refuse_private(node: Node, folder: TreePath) -> None:
             raise BadRequestError(f"{root} is private: nodes cannot search it")
 
 
-async def _everywhere(call: Call, index: Search, search_request: SearchRequest) -> SearchReply:
+async def _search_all_nodes(call: Call, index: Search, search_request: SearchRequest) -> SearchReply:
     """Return the merged results of all nodes as a single page."""
     node = call.node
     remotes = {remote.address: remote for remote in node.member.dial_active_peers()}
