@@ -184,7 +184,7 @@ async def _search_all_nodes(call: Call, index: Search, search_request: SearchReq
         return await node.limits.walks.run(find, call.share.owner)
 
     own, peer_results = await asyncio.gather(
-        here(), asyncio.gather(*(_ask(remote, body) for remote in remotes.values()))
+        here(), asyncio.gather(*(_search_peer(remote, body) for remote in remotes.values()))
     )
     reasons = {remote: found for remote, found in zip(remotes, peer_results, strict=True) if isinstance(found, str)}
     replies = [own, *(found for found in peer_results if not isinstance(found, str))]
@@ -208,7 +208,7 @@ def _unanswered(peer: PeerState, reason: str, access: rules.Access) -> Unanswere
     return Unanswered(peer.node_id, None, "it did not answer")
 
 
-async def _ask(remote: Remote, body: NodeSearch) -> SearchReply | str:
+async def _search_peer(remote: Remote, body: NodeSearch) -> SearchReply | str:
     """Return the results of another node, or the reason why it returned none."""
     try:
         found = await remote.connection.call(
