@@ -190,7 +190,7 @@ async def _search_all_nodes(call: Call, index: Search, search_request: SearchReq
     replies = [own, *(found for found in peer_results if not isinstance(found, str))]
     best = _merged([reply.items for reply in replies])
     return SearchReply(
-        items=await node.limits.walks.run(partial(_shown, node, search_request, best), call.share.owner),
+        items=await node.limits.walks.run(partial(_visible_matches, node, search_request, best), call.share.owner),
         next=None,
         indexed=min(reply.indexed for reply in replies),
         unanswered=[
@@ -238,7 +238,7 @@ def _merged(lists: Sequence[Sequence[Match]]) -> list[Match]:
     return [msgspec.structs.replace(first[path], score=round(scores[path], 5)) for path in best]
 
 
-def _shown(node: Node, search_request: SearchRequest, matches: Sequence[Match]) -> list[Match]:
+def _visible_matches(node: Node, search_request: SearchRequest, matches: Sequence[Match]) -> list[Match]:
     """Return the top matches that the caller may see, with this node's entries."""
     shown = []
     with node.repository.view() as view:
