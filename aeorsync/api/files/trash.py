@@ -257,7 +257,7 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
     contents = {version.content for _, version in wanted if version.kind == Kind.FILE}
     with suppress(UnavailableError):
         await node.member.past.bring(list(contents))
-    sound = {content for content in contents if await _is_sound(node, content)}
+    sound = {content for content in contents if await _is_intact(node, content)}
     missing: list[str] = []
     back: list[Deleted] = []
     for at, version in wanted:
@@ -298,7 +298,7 @@ def _in_the_way(path: TreePath) -> ConflictError:
     return ConflictError(f"{path} exists; rename or delete it first")
 
 
-async def _is_sound(node: Node, content: Content) -> bool:
+async def _is_intact(node: Node, content: Content) -> bool:
     """Whether this node has or can fetch all data of a file, and it matches the hash."""
     try:
         await with_recovery(node, node.repository.check_content, content)
