@@ -280,7 +280,7 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
             )
         )
 
-    operation = partial(_bring_all_back, deleted=back, access=access)
+    operation = partial(_restore_all, deleted=back, access=access)
     return await call.commit(lambda by: node.repository.commit(operation, by), reply)
 
 
@@ -307,7 +307,7 @@ async def _is_intact(node: Node, content: Content) -> bool:
     return True
 
 
-def _bring_all_back(
+def _restore_all(
     draft: Draft, deleted: Sequence[Deleted], access: rules.Access
 ) -> tuple[list[str], list[str], list[str]]:
     """Restore deleted paths.
