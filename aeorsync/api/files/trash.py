@@ -321,7 +321,7 @@ def _restore_all(
     for one in deleted:
         if one[0] in left:
             continue
-        is_back = _bring_back(draft, one, access)
+        is_back = _restore_entry(draft, one, access)
         if is_back or access.may_know(one[0]):
             (done if is_back else taken).append(one[0])
     if taken and not done:
@@ -329,7 +329,7 @@ def _restore_all(
     return done, taken, [*private]
 
 
-def _bring_back(draft: Draft, deleted: Deleted, access: rules.Access) -> bool:
+def _restore_entry(draft: Draft, deleted: Deleted, access: rules.Access) -> bool:
     path, version = deleted
     entry = draft.entry(to_key(path))
     if entry is None or draft.live(path) is not None or operations.last_of(entry) != version:
