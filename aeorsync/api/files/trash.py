@@ -115,7 +115,7 @@ async def restore(call: Call) -> Json[RestoredReply]:
     path = paths.parse(request.path)
     permissions.require(call, path, Op.CREATE, operations.nothing_deleted(path).message)
     if request.recursive:
-        last = await bridge.run(_last, call.node, path)
+        last = await bridge.run(_last_deleted, call.node, path)
         if last is None or last.kind == Kind.DIRECTORY:
             return await restore_folder(call, path)
     operation = await prepare_restore(call, path)
@@ -128,7 +128,7 @@ async def restore(call: Call) -> Json[RestoredReply]:
 async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Version]:
     """Fetch the data of a deleted entry, and return the operation that restores it."""
     permissions.require(call, path, Op.CREATE, operations.nothing_deleted(path).message)
-    last = await bridge.run(_last, call.node, path)
+    last = await bridge.run(_last_deleted, call.node, path)
     if last is not None and last.kind == Kind.FILE:
         with suppress(UnavailableError):
             await call.node.member.past.bring([last.content])
@@ -220,7 +220,7 @@ def _item(view: View, access: rules.Access, path: TreePath, version: Version) ->
     )
 
 
-def _last(node: Node, path: TreePath) -> Version | None:
+def _last_deleted(node: Node, path: TreePath) -> Version | None:
     """Return the version that a restore would recover at a path."""
     with node.repository.view() as view:
         entry = view.entry(to_key(path))
@@ -234,7 +234,7 @@ def _held_content(node: Node, path: TreePath) -> Content | None:
         NotFoundError: Some data is no longer stored.
         CorruptError: The data does not match its hash.
     """
-    last = _last(node, path)
+    last = _last_deleted(node, path)
     if last is None:
         return None
     if node.repository.touch([last.content])[0]:
