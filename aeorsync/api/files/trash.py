@@ -289,12 +289,12 @@ def _find_deleted(node: Node, path: TreePath, access: rules.Access) -> tuple[lis
     with node.repository.view() as view:
         sight = view.sight(path)
         if path == ROOT or (sight is not None and sight.winner.kind != Kind.DIRECTORY):
-            raise _in_the_way(path)
+            raise _path_exists_error(path)
         refuse_restore(view, path)
         return deleted_with(view, path), sight is not None and access.may_enter(path)
 
 
-def _in_the_way(path: TreePath) -> ConflictError:
+def _path_exists_error(path: TreePath) -> ConflictError:
     return ConflictError(f"{path} exists; rename or delete it first")
 
 
@@ -325,7 +325,7 @@ def _restore_all(
         if is_back or access.may_know(one[0]):
             (done if is_back else taken).append(one[0])
     if taken and not done:
-        raise _in_the_way(TreePath(taken[0]))
+        raise _path_exists_error(TreePath(taken[0]))
     return done, taken, [*private]
 
 
