@@ -92,7 +92,7 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     text = query.text("path")
     name = paths.fold(query.text("name") or "")
     access = call.caller.access
-    if text is None and await bridge.run(_is_there, call.node, _NAME, access):
+    if text is None and await bridge.run(_exists, call.node, _NAME, access):
         return await downloads.get_named(call, _NAME)
     path = paths.parse(text or "/")
     if paging is not None:
@@ -147,7 +147,7 @@ async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Versi
     return operation
 
 
-def _is_there(node: Node, path: TreePath, access: rules.Access) -> bool:
+def _exists(node: Node, path: TreePath, access: rules.Access) -> bool:
     with node.repository.view() as view, suppress(NotFoundError):
         find(view, path, follow=False, access=access)
         return True
