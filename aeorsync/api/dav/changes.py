@@ -32,7 +32,7 @@ from aeorsync.api.dav.saves import Client, Source, warning_once
 from aeorsync.api.files import uploads
 from aeorsync.api.files.change_groups import prepare_if_large
 from aeorsync.api.files.changes import snapshot_before_delete
-from aeorsync.api.files.uploads import CHECKSUMS, Statement, Written
+from aeorsync.api.files.uploads import CHECKSUMS, UploadRequest, Written
 from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.web.endpoint import ETAG, ID, Call, Routes
 from aeorsync.api.web.problems import MediaTypeError, MethodError
@@ -153,7 +153,7 @@ async def put(call: Call) -> Response:
     mtime = _read_mtime(headers)
     path, conditions = await run_limited(call, partial(_pass_put, call, headers, mtime))
     uploads.check_body(headers)
-    statement = Statement(
+    statement = UploadRequest(
         path=path,
         conditions=conditions,
         content_type=headers.get(b"content-type"),

@@ -18,7 +18,7 @@ from weakref import WeakValueDictionary
 
 from aeorsync.api.bodies.sending import with_recovery
 from aeorsync.api.files import uploads
-from aeorsync.api.files.uploads import Statement
+from aeorsync.api.files.uploads import UploadRequest
 from aeorsync.api.request import etag_headers
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.caller_limits import Share
@@ -74,7 +74,7 @@ class _Original:
 
 async def merge(call: Call) -> Json[FileReply]:
     """Apply a merge patch."""
-    upload = Statement.read(call, call.headers())
+    upload = UploadRequest.read(call, call.headers())
     depth = Query.of(call).whole("depth", _DEEPEST, ALL)
     with call.node.limits.budget.share(call.caller.payer) as share:
         patch = await call.bytes(limits.MAX_PATCH, share.take)
@@ -89,7 +89,7 @@ async def merge(call: Call) -> Json[FileReply]:
     raise StaleError(f"{upload.path} keeps changing; nothing was changed, try again")
 
 
-async def _try_merge(call: Call, upload: Statement, patch: bytes, depth: int) -> Json[FileReply]:
+async def _try_merge(call: Call, upload: UploadRequest, patch: bytes, depth: int) -> Json[FileReply]:
     old = await bridge.run(_find, call.node.tree, upload, call.caller.access)
     with call.node.limits.budget.share(call.caller.payer) as share:
         content = await _merged(call, upload, old, share, patch, depth)
@@ -102,7 +102,7 @@ async def _try_merge(call: Call, upload: Statement, patch: bytes, depth: int) ->
 
 
 async def _merged(
-    call: Call, upload: Statement, old: _Original, share: Share, patch: bytes, depth: int
+    call: Call, upload: UploadRequest, old: _Original, share: Share, patch: bytes, depth: int
 ) -> Content:
     node, document = call.node, None
     if old.version is not None:
@@ -116,7 +116,7 @@ async def _merged(
     )
 
 
-def _find(tree: Revision, upload: Statement, access: Access) -> _Original:
+def _find(tree: Revision, upload: UploadRequest, access: Access) -> _Original:
     """Find the document to patch. Blocking.
 
     Raises:
@@ -183,7 +183,7 @@ def _patched(patch: bytes, depth: int, repository: Repository, document: bytes |
 
 
 def _operation(
-    upload: Statement, old: _Original, content: Content, access: Access
+    upload: UploadRequest, old: _Original, content: Content, access: Access
 ) -> Callable[[Draft], tuple[Version, Entry]]:
     kind = _JSON if old.version is None else old.version.media_type
 

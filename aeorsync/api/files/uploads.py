@@ -112,7 +112,7 @@ routes = Routes()
 
 
 @dataclass(frozen=True, slots=True)
-class Statement:
+class UploadRequest:
     """The path, conditions and file metadata of an upload."""
 
     path: TreePath
@@ -123,7 +123,7 @@ class Statement:
     mtime: int | None
 
     @classmethod
-    def read(cls, call: Call, headers: etag_headers.Headers) -> "Statement":
+    def read(cls, call: Call, headers: etag_headers.Headers) -> "UploadRequest":
         """Parse and validate the path and headers of an upload."""
         raw = call.raw_path
         path = paths.parse(raw)
@@ -237,7 +237,7 @@ async def put(call: Call) -> Json[FileReply]:
     The status is 201 even if the file already existed.
     """
     headers = call.headers()
-    request = Statement.read(call, headers)
+    request = UploadRequest.read(call, headers)
 
     def make_reply(written: Written, kept: list[Kept]) -> Json[FileReply]:
         return reply(call, request, *written, kept=kept)
@@ -248,7 +248,7 @@ async def put(call: Call) -> Json[FileReply]:
 async def store(
     call: Call,
     headers: etag_headers.Headers,
-    request: Statement,
+    request: UploadRequest,
     make_reply: Callable[[Written, list[Kept]], Reply],
     around: Around = _plainly,
 ) -> Reply:
@@ -286,7 +286,7 @@ async def received(call: Call, body: Body) -> tuple[bytes, Callable[[], Content]
     return head, lambda: content
 
 
-async def _foresee(call: Call, request: Statement, around: Around, size: int) -> None:
+async def _foresee(call: Call, request: UploadRequest, around: Around, size: int) -> None:
     """Reject an upload before its body arrives, if it would be rejected afterwards."""
     operation = _operation(call, request, around, lambda: NO_CONTENT, "")
     try:
@@ -299,7 +299,7 @@ async def _foresee(call: Call, request: Statement, around: Around, size: int) ->
 
 
 def _operation(
-    call: Call, request: Statement, around: Around, get_content: Callable[[], Content], kind: str
+    call: Call, request: UploadRequest, around: Around, get_content: Callable[[], Content], kind: str
 ) -> Callable[[Draft], Written]:
     path = request.path
 
@@ -354,7 +354,7 @@ def _finish(upload: Upload, pieces: list[bytes]) -> Content:
 
 def reply(
     call: Call,
-    request: Statement,
+    request: UploadRequest,
     version: Version,
     entry: Entry,
     *,
