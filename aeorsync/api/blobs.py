@@ -41,7 +41,7 @@ from aeorsync.api.bodies.frames import (
 )
 from aeorsync.api.bodies.sending import with_recovery
 from aeorsync.api.files.downloads import FILE_FIELDS, get_version
-from aeorsync.api.files.uploads import PIECE, UPLOAD_COST, Body, check_body
+from aeorsync.api.files.uploads import PIECE, UPLOAD_COST, UploadBody, check_body
 from aeorsync.api.request import permissions
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS
 from aeorsync.api.request.parameters import Query
@@ -404,7 +404,7 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
     is_last = Query.of(call).flag("last")
     headers = call.headers()
     check_body(headers)
-    body, share, chunker = Body(call, headers), call.share, Chunker()
+    body, share, chunker = UploadBody(call, headers), call.share, Chunker()
     _require_short(body.size)
     await bridge.run(call.node.repository.store.room.require, body.size)
     share.take(UPLOAD_COST)

@@ -169,7 +169,7 @@ def _plainly(draft: Draft, write: Callable[[Draft], Written]) -> Written:
     return write(draft)
 
 
-class Body:
+class UploadBody:
     """Receives the body of a request, and checks its length against Content-Length."""
 
     def __init__(self, call: Call, headers: etag_headers.Headers) -> None:
@@ -258,7 +258,7 @@ async def store(
     writes the version and anything else that belongs in the same commit. It also runs as a dry run
     before a large body is sent, to reject the upload early.
     """
-    body = Body(call, headers)
+    body = UploadBody(call, headers)
     if body.size > SMALL or b"expect" in headers:
         # A client that sent ``Expect: 100-continue`` can skip a body that would be rejected.
         await _foresee(call, request, around, body.size)
@@ -273,7 +273,7 @@ async def store(
     )
 
 
-async def received(call: Call, body: Body) -> tuple[bytes, Callable[[], Content]]:
+async def received(call: Call, body: UploadBody) -> tuple[bytes, Callable[[], Content]]:
     """Receive a file. Return its first bytes and a function that provides its content."""
     repository = call.node.repository
     head = await body.head(SMALL)
@@ -313,7 +313,7 @@ def _operation(
     return lambda draft: around(draft, operation)
 
 
-async def _receive(upload: Upload, head: bytes, body: Body, share: Share) -> Content:
+async def _receive(upload: Upload, head: bytes, body: UploadBody, share: Share) -> Content:
     """Store a body as it arrives, in smaller pieces if memory is low.
 
     ``head`` already counts toward the request's memory.

@@ -19,7 +19,7 @@ import msgspec
 
 from aeorsync.api.bodies import media_types
 from aeorsync.api.files.listing import HIDDEN
-from aeorsync.api.files.uploads import CHECKSUMS, MTIME_FIELD, Body, check_body, received
+from aeorsync.api.files.uploads import CHECKSUMS, MTIME_FIELD, UploadBody, check_body, received
 from aeorsync.api.public_links.visits import HOME, WHO, Visit, tell, visit
 from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.state.unfinished_uploads import UploadMeter
@@ -106,7 +106,7 @@ async def hand_in(call: Call) -> Json[HandedIn]:
     return reply
 
 
-async def _store(call: Call, here: Visit, body: Body) -> Json[HandedIn]:
+async def _store(call: Call, here: Visit, body: UploadBody) -> Json[HandedIn]:
     """Receive a file, and commit it under a free name."""
     headers = call.headers()
     head, store = await received(call, body)
@@ -130,7 +130,7 @@ async def _store(call: Call, here: Visit, body: Body) -> Json[HandedIn]:
     return reply
 
 
-class _Body(Body):
+class _Body(UploadBody):
     """A body that is refused as soon as it is more than the link takes."""
 
     def __init__(self, here: Visit, headers: Headers, before: LinkUse, meter: UploadMeter) -> None:
