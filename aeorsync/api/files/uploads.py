@@ -93,7 +93,7 @@ MODE_FIELD = Parameter(MODE, {"type": "string"}, "Permission bits, octal.", "hea
 
 Written: TypeAlias = tuple[Version, Entry]
 """A new version and the entry that contains it."""
-Around: TypeAlias = Callable[[Draft, Callable[[Draft], Written]], Written]
+WriteWrapper: TypeAlias = Callable[[Draft, Callable[[Draft], Written]], Written]
 """A wrapper that receives the function that writes a version, and calls it."""
 
 
@@ -250,7 +250,7 @@ async def store(
     headers: etag_headers.Headers,
     request: UploadRequest,
     make_reply: Callable[[Written, list[Kept]], Reply],
-    around: Around = _plainly,
+    around: WriteWrapper = _plainly,
 ) -> Reply:
     """Receive a file and commit it as a new version, unless nothing would change.
 
@@ -286,7 +286,7 @@ async def received(call: Call, body: UploadBody) -> tuple[bytes, Callable[[], Co
     return head, lambda: content
 
 
-async def _foresee(call: Call, request: UploadRequest, around: Around, size: int) -> None:
+async def _foresee(call: Call, request: UploadRequest, around: WriteWrapper, size: int) -> None:
     """Reject an upload before its body arrives, if it would be rejected afterwards."""
     operation = _operation(call, request, around, lambda: NO_CONTENT, "")
     try:
@@ -299,7 +299,7 @@ async def _foresee(call: Call, request: UploadRequest, around: Around, size: int
 
 
 def _operation(
-    call: Call, request: UploadRequest, around: Around, get_content: Callable[[], Content], kind: str
+    call: Call, request: UploadRequest, around: WriteWrapper, get_content: Callable[[], Content], kind: str
 ) -> Callable[[Draft], Written]:
     path = request.path
 
