@@ -165,7 +165,7 @@ def check_body(headers: etag_headers.Headers) -> None:
         )
 
 
-def _plainly(draft: Draft, write: Callable[[Draft], Written]) -> Written:
+def _write_unwrapped(draft: Draft, write: Callable[[Draft], Written]) -> Written:
     return write(draft)
 
 
@@ -250,7 +250,7 @@ async def store(
     headers: etag_headers.Headers,
     request: UploadRequest,
     make_reply: Callable[[Written, list[Kept]], Reply],
-    around: WriteWrapper = _plainly,
+    around: WriteWrapper = _write_unwrapped,
 ) -> Reply:
     """Receive a file and commit it as a new version, unless nothing would change.
 
