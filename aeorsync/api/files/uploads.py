@@ -261,7 +261,7 @@ async def store(
     body = UploadBody(call, headers)
     if body.size > SMALL or b"expect" in headers:
         # A client that sent ``Expect: 100-continue`` can skip a body that would be rejected.
-        await _foresee(call, request, around, body.size)
+        await _precheck(call, request, around, body.size)
     head, get_content = await received(call, body)
     operation = _operation(call, request, around, get_content, request.kind(head))
     whole = partial(
@@ -286,7 +286,7 @@ async def received(call: Call, body: UploadBody) -> tuple[bytes, Callable[[], Co
     return head, lambda: content
 
 
-async def _foresee(call: Call, request: UploadRequest, around: WriteWrapper, size: int) -> None:
+async def _precheck(call: Call, request: UploadRequest, around: WriteWrapper, size: int) -> None:
     """Reject an upload before its body arrives, if it would be rejected afterwards."""
     operation = _operation(call, request, around, lambda: NO_CONTENT, "")
     try:
