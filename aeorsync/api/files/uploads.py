@@ -262,7 +262,7 @@ async def store(
     if body.size > SMALL or b"expect" in headers:
         # A client that sent ``Expect: 100-continue`` can skip a body that would be rejected.
         await _precheck(call, request, around, body.size)
-    head, get_content = await received(call, body)
+    head, get_content = await receive_file(call, body)
     operation = _operation(call, request, around, get_content, request.kind(head))
     whole = partial(
         with_given_up, path=request.path, operation=operation, access=call.caller.access
@@ -273,7 +273,7 @@ async def store(
     )
 
 
-async def received(call: Call, body: UploadBody) -> tuple[bytes, Callable[[], Content]]:
+async def receive_file(call: Call, body: UploadBody) -> tuple[bytes, Callable[[], Content]]:
     """Receive a file. Return its first bytes and a function that provides its content."""
     repository = call.node.repository
     head = await body.head(SMALL)

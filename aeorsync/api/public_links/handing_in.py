@@ -19,7 +19,7 @@ import msgspec
 
 from aeorsync.api.bodies import media_types
 from aeorsync.api.files.listing import HIDDEN
-from aeorsync.api.files.uploads import CHECKSUMS, MTIME_FIELD, UploadBody, check_body, received
+from aeorsync.api.files.uploads import CHECKSUMS, MTIME_FIELD, UploadBody, check_body, receive_file
 from aeorsync.api.public_links.visits import HOME, WHO, Visit, tell, visit
 from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.state.unfinished_uploads import UploadMeter
@@ -109,7 +109,7 @@ async def hand_in(call: Call) -> Json[HandedIn]:
 async def _store(call: Call, here: Visit, body: UploadBody) -> Json[HandedIn]:
     """Receive a file, and commit it under a free name."""
     headers = call.headers()
-    head, store = await received(call, body)
+    head, store = await receive_file(call, body)
     stated = headers.get(b"x-aeorsync-mtime")
     kind = media_types.content_type(headers.get(b"content-type"), paths.name(here.path), head)
     mtime = None if stated is None else parse_mtime(stated.decode("latin-1"))
