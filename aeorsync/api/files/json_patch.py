@@ -97,7 +97,7 @@ async def _try_merge(call: Call, upload: UploadRequest, patch: bytes, depth: int
     status = 200 if old.entry is not None and visible_versions(old.entry).is_live else 201
     return await call.commit(
         lambda by: call.node.tree.commit(operation, by),
-        lambda done: uploads.reply(call, upload, *done, status=status),
+        lambda done: uploads.upload_response(call, upload, *done, status=status),
     )
 
 

@@ -240,7 +240,7 @@ async def put(call: Call) -> Json[FileReply]:
     request = UploadRequest.read(call, headers)
 
     def make_reply(written: Written, kept: list[Kept]) -> Json[FileReply]:
-        return reply(call, request, *written, kept=kept)
+        return upload_response(call, request, *written, kept=kept)
 
     return await store(call, headers, request, make_reply)
 
@@ -352,7 +352,7 @@ def _finish(upload: Upload, pieces: list[bytes]) -> Content:
     return upload.finish()
 
 
-def reply(
+def upload_response(
     call: Call,
     request: UploadRequest,
     version: Version,
