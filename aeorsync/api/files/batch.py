@@ -96,7 +96,9 @@ async def batch(call: Call) -> Json[BatchResults]:
     results: list[BatchResult] = []
 
     async def make(call: Call, labels: list[str]) -> None:
-        prepared = await _prepare(call, {at: requested[at] for at in labels if at not in steps.done})
+        prepared = await _prepare(
+            call, {at: requested[at] for at in labels if at not in steps.done}
+        )
         begun = [_begin(steps, label, prepared.get(label)) for label in labels]
         results.extend([await _result(one) for one in begun])
 

@@ -13,7 +13,7 @@ from typing import Final, Literal
 from msgspec import UNSET
 
 from aeorsync.api.files import json_patch
-from aeorsync.api.files.change_groups import Extent, in_groups, result_or_error, prepare_if_large
+from aeorsync.api.files.change_groups import Extent, in_groups, prepare_if_large, result_or_error
 from aeorsync.api.files.uploads import CONDITIONS, MODE_FIELD, MTIME_FIELD
 from aeorsync.api.given_up import with_given_up
 from aeorsync.api.request import etag_headers, permissions

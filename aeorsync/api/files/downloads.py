@@ -25,7 +25,12 @@ from aeorsync.api.files.listing import PARAMETERS, Options, list_folder
 from aeorsync.api.files.resolve import ResolvedEntry
 from aeorsync.api.given_up import missing_chunks
 from aeorsync.api.request import etag_headers
-from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, VALIDATOR_HEADERS, Validators
+from aeorsync.api.request.etag_headers import (
+    RANGE_HEADERS,
+    READ_CONDITIONS,
+    VALIDATOR_HEADERS,
+    Validators,
+)
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.revision import VERSION_ID
 from aeorsync.api.state.caller_limits import Share
@@ -282,7 +287,11 @@ def respond(node: Node, request: ReadRequest) -> Response:
 
 
 def respond_with(
-    node: Node, found: ResolvedEntry, version: Version, validators: Validators, request: ReadRequest
+    node: Node,
+    found: ResolvedEntry,
+    version: Version,
+    validators: Validators,
+    request: ReadRequest,
 ) -> Response:
     """Return the response for one version of a file or symlink. Blocking."""
     known = validators.check_conditions(request.headers)
@@ -335,7 +344,9 @@ def _find_requested_version(
     return node, ResolvedEntry(path, path, entry, None), version
 
 
-def _folder_response(node: Node, view: View, found: ResolvedEntry, request: ReadRequest) -> Response:
+def _folder_response(
+    node: Node, view: View, found: ResolvedEntry, request: ReadRequest
+) -> Response:
     if request.is_head:
         return FileResponse(200, _folder_fields(node, found))
     return list_folder(node, view, found.path, request.options, request.access, request.share)

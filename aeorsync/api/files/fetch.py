@@ -405,7 +405,9 @@ def _offset_after_lines(data: bytes, lines: int) -> int:
     return high
 
 
-def _value(tree: Revision, path: TreePath, version: Version, span: Span, scan_budget: _ScanBudget) -> bytes:
+def _value(
+    tree: Revision, path: TreePath, version: Version, span: Span, scan_budget: _ScanBudget
+) -> bytes:
     """Return the value in a JSON document that the pointer names."""
     if version.content.size > limits.MAX_PATCH:
         raise TooLargeError(f"{path} is over {limits.MAX_PATCH} bytes; ask for bytes of it")

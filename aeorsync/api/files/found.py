@@ -91,7 +91,9 @@ class SearchRequest:
         )
 
 
-def search_locally(node: Node, index: Search, request: SearchRequest, after: str | None) -> SearchReply:
+def search_locally(
+    node: Node, index: Search, request: SearchRequest, after: str | None
+) -> SearchReply:
     """Return this node's search results. Blocking.
 
     ``after`` is ``next`` from the previous page, or None or empty for the first page.

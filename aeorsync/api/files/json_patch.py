@@ -89,7 +89,9 @@ async def merge(call: Call) -> Json[FileReply]:
     raise StaleError(f"{upload.path} keeps changing; nothing was changed, try again")
 
 
-async def _try_merge(call: Call, upload: UploadRequest, patch: bytes, depth: int) -> Json[FileReply]:
+async def _try_merge(
+    call: Call, upload: UploadRequest, patch: bytes, depth: int
+) -> Json[FileReply]:
     old = await bridge.run(_find, call.node.tree, upload, call.caller.access)
     with call.node.limits.budget.share(call.caller.payer) as share:
         content = await _merged(call, upload, old, share, patch, depth)

@@ -29,7 +29,7 @@ from starlette.types import Receive, Scope, Send
 
 from aeorsync.api.bodies.sending import streamed
 from aeorsync.api.request import etag_headers, permissions
-from aeorsync.api.request.paging import AFTER, Paging, limit_rows, key_of, page_response
+from aeorsync.api.request.paging import AFTER, Paging, key_of, limit_rows, page_response
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.chunk_access import identity_of

@@ -86,4 +86,8 @@ def _may_read(view: View, found: ResolvedEntry, access: Access) -> bool:
     if not access.may_enter(found.path):
         return False
     # An implicit folder exists only for callers that may know of an entry in it.
-    return found.path == "/" or found.visible is not None or has_visible_entry(access, view, found.path)
+    return (
+        found.path == "/"
+        or found.visible is not None
+        or has_visible_entry(access, view, found.path)
+    )

@@ -18,12 +18,12 @@ from aeorsync.api.cluster.members import admit_caller, scope_of_caller
 from aeorsync.api.cluster.peers import links_of
 from aeorsync.api.files.found import (
     MAX_FOUND,
-    SearchRequest,
     Match,
     SearchReply,
-    search_locally,
+    SearchRequest,
     current_item,
     may_find,
+    search_locally,
 )
 from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
@@ -135,7 +135,9 @@ async def search(call: Call) -> Json[SearchReply]:
             raise BadRequestError("nodes=all returns a single page: omit after")
         return json_response(await _search_all_nodes(call, index, search_request))
     await index.prepare()
-    return await walk_response(call, partial(search_locally, call.node, index, search_request, after))
+    return await walk_response(
+        call, partial(search_locally, call.node, index, search_request, after)
+    )
 
 
 @routes.add("POST", "/sync/search", request=NodeSearch, errors=(NotFoundError,))
@@ -156,7 +158,9 @@ async def search_for_node(call: Call) -> Json[SearchReply]:
         access=rules.Access((*own.layers, *given.layers), given.is_nobody),
     )
     await index.prepare()
-    return await walk_response(call, partial(search_locally, call.node, index, search_request, None))
+    return await walk_response(
+        call, partial(search_locally, call.node, index, search_request, None)
+    )
 
 
 def _index(node: Node) -> Search:
@@ -171,12 +175,20 @@ def _refuse_private(node: Node, folder: TreePath) -> None:
             raise BadRequestError(f"{root} is private: nodes cannot search it")
 
 
-async def _search_all_nodes(call: Call, index: Search, search_request: SearchRequest) -> SearchReply:
+async def _search_all_nodes(
+    call: Call, index: Search, search_request: SearchRequest
+) -> SearchReply:
     """Return the merged results of all nodes as a single page."""
     node = call.node
     remotes = {remote.address: remote for remote in node.member.dial_active_peers()}
     peers = await links_of(node)
-    body = NodeSearch(search_request.words, search_request.folder, search_request.looks, search_request.limit, search_request.access.stated)
+    body = NodeSearch(
+        search_request.words,
+        search_request.folder,
+        search_request.looks,
+        search_request.limit,
+        search_request.access.stated,
+    )
 
     async def here() -> SearchReply:
         await index.prepare()
@@ -186,15 +198,23 @@ async def _search_all_nodes(call: Call, index: Search, search_request: SearchReq
     own, peer_results = await asyncio.gather(
         here(), asyncio.gather(*(_search_peer(remote, body) for remote in remotes.values()))
     )
-    reasons = {remote: found for remote, found in zip(remotes, peer_results, strict=True) if isinstance(found, str)}
+    reasons = {
+        remote: found
+        for remote, found in zip(remotes, peer_results, strict=True)
+        if isinstance(found, str)
+    }
     replies = [own, *(found for found in peer_results if not isinstance(found, str))]
     best = _merged([reply.items for reply in replies])
     return SearchReply(
-        items=await node.limits.walks.run(partial(_visible_matches, node, search_request, best), call.share.owner),
+        items=await node.limits.walks.run(
+            partial(_visible_matches, node, search_request, best), call.share.owner
+        ),
         next=None,
         indexed=min(reply.indexed for reply in replies),
         unanswered=[
-            _unanswered(peer, reasons.get(peer.address, "it is not connected"), search_request.access)
+            _unanswered(
+                peer, reasons.get(peer.address, "it is not connected"), search_request.access
+            )
             for peer in peers
             if peer.address in reasons or peer.address not in remotes
         ],
@@ -238,7 +258,9 @@ def _merged(lists: Sequence[Sequence[Match]]) -> list[Match]:
     return [msgspec.structs.replace(first[path], score=round(scores[path], 5)) for path in best]
 
 
-def _visible_matches(node: Node, search_request: SearchRequest, matches: Sequence[Match]) -> list[Match]:
+def _visible_matches(
+    node: Node, search_request: SearchRequest, matches: Sequence[Match]
+) -> list[Match]:
     """Return the top matches that the caller may see, with this node's entries."""
     shown = []
     with node.repository.view() as view:

@@ -299,7 +299,11 @@ async def _precheck(call: Call, request: UploadRequest, around: WriteWrapper, si
 
 
 def _operation(
-    call: Call, request: UploadRequest, around: WriteWrapper, get_content: Callable[[], Content], kind: str
+    call: Call,
+    request: UploadRequest,
+    around: WriteWrapper,
+    get_content: Callable[[], Content],
+    kind: str,
 ) -> Callable[[Draft], Written]:
     path = request.path
 
@@ -382,7 +386,7 @@ def upload_response(
     return json_response(metadata, status, {"ETag": tag})
 
 
-class _Sum(Protocol):
+class _Hasher(Protocol):
     def update(self, data: bytes, /) -> object:
         """Add bytes to the checksum."""
 
@@ -401,7 +405,7 @@ class Checksums:
 
     def __init__(self, headers: Mapping[bytes, bytes]) -> None:
         """Read the expected checksums from the headers."""
-        self._expected: list[tuple[str, _Sum, bytes]] = []
+        self._expected: list[tuple[str, _Hasher, bytes]] = []
         if text := headers.get(b"content-md5"):
             self._add("Content-MD5", hashlib.md5(usedforsecurity=False), _from_base64, text)
         for field in ("Content-Digest", "Repr-Digest"):
@@ -414,7 +418,9 @@ class Checksums:
         if text := headers.get(b"x-aeorsync-content-hash"):
             self._add("X-AeorSync-Content-Hash", hasher(), a2b_hex, text.strip())
 
-    def _add(self, field: str, made: _Sum, decode: Callable[[bytes], bytes], text: bytes) -> None:
+    def _add(
+        self, field: str, made: _Hasher, decode: Callable[[bytes], bytes], text: bytes
+    ) -> None:
         try:
             self._expected.append((field, made, decode(text)))
         except Error as error:

@@ -23,7 +23,7 @@ from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import SHORT, item_of
 from aeorsync.api.queries import live
 from aeorsync.api.queries.questions import FACTS, QueryRequest, Question
-from aeorsync.api.request.paging import ROWS, Paging, limit_rows, key_of, page_response
+from aeorsync.api.request.paging import ROWS, Paging, key_of, limit_rows, page_response
 from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.files import MAX_SORTED
 from aeorsync.api.state.node import Node
@@ -191,7 +191,9 @@ def _page_by_name(node: Node, question: Question, page: _Page, share: Share) -> 
 
     def make(view: View, most: int | None = None) -> Listing:
         items = view.walk(question.folder, after=start)
-        found = (question.row(*item) for item in (items if most is None else limit_rows(items, most)))
+        found = (
+            question.row(*item) for item in (items if most is None else limit_rows(items, most))
+        )
         rows, last = paging.cut((row for row in found if row is not None), page.cursor)
         return Listing(items=_items(node, question, rows), limit=page.limit, next=last)
 

@@ -12,7 +12,7 @@ from typing import Final, Literal, Self
 import msgspec
 from blake3 import blake3
 
-from aeorsync.api.files.listing import parse_glob, is_selected
+from aeorsync.api.files.listing import is_selected, parse_glob
 from aeorsync.api.request.permissions import is_shown
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.globs import Glob, require_light

@@ -122,5 +122,6 @@ def shown_flags(access: Access, path: TreePath, kind: Kind) -> str:
     if kind != Kind.DIRECTORY or Op.LIST.value in flags or not access.may_enter(path):
         return flags
     return "".join(
-        op.value if op.value in _ANCESTOR_FLAGS else flag for op, flag in zip(Op, flags, strict=True)
+        op.value if op.value in _ANCESTOR_FLAGS else flag
+        for op, flag in zip(Op, flags, strict=True)
     )

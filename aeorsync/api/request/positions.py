@@ -68,7 +68,9 @@ class FeedPositions:
 
     def encrypt_position(self, position: FeedPosition) -> str:
         """Encrypt a position in the changes; returns hex digits."""
-        return self._encrypt(b"place", _encode(position), _KEY_BLOCK if position.cursor.key else _BLOCK)
+        return self._encrypt(
+            b"place", _encode(position), _KEY_BLOCK if position.cursor.key else _BLOCK
+        )
 
     def decrypt_position(self, text: str) -> FeedPosition | None:
         """Decrypt a position in the change feed. Return None if ``text`` is invalid."""

@@ -53,7 +53,9 @@ async def with_revision(call: Call, endpoint: Endpoint) -> Call:
         chosen = await bridge.run(find_fork, call.node, fork)
         return replace(call, node=in_fork(call.node, chosen))
     if snapshot or root:
-        trees = await bridge.run(_find_past_trees, call.node, snapshot, root, permissions.positions_of(call))
+        trees = await bridge.run(
+            _find_past_trees, call.node, snapshot, root, permissions.positions_of(call)
+        )
         past = PastRevision(call.node.repository, trees)
         return replace(call, node=replace(call.node, tree=past))
     return call
