@@ -16,7 +16,7 @@ import msgspec
 
 from aeorsync.api.cluster.members import admit_caller, scope_of_caller
 from aeorsync.api.cluster.peers import links_of
-from aeorsync.api.files.found import (
+from aeorsync.api.files.local_search import (
     MAX_FOUND,
     Match,
     SearchReply,
