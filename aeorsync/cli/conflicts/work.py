@@ -1,4 +1,4 @@
-"""Does the work of the commands in `cli.conflicts.command`."""
+"""Implements the commands in `cli.conflicts.command`."""
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -57,7 +57,7 @@ def tell_all(where: ServerPath, *, as_json: bool) -> None:
 
 
 async def _conflicts(client: AsyncClient, where: ServerPath) -> tuple[list[Conflict], bool]:
-    """Return all conflicts but those in unopened private folders, and whether it named such."""
+    """Return the conflicts outside locked private folders, and whether any were omitted."""
     found, roots, shut = [], Roots(client), Counter[str]()
     for one in await client.conflicts():
         root, mark, _ = one.path.partition(f"{SUFFIX}/")
@@ -100,7 +100,7 @@ def compare(where: ServerPath, old: str, new: str) -> None:
 
 
 class _Settled(NamedTuple):
-    """A conflict that was settled, or would be, by a chosen version; others were kept."""
+    """A resolved conflict (or a dry run of one), with its chosen and retained versions."""
 
     conflict: Conflict
     chosen: ConflictVersion
@@ -110,7 +110,7 @@ class _Settled(NamedTuple):
 def resolve(
     wanted: Sequence[ServerPath], pick: str, *, are_globs: bool, dry_run: bool, as_json: bool
 ) -> None:
-    """Settle conflicts."""
+    """Resolve conflicts with the picked version."""
     node = wanted[0].node
 
     async def choose(
@@ -143,7 +143,7 @@ def resolve(
 def keep_both(
     wanted: Sequence[ServerPath], name: str, pick: str | None, *, are_globs: bool, as_json: bool
 ) -> None:
-    """Settle conflicts, and save the versions that do not stay beside their paths."""
+    """Resolve conflicts, saving the other versions as copies."""
 
     async def keep(client: AsyncClient, conflict: Conflict, where: ServerPath | None) -> Resolved:
         stays = None if pick is None else _chosen_version(conflict, pick, where).id
@@ -174,7 +174,7 @@ def _on_conflicts(
     are_globs: bool,
     dry_run: bool = False,
 ) -> tuple[list[T], _Failed]:
-    """Do something with the wanted conflicts; return the results, and why others failed."""
+    """Apply an action to the selected conflicts. Returns the results and the failures."""
 
     async def work(client: AsyncClient) -> tuple[list[T], _Failed]:
         done: list[T] = []
@@ -196,7 +196,7 @@ def _on_conflicts(
 
 
 def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) -> None:
-    """Bring back the conflicts that were settled last at some paths."""
+    """Reopen the most recently resolved conflict at each path."""
     with report_progress_on_error("undone") as undone:
         done, failed = on_paths(wanted, lambda client: _undo(client, wanted, version, undone))
     if as_json:
@@ -239,10 +239,10 @@ async def _present(client: AsyncClient, where: ServerPath) -> str:
 
 
 def _tell_failed(failed: _Failed, wish: str = "settled") -> None:
-    """Say which conflicts were not settled, or whatever was wished, and why.
+    """Print each conflict that failed, with the reason.
 
     Raises:
-        CommandError: There are any.
+        CommandError: At least one conflict failed.
     """
     for problem in failed:
         text = f"{printable(problem['path'])}: {printable(problem['error'])}"
@@ -252,7 +252,7 @@ def _tell_failed(failed: _Failed, wish: str = "settled") -> None:
 
 
 def _result_lines(node: Target, done: _Settled, *, dry_run: bool) -> Iterable[Text]:
-    """Yield lines on the chosen version, those given up, and the command to bring these back."""
+    """Yield lines for the chosen version, the discarded ones and their restore commands."""
     conflict, chosen, kept = done
     path = printable(conflict.path)
     if chosen.deleted:

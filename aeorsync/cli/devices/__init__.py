@@ -1,1 +1,1 @@
-"""`aeorsync invite` and `accept`: a second computer by a short code, and what keeps its folder."""
+"""`aeorsync invite` and `accept`: set up a second computer and its sync service."""

@@ -61,12 +61,12 @@ def accept(
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Accept an invitation: keep a folder here in sync with one on another machine.
+    """Accept an invitation and keep a local folder in sync with another machine.
 
-    If the folder has files already, the command asks first: they are uploaded,
-    and merged with what is there. Nothing is overwritten unseen.
+    If the folder already contains files, the command asks for confirmation, because they are
+    uploaded and merged with the remote files. Nothing is silently overwritten.
 
-    It succeeds only after the service that it installs has synced the folder.
+    The command installs a background service and succeeds once that service has synced the folder.
     """
     # Imported here: HTTP takes a while to load, and help and refusals need not wait for it.
     from aeorsync.cli.admin.trusting import UNENCRYPTED, parse_code, redeem  # noqa: PLC0415
@@ -140,7 +140,7 @@ def _has_files(local: Path) -> bool:
 
 
 def _require_meant(local: Path, advice: str) -> None:
-    """Ask before the other machine gets files of this home, or writes what programs here read."""
+    """Ask before sharing a folder that is not empty or is hidden."""
     state = "is not empty" if _has_files(local) else "is a hidden folder"
     text = (
         f"{printable(str(local))} {state}. Whoever invited you could read and change everything"

@@ -1,8 +1,8 @@
 """Starts a node on a machine that has none, for ``aeorsync invite``.
 
-Its data is in ``~/.local/share/aeorsync``, and it speaks HTTPS with a certificate of its own. A
-service runs it; where there can be none, the command itself, until it is stopped. Said again, each
-step finds what is there: a node that was stopped is started with its data.
+The node stores its data in ``~/.local/share/aeorsync`` and serves HTTPS with its own certificate.
+It runs as a service if possible, and otherwise in the foreground of the command. Every step is
+idempotent, so a stopped node is restarted with its existing data.
 """
 
 import asyncio
@@ -41,12 +41,11 @@ _NOBODY: Final = (UnavailableError, SilentError)
 
 @contextmanager
 def running(node: Target, *, may_start: bool, is_named: bool, has_service: bool) -> Iterator[None]:
-    """Have a node answer during the block, and afterwards if a service can run it.
+    """Ensure that a node is running during the block, and afterwards if it is a service.
 
-    With ``may_start``, one is started if it does not answer, and is to be on this machine; but no
-    new one in the place of one that the user has a key for.
-    ``is_named`` says whether this command names it. Where no service may be set up, the block ends
-    when the node is stopped.
+    With ``may_start``, an unresponsive local node is started. A new node never replaces one for
+    which the user has a key. ``is_named`` tells whether the command specified the node's URL.
+    Without a service, the block ends when the node is stopped.
     """
     if asyncio.run(_answers(node.url)):
         yield
@@ -150,7 +149,7 @@ async def _await_answer(
 
 
 async def _answers(url: str, path: str = "/system/health") -> bool:
-    """Whether a server answers, be it with a refusal."""
+    """Whether a server responds, even with an error status."""
     connection = Connection(url, trust=any_certificate())
     try:
         await connection.look(path, deadline_s=_LOOK_S)

@@ -1,4 +1,4 @@
-"""``aeorsync invite``: makes a code that brings a second computer, a phone or a node here."""
+"""``aeorsync invite``: creates an invitation code for a computer, a phone or a node."""
 
 import asyncio
 import io
@@ -84,17 +84,17 @@ def invite(
     ] = False,
     caller: Caller,
 ) -> None:
-    """Invite another computer, a phone or a node: shows a code that works once.
+    """Invite another computer, a phone or a node with a single-use code.
 
-    The other computer gets a key of its own, for this folder alone. Where no
-    node runs yet, one is started, as a service.
+    The other computer gets its own key, limited to this folder. If no node is running yet, one is
+    started as a service.
     """
     if (path is None) == (not node) or (node and (read or user is not None)):
         raise CommandError("say PATH, or --node alone", Exit.USAGE)
     body: dict[str, Any] = {"is_for_node": node, "may_write": not read, "address": address}
     from aeorsync.cli.devices.bare import running  # noqa: PLC0415  # loads HTTP
 
-    # Nobody wants a node for a folder that is not there.
+    # Do not start a node for a folder that does not exist.
     may_start = node or parse_local(Given(path or "", "PATH")).is_dir()
     is_named = caller.url is not None
     first = (
@@ -172,7 +172,7 @@ def _folder(
 
 
 def _require_plain(node: Target, path: TreePath) -> None:
-    """Refuse a private folder: the key of a code would reach only its sign."""
+    """Reject a private folder, since an invitation's key would reach only its marker file."""
     why = "a code does not open it. For a passphrase and an API key: aeorsync private invite"
     require_plain(ServerPath(node, path, is_folder=False), why)
 
@@ -288,7 +288,7 @@ def _picture(link: str) -> str:
 
 
 def _await_guest(node: Target, made: Reply, *, may_write: bool) -> None:
-    """Wait until somebody uses the code, and say who it was."""
+    """Wait until the code is redeemed, and report who redeemed it."""
     place = f"/invitations/{made['code'].partition('-')[0]}"
 
     async def came(client: "AsyncClient") -> Any:  # noqa: ANN401  # any JSON

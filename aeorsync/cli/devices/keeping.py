@@ -52,17 +52,17 @@ _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 class Kept(msgspec.Struct, frozen=True):
-    """A folder that was synced."""
+    """The result of setting up a synced folder."""
 
-    stays: Stays  # what keeps it after a restart
+    stays: Stays  # the service manager that syncs it after a restart
     files: int  # files in it now
     problems: int = 0  # paths that could not be synced
 
 
 def require_place(local: Path) -> None:
-    """Refuse a place for a folder that cannot be one, before anything is sent.
+    """Reject an unsuitable location for a synced folder before anything is sent.
 
-    That is a file, a private folder, or what lies in a listed folder or has one in it.
+    The location must not be a file or a private folder, and must not overlap a listed folder.
     """
     if local.exists() and not local.is_dir():
         raise CommandError(f"{local} is a file, not a folder; nothing was sent", Exit.USAGE)
@@ -99,7 +99,7 @@ def keep(
     if is_new_cluster and not may_merge:
         require_consent(local, node)
     name = _profile_for(node, local, known)
-    # First the login: whoever is stopped here has lost nothing but a line in a file.
+    # Store the login first, so an interruption here leaves only an unused profile.
     Profiles.find().save(Profile(name, node.url, node.key, node.cluster_ca))
     wanted = known or SyncFolder(local, remote, direction=direction)
     folder = folders.add(file, msgspec.structs.replace(wanted, remote=remote, profile=name))
@@ -200,12 +200,12 @@ def _save_environment(folder: SyncFolder) -> None:
 
 
 def listed() -> tuple[SyncFolder, ...]:
-    """Return the folders that the service keeps."""
+    """Return the folders that the service syncs."""
     return folders.load_if_there(folders.find(None))
 
 
 def is_running(folder: SyncFolder) -> bool:
-    """Whether a process of this user keeps a folder now."""
+    """Whether a process of this user is syncing a folder now."""
     records = FolderRegistry(home("XDG_STATE_HOME")).of(folder.local, folder.remote.path)
     return any(record.is_running for record, _ in records)
 
@@ -219,7 +219,7 @@ def is_syncing(folder: SyncFolder) -> bool:
 
 @contextmanager
 def _signals_kept() -> Iterator[None]:
-    """Give signals back to whom they belonged: a pass takes them, and its loop keeps them."""
+    """Restore the signal handlers that a sync pass replaces."""
     before = {number: signal.getsignal(number) for number in _SIGNALS}
     try:
         yield

@@ -1,10 +1,10 @@
-"""Sets up what runs a command of aeorsync from now on, also after a restart of this machine.
+"""Installs an aeorsync command as a background service that survives a reboot.
 
-    systemd    a unit of this user; runs without a login once lingering is allowed
-    launchd    a LaunchAgent: from login on
-    cron       a line ``@reboot``, and a process of its own until then
+    systemd    a user unit; runs without a login once lingering is enabled
+    launchd    a LaunchAgent; runs from login on
+    cron       an ``@reboot`` line, and a detached process until the next reboot
 
-The first that works is used. Each step may be repeated.
+The first available manager is used. Every step is idempotent.
 """
 
 import asyncio
@@ -50,7 +50,7 @@ _ADDRESS: Final = re.compile(r" --tls auto| --port \d+")
 
 
 class Stays(Enum):
-    """What runs a command after a restart; the value is its word for programs."""
+    """The service manager that runs a command after a reboot. Values appear in JSON."""
 
     SYSTEMD = "systemd"
     LAUNCHD = "launchd"
@@ -59,14 +59,14 @@ class Stays(Enum):
 
 
 class Service(msgspec.Struct, frozen=True):
-    """A command that is to go on running."""
+    """A command that runs as a service."""
 
     name: str  # that of its unit, which `aeorsync.cli.devices` has as a file
     arguments: tuple[str, ...]  # what follows ``aeorsync``
 
 
 KEEPER: Final = Service("aeorsync-sync", ("sync", "--all", "--watch"))
-"""Keeps all folders of ``aeorsync.toml``."""
+"""The service that syncs all folders in ``aeorsync.toml``."""
 
 
 def install(service: Service, *, start: bool = True) -> Stays:

@@ -51,10 +51,10 @@ NO_FILE: Final = Path(":memory:")
 
 @asynccontextmanager
 async def held(folder: Path, tag: str, client: AsyncClient) -> AsyncIterator[SafeRoot]:
-    """Hold a folder open, whose files become chunks as a client needs them.
+    """Open a local folder, using the chunking that the client requires.
 
     Raises:
-        CommandError: It cannot be opened.
+        CommandError: The folder cannot be opened.
     """
     private = as_private(client)
     try:
@@ -205,7 +205,7 @@ async def listed(client: AsyncClient, scope: RemoteScope) -> dict[str, RemoteSta
 
 
 class _Patience:
-    """Waits for a server that became unreachable, for as long as a single call would."""
+    """Waits for an unreachable server, up to the retry timeout of a single request."""
 
     def __init__(self, clock: SystemClock) -> None:
         self._clock = clock

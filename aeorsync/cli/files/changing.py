@@ -80,7 +80,7 @@ commands = Commands()
 
 @commands.command("mkdir", epilog=MKDIR_EPILOG)
 def mkdir(paths: PathsArgument, *, caller: Caller) -> None:
-    """Make folders, and those above them."""
+    """Create folders, including missing parents."""
     wanted = resolve_paths(paths, caller)
 
     async def make(client: "AsyncClient") -> list[dict[str, object]]:
@@ -106,7 +106,7 @@ def mv(
     replace: ReplaceOption = False,
     caller: Caller,
 ) -> None:
-    """Move files, links and whole folders; no content travels."""
+    """Move files, links and folders on the server, without transferring content."""
     *sources, to = _several(paths, caller)
     moved: list[dict[str, str | int]] = []
 
@@ -165,9 +165,10 @@ def cp(
     replace: ReplaceOption = False,
     caller: Caller,
 ) -> None:
-    """Copy files, links and whole folders; no content travels.
+    """Copy files, links and folders on the server, without transferring content.
 
-    A folder to copy into is there, ends with a slash, or gets several: then it is made.
+    The destination is treated as a folder if it is an existing folder, ends with a slash, or
+    receives several sources. It is created if needed.
     """
     *sources, to = _several(paths, caller)
 
@@ -216,7 +217,7 @@ def ln(
     *,
     caller: Caller,
 ) -> None:
-    """Make a symbolic link: relative to its folder, or absolute in the tree."""
+    """Create a symbolic link. The target is relative to the link, or absolute on the server."""
     where = resolve_path(path, caller)
     made = on_paths([where], lambda client: client.link(where.path, target), Look.KEYS)
     if caller.as_json:
@@ -235,9 +236,9 @@ def rm(
     fork: ForkOption = None,
     caller: Caller,
 ) -> None:
-    """Delete files, links and folders. What was deleted can be restored for a while.
+    """Delete files, links and folders. They can be restored for a limited time.
 
-    To remove something for good, with its past: aeorsync purge.
+    To permanently remove a path and its version history, use aeorsync purge.
     """
     wanted = resolve_paths(paths, caller)
     if recursive:

@@ -20,11 +20,11 @@ _DEADLINE_S: Final = 3.0
 _MAX_SHOWN: Final = 200
 _PLAIN: Final = re.compile(r"[\w/.,+@%=-]+")
 QUOTES: Final = "aeorsync.quotes"
-"""In the ``meta`` of a context: who asks quotes what it is offered, as ``aeorsync shell`` does."""
+"""A ``meta`` key of the context, set if the caller quotes completions itself."""
 
 
 def is_plain(text: str, context: typer.Context) -> bool:
-    """Whether a text may be offered: whoever chose it, it is one word and does nothing else."""
+    """Whether a text is safe to offer as a completion: one word, with no shell syntax."""
     return text.isprintable() if QUOTES in context.meta else bool(_PLAIN.fullmatch(text))
 
 

@@ -56,9 +56,9 @@ def diff(
     ] = None,
     server: Server,
 ) -> None:
-    """Show what changed in a file: since its last version, or since another one.
+    """Compare a file with its previous version, or with another version.
 
-    With two versions or times, what changed between them.
+    Give two versions or times to compare them with each other.
     """
     from aeorsync.cli.files import comparing  # noqa: PLC0415
 

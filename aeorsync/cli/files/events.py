@@ -66,7 +66,7 @@ def events(
     ] = None,
     caller: Caller,
 ) -> None:
-    """Show what happens, as it happens; with --json one object a line."""
+    """Follow a server's events live. With --json, print one object per line."""
     for word in set(kind or ()) - set(KINDS):
         raise CommandError(f"--kind: {no_such('event', word, KINDS)}", Exit.USAGE)
     node, folder = caller.node, None
@@ -102,7 +102,7 @@ def trigger(
     ] = False,
     caller: Caller,
 ) -> None:
-    """Have a server sync with its peers now, and wait for it."""
+    """Make a server sync with its peers now, and wait until done."""
     if direction not in {"pull", "push"}:
         raise CommandError("--direction: pull or push", Exit.USAGE)
     way: Final = "push" if direction == "push" else "pull"

@@ -1,4 +1,4 @@
-"""``aeorsync find``: finds files by what is known of them, and shows what changes about that."""
+"""``aeorsync find``: finds files by their metadata, and watches the results."""
 
 import sys
 from typing import TYPE_CHECKING, Annotated, Any, Final

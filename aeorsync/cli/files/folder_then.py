@@ -1,4 +1,4 @@
-"""Tells what a folder had in it at a moment, and where to read that; for ``aeorsync get --at``."""
+"""Reconstructs a folder's contents at an earlier time, for ``aeorsync get --at``."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -17,15 +17,15 @@ from aeorsync.wire.headers import parse_closed
 
 @dataclass(slots=True)
 class FolderThen:
-    """What was different in a folder at a moment.
+    """The differences between a folder now and at an earlier time.
 
     Attributes:
         path: The folder.
-        at: The moment.
-        changes: How it was different, by path.
-        unknown: Paths of which nobody knows.
-        private: Private folders that were different; nodes tell nothing of them from above.
-        places: Where to read each file of then, and the id of its version.
+        at: The earlier time.
+        changes: The differences, by path.
+        unknown: Paths whose earlier state is unknown.
+        private: Private folders that differ. Nodes give no details when a parent is queried.
+        places: The path and version id from which to read each earlier file.
     """
 
     path: str
@@ -36,7 +36,7 @@ class FolderThen:
     places: dict[str, tuple[str, str]] = field(default_factory=dict)
 
     async def ask(self, client: AsyncClient) -> None:
-        """Add what is different by now; stop if it was no folder."""
+        """Fetch the current differences. Stops early if the path was not a folder."""
         after, inside = None, f"{self.path.rstrip('/')}/"
         while True:
             page = await client.restore(
@@ -44,7 +44,7 @@ class FolderThen:
             )
             self.changes.update((one.path, one) for one in page.changes)
             self.unknown += page.unknown
-            # Asked for a path in one, they tell all.
+            # For a path inside a private folder, nodes report all details.
             self.private = [root for root in page.private if root.startswith(inside)]
             own, after = self.changes.get(self.path), page.next
             if after is None or (own is not None and own.kind != "directory"):

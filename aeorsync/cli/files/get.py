@@ -1,4 +1,4 @@
-"""Does the work of ``aeorsync cat`` and ``aeorsync get``."""
+"""Implements ``aeorsync cat`` and ``aeorsync get``."""
 
 import re
 import sys
@@ -153,7 +153,7 @@ class _Run:
             await each(jobs, self._report, alone=False)
 
     def _leave_forged(self, scope: RemoteScope, found: dict[str, RemoteState]) -> None:
-        """Take the files out whose seals do not hold: they are listed as empty ones."""
+        """Remove files that fail authentication. The listing shows them as empty."""
         from aeorsync.core.private.seals import Marked  # noqa: PLC0415  # loads the ciphers
 
         for inside, state in list(found.items()):

@@ -84,10 +84,10 @@ def history(
     ] = False,
     caller: Caller,
 ) -> None:
-    """Show the versions of a file, or the timeline of a directory; the newest first.
+    """Show the versions of a file, or the timeline of a directory, newest first.
 
-    A timeline says when files were added, changed, renamed or deleted, and by whom.
-    It marks possible damage, and prints the command that returns to just before it.
+    A timeline shows when files were added, changed, renamed or deleted, and by whom. It flags
+    possible damage and prints the command that restores the state just before it.
     """
     where = resolve_path(path, caller)
     before_ms = None if before is None else parse_moment(before, "--before")
@@ -114,7 +114,7 @@ def history(
 
 
 class _Found(NamedTuple):
-    """What a server knows of the past of a path."""
+    """The version history and timeline of a path."""
 
     reply: Reply  # of the route for the versions of one path
     timeline: "Timeline | None" = None

@@ -222,7 +222,7 @@ def tree(
     fork: ForkOption = None,
     caller: Caller,
 ) -> None:
-    """Show a folder and all below it as a tree."""
+    """Show a folder and its contents as a tree."""
     where = resolve_path(path, caller)
 
     async def look(client: "AsyncClient") -> "list[Entry]":
@@ -249,7 +249,7 @@ def stat(
     fork: ForkOption = None,
     caller: Caller,
 ) -> None:
-    """Show all that is known of one path."""
+    """Show the metadata of a path."""
     where = resolve_path(path, caller)
     entry = on_paths(
         [where],

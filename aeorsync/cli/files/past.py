@@ -52,12 +52,11 @@ def restore(
     yes: YesOption = False,
     caller: Caller,
 ) -> None:
-    """Bring back what was deleted at a path, or make a file or folder what it was.
+    """Restore deleted files, or return a file or folder to an earlier state.
 
-    A path in a synced folder is restored on the server and on this disk; local changes are
-    uploaded first. With --at, what came into a folder later is deleted. What is replaced or
-    deleted can be brought back. If anything cannot be restored, it is listed and the exit
-    code is 1.
+    A path in a synced folder is restored both on the server and locally, after local changes are
+    uploaded. With --at, files added to a folder since then are deleted. Replaced and deleted files
+    can be restored again. Anything that cannot be restored is listed, and the exit code is 1.
     """
     where = resolve_path(path, caller)
     if snapshot is not None and version is not None:
@@ -67,7 +66,7 @@ def restore(
         text = "--dry-run does not go with --snapshot or --version; nothing was changed"
         raise CommandError(text, Exit.USAGE)
     if version is None:
-        # Of a private folder that was deleted, a node would bring back only the sign.
+        # For a deleted private folder, a node would otherwise restore only the marker file.
         where = replace(where, is_folder=True)
     if moment is not None:
         from aeorsync.cli.files.restore_to_time import restore_to_time  # noqa: PLC0415
