@@ -237,7 +237,7 @@ def test_snapshots_are_made_shown_brought_back_and_forgotten(run: Run, empty: No
         assert words in run("history", "/a b.txt").stdout
 
     back = said("restore", "first one", "--path", "a b.txt")
-    assert "1 path is as it was; what was there is kept as snapshot auto-pre" in back
+    assert "1 path restored; the previous state is saved as snapshot auto-pre" in back
     assert empty.read("/a b.txt") == b"one"
     assert "nothing to do" in said("restore", "first one")
     empty.put("/a b.txt", b"x")

@@ -117,7 +117,7 @@ def test_a_cluster_with_certificates_of_its_own_shuts_out_and_takes_back_a_node(
 ) -> None:
     with NodeProcess(tmp_path / "a", *AUTO) as a:
         joining = (*AUTO, *a.joining)
-        for wrong, words in ((), "give it: --fingerprint"), (("--fingerprint", "0" * 64), "not 0"):
+        for wrong, words in ((), "pass it: --fingerprint"), (("--fingerprint", "0" * 64), "not 0"):
             assert words in refused_start(Exit.TLS, tmp_path / "b", *joining, *wrong)
             assert not (tmp_path / "b").exists()
         with NodeProcess(tmp_path / "b", *joining, "--fingerprint", a.fingerprint or "") as b:

@@ -110,7 +110,7 @@ def test_a_conflict_is_told_as_it_happens_settled_and_brought_back(node: NodePro
 def test_a_node_that_does_not_answer_is_told_and_asked_again(node: NodeProcess) -> None:
     async def wait(pilot: Pilot[None], view: ClusterView) -> None:
         await asyncio.to_thread(node.stop)
-        await until(pilot, lambda: "does not answer" in text_of(view, "#title"))
+        await until(pilot, lambda: "not responding" in text_of(view, "#title"))
         assert "cannot reach" in text_of(view, "#note")
         await asyncio.to_thread(node.start)
         await until(pilot, lambda: "2 nodes" in text_of(view, "#title"))

@@ -271,7 +271,7 @@ def _advice(reply: Reply, target: Target | None) -> Iterator[str]:
     for node in reply["nodes"]:
         if node["presence"] == "failed" and SystemClock().now_ms() - node["since"] > _LONG_MS:
             command = _command(target, "cluster", "remove", str(node["node_id"]))
-            yield f"{display_name(node)} has been offline for a long time; if it is lost: {command}"
+            yield f"{display_name(node)} has long been offline; if it is lost: {command}"
     voting = (node for node in reply["nodes"] if node["is_member"] and not node["replica_only"])
     states = [node["presence"] for node in voting]
     voters, there = len(states), sum(state in _THERE for state in states)

@@ -30,7 +30,7 @@ from aeorsync.runtime.redact import printable
 T = TypeVar("T")
 _WHAT: Final = {
     "ConcurrentModify": "both edited",
-    "ConcurrentCreate": "both made it",
+    "ConcurrentCreate": "both created it",
     "ModifyDelete": "edited, and deleted",
     "FileDirectory": "a file, and a folder",
 }
@@ -52,7 +52,7 @@ def tell_all(where: ServerPath, *, as_json: bool) -> None:
     rows = [(when(one.created_at), what_happened(one), name(one.path)) for one in conflicts]
     say(
         *listed(("SINCE", "WHAT", "PATH"), rows),
-        Text("Look at the versions: aeorsync conflicts show PATH", "dim"),
+        Text("Show the versions: aeorsync conflicts show PATH", "dim"),
     )
 
 
@@ -155,7 +155,7 @@ def keep_both(
     else:
         for one in done:
             if not one.copies:
-                say(Text(f"{printable(one.path)}: settled; there was nothing to save beside it"))
+                say(Text(f"{printable(one.path)}: resolved; there was no other version to save"))
             for copy in one.copies:
                 text = f"the other version is now {printable(copy.path)}"
                 say(Text(f"{printable(one.path)}: {text}"))
@@ -205,8 +205,8 @@ def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) ->
         for one in done:
             say(Text(f"{printable(one.path)} is in conflict again, as it was"))
             for copy in one.copies:
-                say(Text(f"  {printable(copy.path)} stays, as somebody changed it", "yellow"))
-    _tell_failed(failed, "brought back")
+                say(Text(f"  {printable(copy.path)} is kept because it was modified", "yellow"))
+    _tell_failed(failed, "reopened")
 
 
 async def _undo(
@@ -231,10 +231,13 @@ async def _present(client: AsyncClient, where: ServerPath) -> str:
     try:
         found = await client.stat(where.path)
     except NotFoundError as error:
-        text = f"{where.path} is not there; if that settled a conflict, name it: --version"
+        text = (
+            f"{where.path} does not exist; if a deletion resolved the conflict, pass its id "
+            "with --version"
+        )
         raise NotFoundError(text) from error
     if found.version is None:
-        raise CommandError(f"{where.path} is a folder; say --version")
+        raise CommandError(f"{where.path} is a folder; specify --version")
     return found.version
 
 
@@ -258,7 +261,7 @@ def _result_lines(node: Target, done: _Settled, *, dry_run: bool) -> Iterable[Te
     if chosen.deleted:
         yield Text(f"{path}: {'would be' if dry_run else 'is'} deleted")
     else:
-        shown = "would be shown" if dry_run else "is shown now"
+        shown = "would be kept" if dry_run else "is kept"
         yield Text(f"{path}: {_named(conflict, chosen)} {shown}")
     commands = {one.version: undo_command(node, conflict.path, one.version) for one in kept}
     for version in conflict.versions:
@@ -266,15 +269,15 @@ def _result_lines(node: Target, done: _Settled, *, dry_run: bool) -> Iterable[Te
             continue
         named = _named(conflict, version)
         if dry_run:
-            yield Text(f"  would be given up: {named}")
+            yield Text(f"  would be discarded: {named}")
         elif version.id in commands:
-            yield Text(f"  given up: {named}; to bring it back:")
+            yield Text(f"  discarded: {named}; to restore it:")
             yield Text(f"    {commands[version.id]}", "cyan")
         elif version.deleted:
-            yield Text(f"  given up: {named}; to delete it after all:")
+            yield Text(f"  discarded: {named}; to delete the file instead:")
             yield Text(f"    {node_command(node, 'rm', conflict.path)}", "cyan")
         else:
-            yield Text(f"  given up: {named}, which this server does not keep", "yellow")
+            yield Text(f"  discarded: {named}, which this server does not keep", "yellow")
 
 
 def _named(conflict: Conflict, version: ConflictVersion) -> str:
@@ -317,7 +320,7 @@ def _chosen_version(conflict: Conflict, word: str, where: ServerPath | None) -> 
         return versions[0]
     if word == "loser" and len(versions) > 2:  # noqa: PLR2004  # two sides
         numbers = f"2 to {len(versions)}"
-        raise CommandError(f"{conflict.path} has several losers: say {numbers}", Exit.USAGE)
+        raise CommandError(f"{conflict.path} has several losers: specify {numbers}", Exit.USAGE)
     at = 1 if word == "loser" else int(word) - 1 if word.isdecimal() and len(word) < 4 else -1  # noqa: PLR2004
     if 0 <= at < len(versions):
         return versions[at]
@@ -325,18 +328,18 @@ def _chosen_version(conflict: Conflict, word: str, where: ServerPath | None) -> 
         if version.id == word:
             return version
     hint = f"winner, loser, newest, 1 to {len(versions)}, or an id"
-    raise CommandError(f"{conflict.path} has no version {word!r:.40}; say {hint}", Exit.USAGE)
+    raise CommandError(f"{conflict.path} has no version {word!r:.40}; specify {hint}", Exit.USAGE)
 
 
 def _shown_by(file: Path | None, conflict: Conflict) -> ConflictVersion:
     """Return the version that a file of this machine shows."""
     if file is None:
-        raise CommandError(f"say which version of {conflict.path}: --pick", Exit.USAGE)
+        raise CommandError(f"choose a version of {conflict.path} with --pick", Exit.USAGE)
     version = version_shown(file, conflict.versions)
     if version is None:
         raise CommandError(
-            f"{file} shows no version of {conflict.path}: it was changed since it was synced, or"
-            " is gone. Run aeorsync sync first, or say --pick"
+            f"{file} matches no version of {conflict.path}: it was changed or deleted since "
+            "it was synced. Run aeorsync sync first, or use --pick"
         )
     return version
 
@@ -357,7 +360,7 @@ async def _content(
     if version.kind != "file":
         raise CommandError(f"version {at} of {conflict.path} is a {version.kind}")
     if version.size > MAX_COMPARED:
-        raise CommandError(f"version {at} of {conflict.path} is too long: {size(version.size)}")
+        raise CommandError(f"version {at} of {conflict.path} is too large: {size(version.size)}")
     return shown, await client.read(conflict.path, version=version.id)
 
 
@@ -376,7 +379,7 @@ async def _base(client: AsyncClient, conflict: Conflict) -> tuple[str, bytes]:
         [version] = parse_qs(urlsplit(base.href).query)["version"]
         return "base", await client.read(conflict.path, version=version)
     raise NotFoundError(
-        f"what {conflict.path} was before is not kept; compare the versions with each other"
+        f"the base version of {conflict.path} is not kept; compare the versions with each other"
     )
 
 
@@ -396,9 +399,9 @@ def _drawn(conflict: Conflict) -> Iterable[Text]:
         yield Text(f"\n{at}  ") + version_line(version)
         yield Text(f"   version {printable(version.id)}", "dim")
         if version.target:
-            yield Text(f"   leads to {printable(version.target)}")
+            yield Text(f"   points to {printable(version.target)}")
     yield Text("\nCompare: aeorsync conflicts diff PATH", "dim")
-    yield Text("Settle:  aeorsync conflicts resolve PATH --pick NUMBER", "dim")
+    yield Text("Resolve: aeorsync conflicts resolve PATH --pick NUMBER", "dim")
 
 
 def what_happened(conflict: Conflict) -> str:

@@ -26,14 +26,14 @@ aeorsync accept nas.local 7-river-lamp ~/notes
 
 aeorsync accept https://files.example 7-river-lamp
 
-The key that you get is for that folder alone. It is kept in ~/.config/aeorsync,
-and so is the list of folders.
+The key you receive is limited to that folder. The key and the list of synced
+folders are stored in ~/.config/aeorsync.
 """
 _MAX_CODE: Final = 200
 
 NoServiceOption = Annotated[
     bool,
-    typer.Option("--no-service", help="Set up nothing that runs after this command."),
+    typer.Option("--no-service", help="Do not install a background service."),
 ]
 
 commands = Commands()
@@ -42,22 +42,26 @@ commands = Commands()
 @commands.command("accept", epilog=EPILOG)
 def accept(
     address: Annotated[
-        str, typer.Argument(metavar="ADDRESS", help="The first machine: a name, address or URL.")
+        str,
+        typer.Argument(metavar="ADDRESS", help="Name, address or URL of the inviting machine."),
     ],
     code: Annotated[
         str | None,
-        typer.Argument(metavar="CODE", help="As aeorsync invite shows it there; else asked for."),
+        typer.Argument(
+            metavar="CODE", help="The code shown by aeorsync invite. Prompted for if omitted."
+        ),
     ] = None,
     folder: Annotated[
         str | None,
         typer.Argument(
-            metavar="FOLDER", help="Where the files go; else a folder of that name in your home."
+            metavar="FOLDER",
+            help="Local folder. (default: a folder of the same name in your home directory)",
         ),
     ] = None,
     *,
     no_service: NoServiceOption = False,
     yes: Annotated[
-        bool, typer.Option("-y", "--yes", help="Share FOLDER even if it has files already.")
+        bool, typer.Option("-y", "--yes", help="Share FOLDER even if it already contains files.")
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
@@ -94,7 +98,7 @@ def accept(
         require_place(local)
         is_sensitive = local.name.startswith(".") or _has_files(local)
         if is_sensitive and all(one.local != local for one in listed()):
-            _require_meant(local, "Ask for a new code, and name the folder after it")
+            _require_meant(local, "Ask for a new code, and specify a folder after the code")
     if not node.url.startswith("https:"):
         say(Text(UNENCRYPTED.format(node.url), "yellow"), err=True)
     kept = keep(
@@ -156,5 +160,7 @@ def _asked() -> str:
         return typed
     text = decode_text(sys.stdin.buffer.readline(_MAX_CODE))
     if not text.strip():
-        raise CommandError("there is no terminal to ask for the code at; give it", Exit.USAGE)
+        raise CommandError(
+            "there is no terminal to prompt for the code; pass it as an argument", Exit.USAGE
+        )
     return text

@@ -52,18 +52,21 @@ def running(node: Target, *, may_start: bool, is_named: bool, has_service: bool)
         return
     place = urlsplit(node.url)
     if not is_loopback(place.hostname or ""):
-        text = f"Nothing answers at {place.netloc}. Is that machine on, and in this network?"
+        text = f"No response from {place.netloc}. Is that machine on, and in this network?"
         raise CommandError(text, Exit.NODE_UNREACHABLE)
     if not may_start:
-        text = f"no node answers at {place.netloc}; to start one, name a folder that is here"
+        text = f"no node responds at {place.netloc}; to start one, specify a local folder"
         raise CommandError(text, Exit.NODE_UNREACHABLE)
     url = _URL if names_no_node() and not is_named else node.url
     service, data = _service(url), home("XDG_DATA_HOME")
     if node.key is not None and DataFolder(data).is_new:
         # A new node would refuse the key, and take the port of the old one at every restart.
-        text = f"the node of your key does not answer at {place.netloc}; start it. For a new one"
+        text = (
+            f"the node for your key does not respond at {place.netloc}; start it. To create a "
+            "new node"
+        )
         raise CommandError(f"{text}, first: aeorsync logout", Exit.NODE_UNREACHABLE)
-    text = f"No node runs here yet. One is started, with its files in {data}"
+    text = f"No node is running here yet. Starting one, with its data in {data}"
     say(Text(text, "dim"), err=True)
     durable.make_folders(data.parent, mode=0o700)
     stays = install(service) if has_service else Stays.NO
@@ -74,10 +77,10 @@ def running(node: Target, *, may_start: bool, is_named: bool, has_service: bool)
         return
     with _in_foreground(service) as process:
         _log_in(url, data, process)
-        say(Text("It runs as long as this command does.", "dim"), err=True)
+        say(Text("The node runs until this command exits.", "dim"), err=True)
         yield
         if process.wait():
-            raise CommandError("the node ended with an error", _code_of(process))
+            raise CommandError("the node exited with an error", _code_of(process))
 
 
 def _service(url: str) -> Service:
@@ -144,7 +147,7 @@ async def _await_answer(
         ):
             return
         await asyncio.sleep(_PAUSE_S)
-    text = f"the node was started, and does not answer at {url}. What it says:"
+    text = f"the node was started but does not respond at {url}. To see its log:"
     raise CommandError(f"{text} journalctl --user -u aeorsync-node", Exit.NODE_UNREACHABLE)
 
 

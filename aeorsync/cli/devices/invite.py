@@ -46,8 +46,8 @@ aeorsync invite /photos --read --user bo
 
 aeorsync invite --node
 
-A folder of this machine that is not synced yet is synced first, as /notes.
-"./notes" is always a folder here, and a URL always one on a node.
+A local folder that is not synced yet is synced first (~/notes as /notes).
+"./notes" always means a local folder, and a URL always means one on a node.
 """
 _LOOK_S: Final = 1.0
 _URLS: Final = ("http://", "https://")
@@ -59,28 +59,33 @@ commands = Commands()
 def invite(
     path: Annotated[
         str | None,
-        typer.Argument(metavar="PATH", help="The folder: one here, or a path on the node."),
+        typer.Argument(metavar="PATH", help="A local folder, or a path on the node."),
     ] = None,
     *,
-    read: Annotated[
-        bool, typer.Option("--read", help="Who comes may read there, and change nothing.")
-    ] = False,
+    read: Annotated[bool, typer.Option("--read", help="Grant read-only access.")] = False,
     user: Annotated[
-        str | None, typer.Option(metavar="USER", help="Whom it is for: a name or id; else you.")
+        str | None,
+        typer.Option(metavar="USER", help="Name or id of the user to invite. (default: you)"),
     ] = None,
     node: Annotated[
-        bool, typer.Option("--node", help="Invite a node instead: it gets all files and keys.")
+        bool, typer.Option("--node", help="Invite a node instead. It receives all files and keys.")
     ] = False,
     address: Annotated[
         str | None,
         typer.Option(
-            metavar="ADDRESS", help="Where the other machine reaches the node, if not as you do."
+            metavar="ADDRESS",
+            help="The address at which the other machine reaches the node, if different from "
+            "yours.",
         ),
     ] = None,
     no_service: NoServiceOption = False,
     yes: Annotated[
         bool,
-        typer.Option("-y", "--yes", help="Merge a folder here into one of its name on the node."),
+        typer.Option(
+            "-y",
+            "--yes",
+            help="Merge the local folder into an existing folder of the same name on the node.",
+        ),
     ] = False,
     caller: Caller,
 ) -> None:
@@ -90,7 +95,7 @@ def invite(
     started as a service.
     """
     if (path is None) == (not node) or (node and (read or user is not None)):
-        raise CommandError("say PATH, or --node alone", Exit.USAGE)
+        raise CommandError("specify either PATH, or --node on its own", Exit.USAGE)
     body: dict[str, Any] = {"is_for_node": node, "may_write": not read, "address": address}
     from aeorsync.cli.devices.bare import running  # noqa: PLC0415  # loads HTTP
 
@@ -128,7 +133,10 @@ def _made(target: Target, body: dict[str, Any]) -> Reply:
     except CommandError as error:
         if not (isinstance(error.__cause__, AeorError) and is_too_old(error.__cause__)):
             raise
-        text = f"{target.url} is of an older version, which knows no codes. Upgrade it first"
+        text = (
+            f"{target.url} runs an older version that does not support invitation codes. "
+            "Upgrade it first"
+        )
         raise CommandError(text, Exit.NOT_FOUND) from error
 
 
@@ -173,7 +181,10 @@ def _folder(
 
 def _require_plain(node: Target, path: TreePath) -> None:
     """Reject a private folder, since an invitation's key would reach only its marker file."""
-    why = "a code does not open it. For a passphrase and an API key: aeorsync private invite"
+    why = (
+        "an invitation code cannot unlock it. For a passphrase and an API key: aeorsync "
+        "private invite"
+    )
     require_plain(ServerPath(node, path, is_folder=False), why)
 
 
@@ -181,11 +192,11 @@ def _means_here(text: str) -> bool:
     """Find out which of two folders of one name is meant."""
     if not sys.stdin.isatty():
         raise CommandError(
-            f"{text} is a folder here, and one on the node: write ./{text} for the one here, or"
-            " the URL of the other",
+            f"{text} exists both locally and on the node: write ./{text} for the local "
+            "folder, or the URL of the remote one",
             Exit.USAGE,
         )
-    return agrees(f"{text} is a folder here, and one on the node. Is the one here meant?")
+    return agrees(f"{text} exists both locally and on the node. Use the local folder?")
 
 
 def _taken_up(local: Path, *, has_service: bool, quiet: bool) -> None:
@@ -214,7 +225,10 @@ def _synced_first(
     _require_plain(node, path)
     for other in listed():
         if other.remote == Remote(node.url, path) and other.local != local:
-            text = f"{path} on the node is {other.local} already, and the two would be mixed"
+            text = (
+                f"{path} on the node is already synced with {other.local}, and the two would "
+                "be mixed"
+            )
             raise CommandError(f"{text}; nothing was sent. Rename {local} first", Exit.USAGE)
     is_listed = any(other.local == local for other in listed())
     if not (may_merge or is_listed) and run_with_client(
@@ -274,7 +288,7 @@ def _show(made: Reply) -> None:
     if made["path"] is None or not sys.stdout.isatty():
         say(Text(text))
         return
-    say(Text(f"{text} Or let a phone look at this:"))
+    say(Text(f"{text} Or scan this with a phone:"))
     say(Text(_picture(f"{made['url']}/console/#sign-in={made['code']}"), "bright_white on black"))
 
 
@@ -301,11 +315,11 @@ def _await_guest(node: Target, made: Reply, *, may_write: bool) -> None:
     state = run_with_client(node, came)
     name = printable(state["label"] or "")
     if state["state"] == "ended":
-        why = "after three wrong tries" if not state["tries_left"] else "unused"
-        raise CommandError(f"The code has ended {why}. For a new one, say this again")
+        why = "after three wrong attempts" if not state["tries_left"] else "unused"
+        raise CommandError(f"The code has expired {why}. Run this command again for a new one")
     if made["path"] is None:
         say(Text(f"{name} joins the cluster."))
         return
     may = "read and change" if may_write else "read"
-    what = f"It may {may} {printable(made['path'])}; to shut it out:"
-    say(Text(f"{name} is here. {what} {node_command(node, 'keys', 'revoke', name)}"))
+    what = f"It may {may} {printable(made['path'])}; to revoke its access:"
+    say(Text(f"{name} is connected. {what} {node_command(node, 'keys', 'revoke', name)}"))

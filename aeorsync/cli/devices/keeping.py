@@ -109,13 +109,13 @@ def keep(
         folder = msgspec.structs.replace(folder, profile=name)
         forget_old_cluster(folder)
     if known is not None and is_moved:
-        text = f"{local} is synced by {node.url} from now on, not by {known.remote.url}."
+        text = f"{local} now syncs through {node.url} instead of {known.remote.url}."
         say(Text(text), err=quiet)
     lines = [] if (folder.profile or DEFAULT_PROFILE) == name else [f'profile = "{name}"']
     if (folder.direction is Direction.PULL) == may_write:
         lines.append(f'direction = "{direction.value}"')
     if lines:
-        text = f"{local} goes on as {file} lists it. To use the new key as it is meant, write"
+        text = f"{local} keeps its settings in {file}. To use the new key as intended, write"
         say(Text(f"{text} there: {' and '.join(lines)}", "yellow"), err=True)
     stays = go_on(folder, has_service=has_service, quiet=quiet, is_moved=is_moved)
     names = (name for _, _, files in os.walk(local) for name in files)
@@ -148,7 +148,10 @@ def go_on(folder: SyncFolder, *, has_service: bool, quiet: bool, is_moved: bool 
     if not (code in _PASS_COMPLETED or can_succeed):
         raise _unfinished(folder, stays, code)
     if is_held and is_moved and stays in {Stays.CRON, Stays.NO}:  # these end no process
-        text = f"a process syncs {folder.local} by the old address; stop it, then run: {AGAIN}"
+        text = (
+            f"a process is syncing {folder.local} through the old address; stop it, then run: "
+            f"{AGAIN}"
+        )
         raise CommandError(text, code)
     if stays is not Stays.NO:
         try:
@@ -238,9 +241,9 @@ def _require_same_place(known: SyncFolder, new: Remote, cluster: str | None, fil
     clusters = {note.cluster for _, note in notes if note.is_at(old.url)}
     if old.path != new.path or cluster not in clusters:
         raise CommandError(
-            f"{known.local} is synced with {old.url}{old.path} already; nothing was changed."
-            f" For {new.url}{new.path} name another folder, or first take this one out of {file}."
-            " A code that was given is used up: ask for a new one",
+            f"{known.local} is synced with {old.url}{old.path} already; nothing was changed. "
+            f"For {new.url}{new.path}, choose another folder, or first remove this one from "
+            f"{file}. If you entered a code, it is used up: ask for a new one",
             Exit.USAGE,
         )
 

@@ -97,7 +97,9 @@ def limits(stays: Stays) -> str | None:
     if stays is not Stays.NO and services.is_wsl():
         return _wsl_limit(stays)
     if stays is Stays.SYSTEMD and not lingers:
-        return f"Runs while you are logged in. For always: sudo loginctl enable-linger {getuser()}"
+        return (
+            f"Runs while you are logged in. To run always: sudo loginctl enable-linger {getuser()}"
+        )
     return "Runs while you are logged in." if stays is Stays.LAUNCHD else None
 
 
@@ -202,7 +204,7 @@ def _with_current_rules(unit: str, name: str) -> str:
 
 
 def _say_kept(file: Path, command: str) -> None:
-    text = f"{file} stays as it was changed by hand. Else it would run: {command}"
+    text = f"{file} was edited by hand and is left unchanged. The default command is: {command}"
     say(Text(printable(text), "yellow"), err=True)
 
 

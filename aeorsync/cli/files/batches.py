@@ -109,7 +109,9 @@ class BatchTransfer:
                 await traffic.close()
                 await bridge.run(self._tidy, ledger)
         problems = {problem.path: problem.message for problem in stats.problems.values()}
-        problems |= dict.fromkeys(left, "it keeps changing; try again when it is left alone")
+        problems |= dict.fromkeys(
+            left, "it keeps changing; try again when it is no longer being written"
+        )
         self._report.problems += [
             (self._scope.absolute(path), why) for path, why in sorted(problems.items())
         ]

@@ -67,9 +67,7 @@ aeorsync rm -r /photos/2019
 aeorsync restore /photos/2019
 """
 
-ReplaceOption = Annotated[
-    bool, typer.Option("--replace", help="Take the place of the file that is there.")
-]
+ReplaceOption = Annotated[bool, typer.Option("--replace", help="Overwrite an existing file.")]
 PathsArgument = Annotated[
     list[str],
     typer.Argument(metavar="PATH...", help=PATH_HELP, autocompletion=complete_path),
@@ -98,7 +96,7 @@ def mv(
         list[str],
         typer.Argument(
             metavar="PATH... TO",
-            help="What, and its new path, or the folder to move it into.",
+            help="Source paths, followed by the new path or the destination folder.",
             autocompletion=complete_path,
         ),
     ],
@@ -136,7 +134,7 @@ def mv(
         return
     links = sum(int(one.get("public_links", 0)) for one in moved)
     if links:
-        say(f"{count(links, 'public link')} went along")
+        say(f"{count(links, 'public link')} updated")
 
 
 async def _require_files(client: "AsyncClient", goals: Sequence[str]) -> None:
@@ -144,7 +142,7 @@ async def _require_files(client: "AsyncClient", goals: Sequence[str]) -> None:
     from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
 
     if len(set(goals)) < len(goals):
-        raise CommandError("two of them have the same name; nothing was moved", Exit.USAGE)
+        raise CommandError("two sources have the same name; nothing was moved", Exit.USAGE)
     for goal in goals:
         await wholes.refuse_sign(client, goal)
         if await is_folder(client, goal):
@@ -157,7 +155,7 @@ def cp(
         list[str],
         typer.Argument(
             metavar="PATH... TO",
-            help="What, and the path of the copy, or the folder to copy it into.",
+            help="Source paths, followed by the path of the copy or the destination folder.",
             autocompletion=complete_path,
         ),
     ],
@@ -211,7 +209,7 @@ async def _are_there(client: "AsyncClient", some: Sequence[ServerPath]) -> bool:
 @commands.command("ln", epilog=LN_EPILOG)
 def ln(
     target: Annotated[
-        str, typer.Argument(metavar="TARGET", help="Where it points: kept as it is written.")
+        str, typer.Argument(metavar="TARGET", help="The link's target, stored exactly as given.")
     ],
     path: PathArgument,
     *,
@@ -230,7 +228,7 @@ def rm(
     paths: PathsArgument,
     *,
     recursive: Annotated[
-        bool, typer.Option("--recursive", "-r", help="Folders with all that is in them, too.")
+        bool, typer.Option("--recursive", "-r", help="Also delete folders and their contents.")
     ] = False,
     yes: YesOption = False,
     fork: ForkOption = None,
@@ -243,9 +241,7 @@ def rm(
     wanted = resolve_paths(paths, caller)
     if recursive:
         shown = joined(one.path for one in wanted)
-        confirm(
-            f"Delete {shown} with all that is in there, on {wanted[0].node.url}?", is_agreed=yes
-        )
+        confirm(f"Delete {shown} and all contents on {wanted[0].node.url}?", is_agreed=yes)
 
     with report_progress_on_error("deleted") as gone:
         failed = on_paths(
@@ -296,7 +292,7 @@ async def _delete(
 
 def _several(paths: list[str], server: Server) -> list[ServerPath]:
     if len(paths) < 2:  # noqa: PLR2004  # one and its goal
-        raise CommandError("say what, and where to", Exit.USAGE)
+        raise CommandError("specify a source and a destination", Exit.USAGE)
     return resolve_paths(paths, server)
 
 
@@ -308,7 +304,7 @@ def _naming_replace(is_given: bool) -> Iterator[None]:  # noqa: FBT001
     except ConflictError as error:
         if is_given:
             raise
-        raise CommandError(f"{error_text(error)}; --replace takes its place") from error
+        raise CommandError(f"{error_text(error)}; use --replace to overwrite it") from error
 
 
 async def _is_into(client: "AsyncClient", sources: Sequence[ServerPath], to: ServerPath) -> bool:

@@ -29,7 +29,7 @@ def say_difference(path: str, old: tuple[str, bytes], new: tuple[str, bytes]) ->
             )
         )
     elif old_lines == new_lines:
-        say(Text(f"{old_name} and {new_name} differ only in how lines end"))
+        say(Text(f"{old_name} and {new_name} differ only in line endings"))
     else:
         for line in difflib.unified_diff(old_lines, new_lines, old_name, new_name, lineterm=""):
             say(Text(printable(line.replace("\t", "    ")), _COLOURS.get(line[:1], "")))

@@ -47,12 +47,15 @@ def diff(
         typer.Option(
             "--at",
             metavar="WHEN",
-            help="Since then: 'yesterday 15:00', 2h, friday, 2026-12-20, ...",
+            help="Compare with the version at this time: 'yesterday 15:00', 2h, friday, "
+            "2026-12-20, ...",
         ),
     ] = None,
     version: Annotated[
         list[str] | None,
-        typer.Option("--version", metavar="ID", help="Since this version; see aeorsync history."),
+        typer.Option(
+            "--version", metavar="ID", help="Compare with this version (see aeorsync history)."
+        ),
     ] = None,
     server: Server,
 ) -> None:
@@ -72,7 +75,7 @@ def diff(
         sides = await _sides(client, where.path, ids, moments)
         if max(0 if one is None else one.size for one in sides) > comparing.MAX_COMPARED:
             sizes = " and ".join(f"{size(one.size)} in {_named(one)}" for one in sides if one)
-            raise CommandError(f"{where.path} is too long to be compared: {sizes}")
+            raise CommandError(f"{where.path} is too large to compare: {sizes}")
         return [(_named(one), await _text(client, where.path, one)) for one in sides]
 
     old, new = on_paths([where], look)
@@ -111,5 +114,5 @@ async def _sides(
 
 def _named(one: "Version | None") -> str:
     if one is None:
-        return "nothing, as it was deleted"
+        return "nothing (the file was deleted)"
     return f"the {'present ' if one.end is None else ''}version of {when(one.written_at)}"

@@ -30,7 +30,7 @@ aeorsync events --prefix /photos --kind entries_created
 
 aeorsync events --json | jq -r '.payload.entries[]?.path'
 
-Goes on until Ctrl-C, also through restarts of the server.
+Runs until Ctrl-C, and reconnects if the server restarts.
 """
 TRIGGER_EPILOG: Final = """\
 Examples:
@@ -52,17 +52,19 @@ commands = Commands()
 def events(
     *,
     prefix: Annotated[
-        str | None, typer.Option("--prefix", metavar="PATH", help="Only what is in this folder.")
+        str | None, typer.Option("--prefix", metavar="PATH", help="Only events in this folder.")
     ] = None,
     kind: Annotated[
         list[str] | None,
-        typer.Option("--kind", metavar="EVENT", help="Only these, like entries_created."),
+        typer.Option(
+            "--kind", metavar="EVENT", help="Only events of this kind, such as entries_created."
+        ),
     ] = None,
     since: Annotated[
-        str | None, typer.Option("--since", metavar="ID", help="Go on after this event.")
+        str | None, typer.Option("--since", metavar="ID", help="Resume after this event.")
     ] = None,
     count: Annotated[
-        int | None, typer.Option("--count", "-n", min=1, help="End after so many.")
+        int | None, typer.Option("--count", "-n", min=1, help="Exit after this many events.")
     ] = None,
     caller: Caller,
 ) -> None:
@@ -72,7 +74,7 @@ def events(
     node, folder = caller.node, None
     if prefix is not None:
         where = resolve_path(prefix, caller)
-        require_plain(where, "nodes tell events by encrypted paths; see aeorsync private path")
+        require_plain(where, "nodes report events with encrypted paths; see aeorsync private path")
         node, folder = where.node, where.path
 
     async def listen(client: "AsyncClient") -> None:
@@ -95,10 +97,10 @@ def events(
 def trigger(
     *,
     direction: Annotated[
-        str, typer.Option("--direction", metavar="pull|push", help="Which way data moves.")
+        str, typer.Option("--direction", metavar="pull|push", help="Direction of the sync.")
     ] = "pull",
     force: Annotated[
-        bool, typer.Option("--force", help="Also where the clocks do not agree.")
+        bool, typer.Option("--force", help="Sync even if the nodes' clocks disagree.")
     ] = False,
     caller: Caller,
 ) -> None:

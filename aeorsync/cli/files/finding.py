@@ -52,7 +52,8 @@ def find(  # noqa: PLR0913  # one parameter a flag
     glob: Annotated[
         str | None,
         typer.Option(
-            metavar="GLOB", help="Only names that match; with a slash in it, whole paths."
+            metavar="GLOB",
+            help="Match names against a glob, or full paths if it contains a slash.",
         ),
     ] = None,
     kind: Annotated[
@@ -62,28 +63,30 @@ def find(  # noqa: PLR0913  # one parameter a flag
         ),
     ] = None,
     larger: Annotated[
-        str | None, typer.Option(metavar="SIZE", help="Files of at least 10M, 1.5GiB, ...")
+        str | None, typer.Option(metavar="SIZE", help="Minimum file size: 10M, 1.5GiB, ...")
     ] = None,
-    smaller: Annotated[
-        str | None, typer.Option(metavar="SIZE", help="Files of at most so many bytes.")
-    ] = None,
+    smaller: Annotated[str | None, typer.Option(metavar="SIZE", help="Maximum file size.")] = None,
     newer: Annotated[
         str | None,
-        typer.Option(metavar="WHEN", help="Changed since: 2h, 3d, yesterday, 2026-12-01, ..."),
+        typer.Option(
+            metavar="WHEN", help="Modified since this time: 2h, 3d, yesterday, 2026-12-01, ..."
+        ),
     ] = None,
     older: Annotated[
-        str | None, typer.Option(metavar="WHEN", help="Last changed before that.")
+        str | None, typer.Option(metavar="WHEN", help="Modified before this time.")
     ] = None,
     sort: Annotated[
-        str, typer.Option(metavar="name|size|mtime|created_at|updated_at", help="What to sort by.")
+        str, typer.Option(metavar="name|size|mtime|created_at|updated_at", help="Sort order.")
     ] = "name",
-    reverse: Annotated[bool, typer.Option("--reverse", "-r", help="The other way round.")] = False,
+    reverse: Annotated[
+        bool, typer.Option("--reverse", "-r", help="Reverse the sort order.")
+    ] = False,
     limit: Annotated[
-        int | None, typer.Option(min=1, metavar="N", help="Only the first N.")
+        int | None, typer.Option(min=1, metavar="N", help="Show at most N results.")
     ] = None,
-    long: Annotated[bool, typer.Option("--long", "-l", help="Sizes and times, too.")] = False,
+    long: Annotated[bool, typer.Option("--long", "-l", help="Show sizes and times.")] = False,
     watch: Annotated[
-        bool, typer.Option("--watch", help="Go on, and show what changes, until Ctrl-C.")
+        bool, typer.Option("--watch", help="Keep running and show changes until Ctrl-C.")
     ] = False,
     snapshot: SnapshotOption = None,
     fork: ForkOption = None,
@@ -142,7 +145,7 @@ def _watch(where: ServerPath, asked: dict[str, Any], *, as_json: bool) -> None:
             elif change.entry is not None:
                 say(_line(change, change.entry, is_new=is_ready))
             elif change.kind == "reset":
-                say(Text("the server cannot tell what changed meanwhile; all anew:", "dim"))
+                say(Text("the server cannot report the missed changes; listing again:", "dim"))
             is_ready = change.kind == "ready" or (is_ready and change.kind != "reset")
             sys.stdout.flush()  # a pipe gets each line at once
 

@@ -68,12 +68,16 @@ class FolderThen:
                 self.places[path] = path, bare(state.version)
         for path in self.unknown:
             if found.pop(scope.relative(path) or "", None) is not None:
-                report.problems.append((path, "what it was then is not kept; it was not fetched"))
+                report.problems.append(
+                    (path, "its version from that time is not kept; it was not fetched")
+                )
         for root in self.private:
             store = f"{scope.relative(root)}{SUFFIX}/"
             for sealed in [one for one in found if f"{one}/".startswith(store)]:
                 del found[sealed]
-            report.problems.append((root, "it is private, so it was not fetched; name it alone"))
+            report.problems.append(
+                (root, "it is private, so it was not fetched; fetch it separately")
+            )
         for path, change in self.changes.items():
             inside = scope.relative(path)
             if not inside:

@@ -74,7 +74,7 @@ def get(  # one parameter a flag
 ) -> None:
     """Fetch files and folders; ``at`` is the moment to fetch them from."""
     if state.version is not None and len(wanted) > 1:
-        raise CommandError("--version is of one file", Exit.USAGE)
+        raise CommandError("--version applies to a single file", Exit.USAGE)
     report = Report()
     with bar(is_quiet=is_quiet) as shown:
         run = _Run(state, report, shown, force=force)
@@ -183,7 +183,9 @@ class _Run:
         async for entry in client.walk(path, snapshot=state.snapshot, fork=state.fork):
             inside = scope.relative(entry.path)
             if not inside:
-                raise BadRequestError(f"the server told of {entry.path!r}, which is not below")
+                raise BadRequestError(
+                    f"the server listed {entry.path!r}, which is outside the folder"
+                )
             found[inside] = state_of(entry)
         return found
 
@@ -221,7 +223,7 @@ class _Run:
             hint = "" if self._force else " (--force replaces files)"
             raise ConflictError(f"{shown} exists; it was left alone{hint}") from error
         except BusyError as error:
-            raise BusyError(f"another process is fetching {shown} just now") from error
+            raise BusyError(f"another process is already fetching {shown}") from error
         except OSError as error:
             raise OSError(error.errno, error.strerror, str(shown)) from error
         self._report.moved.append(path)
@@ -236,7 +238,11 @@ async def _state_at(
         return path, state
     found = await client.version_at(path, at)
     is_same = found.end is None
-    what = "is what it was" if is_same else f"as it was written {name_moment(found.written_at)}"
+    what = (
+        "is unchanged since then"
+        if is_same
+        else f"as it was written {name_moment(found.written_at)}"
+    )
     say(Text(f"{printable(path)} {what}", "dim"), err=True)
     return found.path or path, State(version=found.id)
 

@@ -26,7 +26,7 @@ commands = Commands()
 
 @commands.command("hash", epilog=EPILOG)
 def hash_(
-    files: Annotated[list[Path], typer.Argument(metavar="FILE...", help="Files of this machine.")],
+    files: Annotated[list[Path], typer.Argument(metavar="FILE...", help="Local files.")],
     *,
     as_json: JsonOption = False,
 ) -> None:

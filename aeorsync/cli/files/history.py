@@ -189,7 +189,7 @@ def _hint(where: ServerPath) -> str | None:
     if gone and gone[0].path == where.path and gone[0].moved_to:
         return f"{where.path} was moved to {gone[0].moved_to}"
     if gone:
-        return f"{where.path} was deleted. To bring it back: {path_command('restore', where)}"
+        return f"{where.path} was deleted. To restore it: {path_command('restore', where)}"
     return None
 
 
@@ -203,7 +203,7 @@ def history_lines(reply: Reply, limit: int) -> Iterator[Text]:
     found = msgspec.convert(reply, History)
     versions = merge_versions(found.history, found.kept)
     rows = [_row(one, before) for one, before in pairwise([*versions, None]) if one][:limit]
-    heading, *lines = listed(("WRITTEN", "WHAT BECAME OF IT", "SIZE", "CHANGE", "BY"), rows)
+    heading, *lines = listed(("WRITTEN", "STATUS", "SIZE", "CHANGE", "BY"), rows)
     yield heading
     for line, one in zip(lines, versions, strict=False):
         yield line
@@ -218,20 +218,18 @@ def history_lines(reply: Reply, limit: int) -> Iterator[Text]:
         command = shlex.join(["aeorsync", "history", target])
         yield Text(f"It was moved. Its history continues: {printable(command)}")
     if versions and versions[0].kind == "directory":
-        yield Text(
-            "What was different in it: aeorsync restore PATH --at yesterday --dry-run", "dim"
-        )
+        yield Text("To see what changed: aeorsync restore PATH --at yesterday --dry-run", "dim")
     elif len(versions) > 1:
-        yield Text("What changed since: aeorsync diff PATH --version ID", "dim")
-        yield Text("Bring one back:     aeorsync restore PATH --version ID", "dim")
+        yield Text("Compare: aeorsync diff PATH --version ID", "dim")
+        yield Text("Restore: aeorsync restore PATH --version ID", "dim")
     if found.unavailable:
         names = joined(found.unavailable)
-        yield Text(f"not looked at, as they are not all on this node yet: {names}")
+        yield Text(f"snapshots not checked, because they are not fully on this node yet: {names}")
 
 
 def _row(one: "Version", before: "Version | None") -> tuple[str | Text, ...]:
     """Return the cells of a version; ``before`` is the next older one."""
-    became = "is there now" if one.end is None else one.end
+    became = "current" if one.end is None else one.end
     became += f" {name_moment(one.ended_at)}" if one.ended_at and one.end != "in conflict" else ""
     became += ", in conflict" if one.conflict and one.end is None else ""
     became += ", forged" if one.kind == "forged" else ""

@@ -80,30 +80,34 @@ commands = Commands()
 def ls(  # noqa: PLR0913  # one parameter a flag
     path: FolderArgument = "/",
     *,
-    long: Annotated[bool, typer.Option("--long", "-l", help="Sizes and times, too.")] = False,
+    long: Annotated[bool, typer.Option("--long", "-l", help="Show sizes and times.")] = False,
     recursive: Annotated[
-        bool, typer.Option("--recursive", "-R", help="All files below, by their whole paths.")
+        bool,
+        typer.Option("--recursive", "-R", help="List all files recursively, with full paths."),
     ] = False,
     glob: Annotated[
         str | None,
         typer.Option(
-            metavar="GLOB", help="Only names that match; with a slash in it, whole paths."
+            metavar="GLOB",
+            help="Match names against a glob, or full paths if it contains a slash.",
         ),
     ] = None,
     sort: Annotated[
-        str, typer.Option(metavar="name|size|mtime|created_at|updated_at", help="What to sort by.")
+        str, typer.Option(metavar="name|size|mtime|created_at|updated_at", help="Sort order.")
     ] = "name",
-    reverse: Annotated[bool, typer.Option("--reverse", "-r", help="The other way round.")] = False,
+    reverse: Annotated[
+        bool, typer.Option("--reverse", "-r", help="Reverse the sort order.")
+    ] = False,
     after: Annotated[
         str | None,
-        typer.Option(metavar="NAME", help="Only what stands behind this name, byte by byte."),
+        typer.Option(metavar="NAME", help="List only names after this one, in byte order."),
     ] = None,
     limit: Annotated[
         int | None,
-        typer.Option(min=1, metavar="N", help="Only the first N by name; then --after the last."),
+        typer.Option(min=1, metavar="N", help="List the first N names. Continue with --after."),
     ] = None,
     deleted: Annotated[
-        bool, typer.Option("--deleted", help="What was deleted here and may be restored.")
+        bool, typer.Option("--deleted", help="List deleted files that can be restored.")
     ] = False,
     at: AtOption = None,
     snapshot: SnapshotOption = None,
@@ -217,7 +221,7 @@ def say_entries(entries: "Sequence[Entry]", *, whole: bool, long: bool) -> None:
 def tree(
     path: FolderArgument = "/",
     *,
-    depth: Annotated[int, typer.Option(min=1, metavar="N", help="Levels to show.")] = 100,
+    depth: Annotated[int, typer.Option(min=1, metavar="N", help="Maximum depth to show.")] = 100,
     snapshot: SnapshotOption = None,
     fork: ForkOption = None,
     caller: Caller,
@@ -241,9 +245,7 @@ def tree(
 def stat(
     path: PathArgument,
     *,
-    follow: Annotated[
-        bool, typer.Option("--follow", "-L", help="Show what a link leads to.")
-    ] = False,
+    follow: Annotated[bool, typer.Option("--follow", "-L", help="Follow symbolic links.")] = False,
     version: VersionOption = None,
     snapshot: SnapshotOption = None,
     fork: ForkOption = None,
@@ -273,7 +275,7 @@ def stat(
         ("version", printable(entry.version or "")),
         ("etag", printable(entry.etag or "")),
         ("blake3", printable(entry.content_hash or "")),
-        ("conflict", "others wait: aeorsync conflicts show" if entry.conflict else ""),
+        ("conflict", "has other versions: aeorsync conflicts show" if entry.conflict else ""),
     ]
     for word, fact in facts:
         if fact:
@@ -305,7 +307,7 @@ def _list_deleted(where: ServerPath, *, as_json: bool) -> None:
         rows = [(when(one.deleted_at), size(one.size), name(one.path)) for one in deleted]
         say(
             *listed(("DELETED", "SIZE", "PATH"), rows),
-            Text("Bring one back: aeorsync restore PATH", "dim"),
+            Text("To restore one: aeorsync restore PATH", "dim"),
         )
     else:
         say(Text("nothing was deleted here", "dim"))

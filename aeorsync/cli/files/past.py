@@ -60,10 +60,10 @@ def restore(
     """
     where = resolve_path(path, caller)
     if snapshot is not None and version is not None:
-        raise CommandError("a snapshot or a version, not both", Exit.USAGE)
+        raise CommandError("specify a snapshot or a version, not both", Exit.USAGE)
     moment = parse_at_option(at, version=version, snapshot=snapshot)
     if dry_run and (snapshot is not None or version is not None):
-        text = "--dry-run does not go with --snapshot or --version; nothing was changed"
+        text = "--dry-run cannot be combined with --snapshot or --version; nothing was changed"
         raise CommandError(text, Exit.USAGE)
     if version is None:
         # For a deleted private folder, a node would otherwise restore only the marker file.

@@ -85,7 +85,7 @@ def test_a_snapshot_on_its_way_here_is_told_and_no_damage(aeorsync: Call, data: 
     repository.commit(lambda draft: put_file(draft, path, file)).result(30)
     repository.close()
     people = aeorsync("verify", "-D", data)
-    assert "snapshot then is still on its way here" in people.out
+    assert "snapshot then is not fully downloaded yet" in people.out
     found = json.loads(aeorsync("verify", "-D", data, "--json").out)
     assert (found["findings"], found["awaited"]) == ([], ["snapshot then"])
 

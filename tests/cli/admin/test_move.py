@@ -96,4 +96,4 @@ def test_a_node_moves_there_and_back_and_starts_only_where_its_data_is(
 
 def test_a_place_has_one_of_two_names(tmp_path: Path, move: Call) -> None:
     told = move(tmp_path / "none", "cloud", Exit.USAGE)
-    assert "say shared or folder" in told["error"]["message"]
+    assert "use shared or folder" in told["error"]["message"]

@@ -40,7 +40,7 @@ def seen(
 
 def test_a_cluster_in_step_is_a_short_list_of_names() -> None:
     text = seen([peer(2, name="beta"), peer(3, label="mum's")], [member(1), member(2), member(3)])
-    assert text.splitlines()[0] == "3 nodes, all in step"
+    assert text.splitlines()[0] == "3 nodes, all in sync"
     assert [line.split("  ")[0] for line in text.splitlines()[4:]] == ["alpha", "beta", "mum's"]
     assert "LAG" not in text
     assert "ROLE" not in text
@@ -119,7 +119,7 @@ def test_what_nobody_may_give_to_new_nodes_is_named_with_the_node_that_had_it_la
     assert found == [{"path": "/photos/**", "writers": ["nas"]}]
     text = " ".join(seen([peer(2)], members, unwritten=found).split())
     assert "in step" not in text
-    assert "/photos/**: nodes that came later lack files, which were last on nas" in text
+    assert "/photos/**: nodes that joined later lack files that were last on nas" in text
     assert "aeorsync policies set /photos --writers NODE" in text
     assert "in step" in seen([peer(2)], members, unwritten=[])
 
