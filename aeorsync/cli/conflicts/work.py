@@ -241,7 +241,7 @@ async def _present(client: AsyncClient, where: ServerPath) -> str:
     return found.version
 
 
-def _tell_failed(failed: _Failed, wish: str = "settled") -> None:
+def _tell_failed(failed: _Failed, verb: str = "settled") -> None:
     """Print each conflict that failed, with the reason.
 
     Raises:
@@ -251,7 +251,7 @@ def _tell_failed(failed: _Failed, wish: str = "settled") -> None:
         text = f"{printable(problem['path'])}: {printable(problem['error'])}"
         say(Text(text, "yellow"), err=True)
     if failed:
-        raise CommandError(f"{count(len(failed), 'conflict')} not {wish}", is_told=True)
+        raise CommandError(f"{count(len(failed), 'conflict')} not {verb}", is_told=True)
 
 
 def _result_lines(node: Target, done: _Settled, *, dry_run: bool) -> Iterable[Text]:
