@@ -98,10 +98,10 @@ class BatchTransfer:
         with Ledger(NO_FILE) as ledger:
             now = self._clock.now_ns()
             work = PassContext(
-                self._root, ledger, server, self._scope, self._hear, now, traffic, stats
+                self._root, ledger, server, self._scope, self._handle_event, now, traffic, stats
             )
             try:
-                async with ProgressMeter(traffic, self._hear).running():
+                async with ProgressMeter(traffic, self._handle_event).running():
                     left = await self._carry(work, act, planner)
             except DiskError as error:
                 raise CommandError(error.message, Exit.FAILED) from error
@@ -153,7 +153,7 @@ class BatchTransfer:
             with suppress(AeorError, OSError), self._root.folder(parent(part.path)) as folder:
                 os.unlink(part.temp, dir_fd=folder.handle)
 
-    def _hear(self, event: Event) -> None:
+    def _handle_event(self, event: Event) -> None:
         match event:
             case Progress():
                 self._steps += 1
