@@ -191,4 +191,4 @@ def _resolve_paths(paths: list[str], server: Server) -> list[ServerPath]:
 def _resolve_path(path: str, server: Server) -> ServerPath:
     from aeorsync.cli.conflicts import local_paths  # noqa: PLC0415
 
-    return local_paths.place(path, server)
+    return local_paths.resolve_conflict_path(path, server)

@@ -36,7 +36,7 @@ class LocalPath:
     is_copy: bool
 
 
-def place(text: str, server: Server) -> ServerPath:
+def resolve_conflict_path(text: str, server: Server) -> ServerPath:
     """Return the server path that an argument means, also for a file in a synced folder.
 
     A conflict copy means the file that it belongs to. Unlike with other commands, the local

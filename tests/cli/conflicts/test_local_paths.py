@@ -6,7 +6,7 @@ import blake3
 import pytest
 
 from aeorsync.cli.commands import Server
-from aeorsync.cli.conflicts.local_paths import place, spot, version_shown
+from aeorsync.cli.conflicts.local_paths import resolve_conflict_path, spot, version_shown
 from aeorsync.client.model import ConflictVersion
 from aeorsync.folder.ledger.registry import FolderRegistry, Note
 from aeorsync.folder.model.events import Conflicted
@@ -80,10 +80,10 @@ def test_what_is_in_no_kept_folder_is_not_found(docs: Path) -> None:
 
 
 def test_a_path_is_one_of_a_kept_folder_or_else_of_the_server(docs: Path) -> None:
-    here = place(str(docs / "sub/a.txt"), Server(key="aeor_k_1"))
+    here = resolve_conflict_path(str(docs / "sub/a.txt"), Server(key="aeor_k_1"))
     assert (here.node.url, here.path) == ("http://h:1", "/team/sub/a.txt")
     assert here.local == docs / "sub/a.txt"
-    there = place("/team/sub/a.txt", Server())
+    there = resolve_conflict_path("/team/sub/a.txt", Server())
     assert (there.path, there.local) == ("/team/sub/a.txt", None)
-    asked = place(str(docs / "sub/a.txt"), Server("http://other:2"))
+    asked = resolve_conflict_path(str(docs / "sub/a.txt"), Server("http://other:2"))
     assert (asked.node.url, asked.local) == ("http://other:2", None)
