@@ -47,7 +47,7 @@ def resolve_conflict_path(text: str, server: Server) -> ServerPath:
         StartupError: The URL, the key or the login cannot be used.
     """
     is_url = text.startswith(("http://", "https://"))
-    found = None if is_url or server.url is not None or not text.isprintable() else spot(text)
+    found = None if is_url or server.url is not None or not text.isprintable() else find_local_path(text)
     if found is None:
         return file_client.resolve_path(text, server)
     node = node_of(found.note, server)
@@ -64,7 +64,7 @@ def version_shown(file: Path, versions: Iterable[ConflictVersion]) -> ConflictVe
     return None
 
 
-def spot(text: str) -> LocalPath | None:
+def find_local_path(text: str) -> LocalPath | None:
     """Return the server path of a path of this machine; None if it is in no synced folder.
 
     Raises:

@@ -12,7 +12,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.conflicts.local_paths import spot
+from aeorsync.cli.conflicts.local_paths import find_local_path
 from aeorsync.cli.devices.accept import NoServiceOption
 from aeorsync.cli.file_client import (
     ServerPath,
@@ -147,7 +147,7 @@ def _folder(
     is_url = text.startswith(_URLS)
     local = None if is_url else parse_local(Given(text, "PATH"))
     is_here = local is not None and local.is_dir()
-    found = spot(text) if is_here else None
+    found = find_local_path(text) if is_here else None
     is_only_local = starts_with_dot(text) or text.startswith("~")
     there = None if is_only_local else parse_server_path(text, caller)
     if found is not None and there is not None and there.path == found.path:

@@ -78,9 +78,9 @@ def require_no_private_names(text: str, may_send: Callable[[str], bool]) -> None
     private = enclosing_private_folder(local.parent)
     if private is None or server_path == "/":
         return
-    from aeorsync.cli.conflicts.local_paths import spot  # noqa: PLC0415  # loads the registry
+    from aeorsync.cli.conflicts.local_paths import find_local_path  # noqa: PLC0415  # loads the registry
 
-    synced = spot(text)
+    synced = find_local_path(text)
     if synced is not None and synced.path == server_path:
         return
     if not os.path.lexists(local.parts[0]) and may_send(local.parts[0]):

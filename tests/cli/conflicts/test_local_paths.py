@@ -6,7 +6,7 @@ import blake3
 import pytest
 
 from aeorsync.cli.commands import Server
-from aeorsync.cli.conflicts.local_paths import resolve_conflict_path, spot, version_shown
+from aeorsync.cli.conflicts.local_paths import resolve_conflict_path, find_local_path, version_shown
 from aeorsync.client.model import ConflictVersion
 from aeorsync.folder.ledger.registry import FolderRegistry, Note
 from aeorsync.folder.model.events import Conflicted
@@ -58,7 +58,7 @@ def test_a_file_is_where_its_folder_is_kept_and_a_copy_stands_for_its_file(
     monkeypatch.chdir(docs / "sub")
     for name in ("b.txt", NOT_NOTED):
         Path(name).touch()
-    found = spot(text)
+    found = find_local_path(text)
     assert (found.path, found.is_copy) == (path, is_copy)
     assert (found.note.url, found.note.profile) == ("http://h:1", None)
 
@@ -75,8 +75,8 @@ def test_a_file_shows_the_version_whose_content_it_has(docs: Path) -> None:
 
 
 def test_what_is_in_no_kept_folder_is_not_found(docs: Path) -> None:
-    assert spot(str(docs.parent / "elsewhere/a.txt")) is None
-    assert spot("/team/sub/a.txt") is None
+    assert find_local_path(str(docs.parent / "elsewhere/a.txt")) is None
+    assert find_local_path("/team/sub/a.txt") is None
 
 
 def test_a_path_is_one_of_a_kept_folder_or_else_of_the_server(docs: Path) -> None:
