@@ -57,7 +57,7 @@ def list_conflicts(path: FolderArgument = "/", *, caller: Caller) -> None:
     """List the conflicts at and below a path."""
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
 
-    work.tell_all(_resolve_path(path, caller), as_json=caller.as_json)
+    work.print_conflicts(_resolve_path(path, caller), as_json=caller.as_json)
 
 
 @conflicts.command("show", epilog=EPILOG)

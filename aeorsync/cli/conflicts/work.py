@@ -39,7 +39,7 @@ THIS: Final = "this"
 """The version that the named file of this machine shows."""
 
 
-def tell_all(where: ServerPath, *, as_json: bool) -> None:
+def print_conflicts(where: ServerPath, *, as_json: bool) -> None:
     """List the conflicts at and below a path."""
     found, has_private = on_paths([where], lambda client: _conflicts(client, where))
     conflicts = [one for one in found if _is_below(one.path, where)]
