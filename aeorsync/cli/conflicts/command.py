@@ -65,7 +65,7 @@ def show(path: PathArgument, *, caller: Caller) -> None:
     """Show the conflicting versions of a path, with author, time and size."""
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
 
-    work.tell(_resolve_path(path, caller), as_json=caller.as_json)
+    work.print_conflict(_resolve_path(path, caller), as_json=caller.as_json)
 
 
 @conflicts.command("diff", epilog=EPILOG)

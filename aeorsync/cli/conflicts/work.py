@@ -79,7 +79,7 @@ def _is_private(wanted: Sequence[ServerPath]) -> bool:
     return wanted[0].secrets.key is not None
 
 
-def tell(where: ServerPath, *, as_json: bool) -> None:
+def print_conflict(where: ServerPath, *, as_json: bool) -> None:
     """Show one conflict."""
     conflict = on_paths([where], lambda client: client.conflict(where.path))
     if as_json:
