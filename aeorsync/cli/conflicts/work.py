@@ -99,7 +99,7 @@ def compare(where: ServerPath, old: str, new: str) -> None:
     say_difference(conflict.path, old_content, new_content)
 
 
-class _Settled(NamedTuple):
+class _Resolution(NamedTuple):
     """A resolved conflict (or a dry run of one), with its chosen and retained versions."""
 
     conflict: Conflict
@@ -115,12 +115,12 @@ def resolve(
 
     async def choose(
         client: AsyncClient, conflict: Conflict, where: ServerPath | None
-    ) -> _Settled:
+    ) -> _Resolution:
         chosen = _chosen_version(conflict, pick, where)
         if dry_run:
-            return _Settled(conflict, chosen)
+            return _Resolution(conflict, chosen)
         made = await client.resolve(conflict.path, chosen.id, if_match=conflict.etag)
-        return _Settled(conflict, chosen, made.kept)
+        return _Resolution(conflict, chosen, made.kept)
 
     done, failed = _on_conflicts(wanted, choose, are_globs=are_globs, dry_run=dry_run)
     if as_json:
@@ -254,7 +254,7 @@ def _tell_failed(failed: _Failed, verb: str = "settled") -> None:
         raise CommandError(f"{count(len(failed), 'conflict')} not {verb}", is_told=True)
 
 
-def _result_lines(node: Target, done: _Settled, *, dry_run: bool) -> Iterable[Text]:
+def _result_lines(node: Target, done: _Resolution, *, dry_run: bool) -> Iterable[Text]:
     """Yield lines for the chosen version, the discarded ones and their restore commands."""
     conflict, chosen, kept = done
     path = printable(conflict.path)
