@@ -137,7 +137,7 @@ def resolve(
             say(Text("To undo it:"), Text(f"  {undo_resolving_command(node, back)}", "cyan"))
         if not done and not failed:
             say(Text("no conflicts there", "green"))
-    _tell_failed(failed)
+    _report_failures(failed)
 
 
 def keep_both(
@@ -164,7 +164,7 @@ def keep_both(
             say(Text("To undo it:"), Text(f"  {undo}", "cyan"))
         elif not (done or failed):
             say(Text("no conflicts there", "green"))
-    _tell_failed(failed)
+    _report_failures(failed)
 
 
 def _on_conflicts(
@@ -206,7 +206,7 @@ def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) ->
             say(Text(f"{printable(one.path)} is in conflict again, as it was"))
             for copy in one.copies:
                 say(Text(f"  {printable(copy.path)} is kept because it was modified", "yellow"))
-    _tell_failed(failed, "reopened")
+    _report_failures(failed, "reopened")
 
 
 async def _undo(
@@ -241,7 +241,7 @@ async def _present(client: AsyncClient, where: ServerPath) -> str:
     return found.version
 
 
-def _tell_failed(failed: _Failed, verb: str = "settled") -> None:
+def _report_failures(failed: _Failed, verb: str = "settled") -> None:
     """Print each conflict that failed, with the reason.
 
     Raises:
