@@ -179,7 +179,7 @@ def _on_conflicts(
     async def work(client: AsyncClient) -> tuple[list[T], _Failed]:
         done: list[T] = []
         failed: _Failed = []
-        for conflict, where in await _meant(client, wanted, are_globs=are_globs):
+        for conflict, where in await _select_conflicts(client, wanted, are_globs=are_globs):
             try:
                 done.append(await act(client, conflict, where))
             except AeorError as error:
@@ -286,7 +286,7 @@ def _named(conflict: Conflict, version: ConflictVersion) -> str:
     return f"version {conflict.versions.index(version) + 1} ({what}, {when(version.updated_at)})"
 
 
-async def _meant(
+async def _select_conflicts(
     client: AsyncClient, wanted: Sequence[ServerPath], *, are_globs: bool
 ) -> list[tuple[Conflict, ServerPath | None]]:
     """Return the conflicts at some paths, each with its argument; or those that globs match."""
