@@ -216,7 +216,7 @@ async def _undo(
     failed: _Failed = []
     for where in wanted:
         try:
-            settled = version or await _present(client, where)
+            settled = version or await _current_version(client, where)
             done.append(await client.undo_resolve(where.path, settled))
             undone.append(where.path)
         except AeorError as error:
@@ -226,7 +226,7 @@ async def _undo(
     return done, failed
 
 
-async def _present(client: AsyncClient, where: ServerPath) -> str:
+async def _current_version(client: AsyncClient, where: ServerPath) -> str:
     """Return the id of the version that readers see."""
     try:
         found = await client.stat(where.path)
