@@ -20,7 +20,7 @@ from textual.widgets import DataTable, Footer, RichLog, Static
 
 from aeorsync.cli.admin.console import link_to
 from aeorsync.cli.cluster.overview import COLOURS, THIS, display_name, lag, name_cell, nodes, role
-from aeorsync.cli.conflicts.work import version_line, what_happened
+from aeorsync.cli.conflicts.work import version_line, describe_conflict
 from aeorsync.cli.files.events import event_lines
 from aeorsync.cli.node_call import Reply, error_text
 from aeorsync.cli.output.tables import terms
@@ -452,7 +452,7 @@ class ConflictList(Screen[None]):
 
     async def _load(self) -> None:
         self._all, self._open = await self._client.conflicts(), None
-        lines = [Text(f"{printable(one.path)}  {what_happened(one)}") for one in self._all]
+        lines = [Text(f"{printable(one.path)}  {describe_conflict(one)}") for one in self._all]
         head = "Conflicts: Enter shows the versions of one" if lines else "No conflicts"
         self._show(head, lines)
 

@@ -49,7 +49,7 @@ def print_conflicts(where: ServerPath, *, as_json: bool) -> None:
     if not conflicts:
         say(Text("no other conflicts") if has_private else Text("no conflicts", "green"))
         return
-    rows = [(when(one.created_at), what_happened(one), name(one.path)) for one in conflicts]
+    rows = [(when(one.created_at), describe_conflict(one), name(one.path)) for one in conflicts]
     say(
         *listed(("SINCE", "WHAT", "PATH"), rows),
         Text("Show the versions: aeorsync conflicts show PATH", "dim"),
@@ -394,7 +394,7 @@ def version_line(version: ConflictVersion) -> Text:
 
 
 def _drawn(conflict: Conflict) -> Iterable[Text]:
-    yield Text.assemble((printable(conflict.path), "bold"), f": {what_happened(conflict)}")
+    yield Text.assemble((printable(conflict.path), "bold"), f": {describe_conflict(conflict)}")
     for at, version in enumerate(conflict.versions, 1):
         yield Text(f"\n{at}  ") + version_line(version)
         yield Text(f"   version {printable(version.id)}", "dim")
@@ -404,7 +404,7 @@ def _drawn(conflict: Conflict) -> Iterable[Text]:
     yield Text("Resolve: aeorsync conflicts resolve PATH --pick NUMBER", "dim")
 
 
-def what_happened(conflict: Conflict) -> str:
+def describe_conflict(conflict: Conflict) -> str:
     """Return why a path has several versions, in a few words."""
     return printable(_WHAT.get(conflict.conflict_type, conflict.conflict_type))
 
