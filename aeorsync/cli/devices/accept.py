@@ -89,7 +89,7 @@ def accept(
         if not yes and _has_files(local) and all(one.local != local for one in listed()):
             # The inviter wrote this name into the line that was pasted.
             advice = "The code still works: name an empty folder, or add --yes to share this one"
-            _require_meant(local, advice)
+            _confirm_sharing(local, advice)
     arrival = redeem(address, given)
     node, welcome = arrival.node, arrival.welcome
     path = parse(welcome.path)
@@ -98,7 +98,7 @@ def accept(
         require_place(local)
         is_sensitive = local.name.startswith(".") or _has_files(local)
         if is_sensitive and all(one.local != local for one in listed()):
-            _require_meant(local, "Ask for a new code, and specify a folder after the code")
+            _confirm_sharing(local, "Ask for a new code, and specify a folder after the code")
     if not node.url.startswith("https:"):
         say(Text(UNENCRYPTED.format(node.url), "yellow"), err=True)
     kept = keep(
@@ -143,7 +143,7 @@ def _has_files(local: Path) -> bool:
     return not all(map(is_from_system, local.glob("*")))
 
 
-def _require_meant(local: Path, advice: str) -> None:
+def _confirm_sharing(local: Path, advice: str) -> None:
     """Ask before sharing a folder that is not empty or is hidden."""
     state = "is not empty" if _has_files(local) else "is a hidden folder"
     text = (
