@@ -82,7 +82,7 @@ def accept(
     )
     from aeorsync.cli.devices.service import Stays, limits  # noqa: PLC0415
 
-    given = parse_code(_asked() if code is None else code)
+    given = parse_code(_read_code() if code is None else code)
     local = None if folder is None else parse_local(Given(folder, "FOLDER"))
     if local is not None:
         require_place(local)
@@ -154,7 +154,7 @@ def _confirm_sharing(local: Path, advice: str) -> None:
         raise CommandError(f"{text} Nothing was sent. {advice}", Exit.USAGE)
 
 
-def _asked() -> str:
+def _read_code() -> str:
     if sys.stdin.isatty():
         typed: str = typer.prompt("Code", err=True)
         return typed
