@@ -97,7 +97,7 @@ def invite(
     if (path is None) == (not node) or (node and (read or user is not None)):
         raise CommandError("specify either PATH, or --node on its own", Exit.USAGE)
     body: dict[str, Any] = {"is_for_node": node, "may_write": not read, "address": address}
-    from aeorsync.cli.devices.bare import running  # noqa: PLC0415  # loads HTTP
+    from aeorsync.cli.devices.bare import ensure_node_running  # noqa: PLC0415  # loads HTTP
 
     # Do not start a node for a folder that does not exist.
     may_start = node or parse_local(Given(path or "", "PATH")).is_dir()
@@ -105,7 +105,7 @@ def invite(
     first = (
         parse_server_path(path, caller).node if path and path.startswith(_URLS) else caller.node
     )
-    with running(first, may_start=may_start, is_named=is_named, has_service=not no_service):
+    with ensure_node_running(first, may_start=may_start, is_named=is_named, has_service=not no_service):
         caller = Caller(caller.url, caller.key, caller.profile, caller.as_json)
         target = caller.node  # which may be a new one
         if path is not None:
