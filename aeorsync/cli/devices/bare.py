@@ -47,7 +47,7 @@ def ensure_node_running(node: Target, *, may_start: bool, is_named: bool, has_se
     which the user has a key. ``is_named`` tells whether the command specified the node's URL.
     Without a service, the block ends when the node is stopped.
     """
-    if asyncio.run(_answers(node.url)):
+    if asyncio.run(_responds(node.url)):
         yield
         return
     place = urlsplit(node.url)
@@ -142,7 +142,7 @@ async def _await_answer(
     for _ in range(int(_READY_S / _PAUSE_S)):
         if process is not None and process.poll() is not None:
             raise CommandError("the node did not start; see above", _code_of(process))
-        if await _answers(url, "/system/ready") and (
+        if await _responds(url, "/system/ready") and (
             folder.root_key.exists() or stored_key(url) is not None
         ):
             return
@@ -151,7 +151,7 @@ async def _await_answer(
     raise CommandError(f"{text} journalctl --user -u aeorsync-node", Exit.NODE_UNREACHABLE)
 
 
-async def _answers(url: str, path: str = "/system/health") -> bool:
+async def _responds(url: str, path: str = "/system/health") -> bool:
     """Whether a server responds, even with an error status."""
     connection = Connection(url, trust=any_certificate())
     try:
