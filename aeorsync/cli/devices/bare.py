@@ -36,7 +36,7 @@ _URL: Final = f"https://localhost:{PORT}"
 _READY_S: Final = 60
 _PAUSE_S: Final = 0.2
 _LOOK_S: Final = 5.0
-_NOBODY: Final = (UnavailableError, SilentError)
+_NO_RESPONSE_ERRORS: Final = (UnavailableError, SilentError)
 
 
 @contextmanager
@@ -157,7 +157,7 @@ async def _responds(url: str, path: str = "/system/health") -> bool:
     try:
         await connection.look(path, deadline_s=_LOOK_S)
     except AeorError as error:
-        return type(error) not in _NOBODY
+        return type(error) not in _NO_RESPONSE_ERRORS
     finally:
         await connection.close()
     return True
