@@ -114,7 +114,7 @@ def invite(
             from aeorsync.cli.admin.users import user_id  # noqa: PLC0415
 
             body["user_id"] = user_id(target, user)
-        made = _made(target, body)
+        made = _create_invitation(target, body)
         if caller.as_json:
             say_json(made)
             return
@@ -124,7 +124,7 @@ def invite(
         sys.stdout.flush()  # a node of this command goes on
 
 
-def _made(target: Target, body: dict[str, Any]) -> Reply:
+def _create_invitation(target: Target, body: dict[str, Any]) -> Reply:
     from aeorsync.cli.node_call import send_request  # noqa: PLC0415
     from aeorsync.remote.invitations import is_too_old  # noqa: PLC0415
 
