@@ -174,7 +174,7 @@ def _folder(
 
         node = target(found.note.url, caller.key, profile=found.note.profile)
         _require_plain(node, parse(found.path))
-        _taken_up(Path(found.note.local), has_service=has_service, quiet=caller.as_json)
+        _finish_setup(Path(found.note.local), has_service=has_service, quiet=caller.as_json)
         return node, parse(found.path)
     return _synced_first(local or Path(), caller, has_service=has_service, may_merge=may_merge)
 
@@ -199,7 +199,7 @@ def _means_here(text: str) -> bool:
     return agrees(f"{text} exists both locally and on the node. Use the local folder?")
 
 
-def _taken_up(local: Path, *, has_service: bool, quiet: bool) -> None:
+def _finish_setup(local: Path, *, has_service: bool, quiet: bool) -> None:
     """Finish the set-up of a listed folder, unless a process is syncing it already."""
     from aeorsync.cli.devices.keeping import go_on, is_syncing, listed  # noqa: PLC0415
     from aeorsync.cli.devices.service import KEEPER, update_restart_rules  # noqa: PLC0415
