@@ -176,7 +176,7 @@ def _folder(
         _require_plain(node, parse(found.path))
         _finish_setup(Path(found.note.local), has_service=has_service, quiet=caller.as_json)
         return node, parse(found.path)
-    return _synced_first(local or Path(), caller, has_service=has_service, may_merge=may_merge)
+    return _set_up_sync(local or Path(), caller, has_service=has_service, may_merge=may_merge)
 
 
 def _require_plain(node: Target, path: TreePath) -> None:
@@ -211,7 +211,7 @@ def _finish_setup(local: Path, *, has_service: bool, quiet: bool) -> None:
             update_restart_rules(KEEPER)
 
 
-def _synced_first(
+def _set_up_sync(
     local: Path, caller: Caller, *, has_service: bool, may_merge: bool
 ) -> tuple[Target, TreePath]:
     """Keep a folder of this machine in sync with one of its name on the node."""
