@@ -158,7 +158,7 @@ def _folder(
         there.path == ROOT
         or run_with_client(there.node, lambda client: is_folder(client, there.path))
     )
-    if is_here and has_it and not _means_here(text):
+    if is_here and has_it and not _ask_if_local(text):
         is_here = False
     if not is_here:
         if there is not None and has_it:
@@ -188,7 +188,7 @@ def _require_plain(node: Target, path: TreePath) -> None:
     require_plain(ServerPath(node, path, is_folder=False), why)
 
 
-def _means_here(text: str) -> bool:
+def _ask_if_local(text: str) -> bool:
     """Find out which of two folders of one name is meant."""
     if not sys.stdin.isatty():
         raise CommandError(
