@@ -289,10 +289,10 @@ def _show(made: Reply) -> None:
         say(Text(text))
         return
     say(Text(f"{text} Or scan this with a phone:"))
-    say(Text(_picture(f"{made['url']}/console/#sign-in={made['code']}"), "bright_white on black"))
+    say(Text(_render_qr_code(f"{made['url']}/console/#sign-in={made['code']}"), "bright_white on black"))
 
 
-def _picture(link: str) -> str:
+def _render_qr_code(link: str) -> str:
     """Return a QR code as lines of text."""
     import segno  # noqa: PLC0415  # for this alone
 
