@@ -49,7 +49,7 @@ aeorsync invite --node
 A local folder that is not synced yet is synced first (~/notes as /notes).
 "./notes" always means a local folder, and a URL always means one on a node.
 """
-_LOOK_S: Final = 1.0
+_POLL_INTERVAL_S: Final = 1.0
 _URLS: Final = ("http://", "https://")
 
 commands = Commands()
@@ -310,7 +310,7 @@ def _await_guest(node: Target, made: Reply, *, may_write: bool) -> None:
             state = await client.call("GET", place)
             if state["state"] != "open":
                 return state
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_INTERVAL_S)
 
     state = run_with_client(node, came)
     name = printable(state["label"] or "")
