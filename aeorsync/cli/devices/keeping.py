@@ -51,7 +51,7 @@ _NOT_ENCRYPTED: Final = "the folder of an invitation is not encrypted"
 _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
-class Kept(msgspec.Struct, frozen=True):
+class SetupResult(msgspec.Struct, frozen=True):
     """The result of setting up a synced folder."""
 
     stays: Stays  # the service manager that syncs it after a restart
@@ -80,7 +80,7 @@ def keep(
     quiet: bool,
     cluster: str | None = None,
     may_merge: bool = False,
-) -> Kept:
+) -> SetupResult:
     """Sync a folder with a path on a server; raise `CommandError` unless that has worked.
 
     The folder is made if it is missing; a listed one keeps its options. With ``has_service`` it
@@ -121,7 +121,7 @@ def keep(
     names = (name for _, _, files in os.walk(local) for name in files)
     note = record_of(folder).read()
     files = sum(not name.startswith(PREFIX) for name in names)
-    return Kept(stays, files, 0 if note is None else note.problem_count)
+    return SetupResult(stays, files, 0 if note is None else note.problem_count)
 
 
 def go_on(folder: SyncFolder, *, has_service: bool, quiet: bool, is_moved: bool = False) -> Stays:
