@@ -75,7 +75,7 @@ def accept(
     # Imported here: HTTP takes a while to load, and help and refusals need not wait for it.
     from aeorsync.cli.admin.trusting import UNENCRYPTED, parse_code, redeem  # noqa: PLC0415
     from aeorsync.cli.devices.keeping import (  # noqa: PLC0415
-        keep,
+        set_up_folder,
         listed,
         require_place,
         without_service,
@@ -101,7 +101,7 @@ def accept(
             _confirm_sharing(local, "Ask for a new code, and specify a folder after the code")
     if not node.url.startswith("https:"):
         say(Text(UNENCRYPTED.format(node.url), "yellow"), err=True)
-    kept = keep(
+    kept = set_up_folder(
         node,
         path,
         local,

@@ -215,7 +215,7 @@ def _set_up_sync(
     local: Path, caller: Caller, *, has_service: bool, may_merge: bool
 ) -> tuple[Target, TreePath]:
     """Keep a folder of this machine in sync with one of its name on the node."""
-    from aeorsync.cli.devices.keeping import keep, listed  # noqa: PLC0415
+    from aeorsync.cli.devices.keeping import set_up_folder, listed  # noqa: PLC0415
 
     try:
         path = parse(f"/{local.name}")
@@ -235,7 +235,7 @@ def _set_up_sync(
         node, lambda client: is_folder(client, path)
     ):
         _confirm_merge(node, path, local)
-    kept = keep(node, path, local, may_write=True, has_service=has_service, quiet=caller.as_json)
+    kept = set_up_folder(node, path, local, may_write=True, has_service=has_service, quiet=caller.as_json)
     _warn_of_limits(local, kept.stays)
     return node, path
 

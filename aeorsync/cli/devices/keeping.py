@@ -70,7 +70,7 @@ def require_place(local: Path) -> None:
     folders.require_apart(folders.find(None), local)
 
 
-def keep(
+def set_up_folder(
     node: Target,
     path: TreePath,
     local: Path,
