@@ -201,12 +201,12 @@ def _ask_if_local(text: str) -> bool:
 
 def _finish_setup(local: Path, *, has_service: bool, quiet: bool) -> None:
     """Finish the set-up of a listed folder, unless a process is syncing it already."""
-    from aeorsync.cli.devices.keeping import go_on, is_syncing, listed  # noqa: PLC0415
+    from aeorsync.cli.devices.keeping import start_syncing, is_syncing, listed  # noqa: PLC0415
     from aeorsync.cli.devices.service import KEEPER, update_restart_rules  # noqa: PLC0415
 
     for folder in (one for one in listed() if one.local == local):
         if not is_syncing(folder):
-            _warn_of_limits(local, go_on(folder, has_service=has_service, quiet=quiet))
+            _warn_of_limits(local, start_syncing(folder, has_service=has_service, quiet=quiet))
         elif has_service:
             update_restart_rules(KEEPER)
 

@@ -117,14 +117,14 @@ def set_up_folder(
     if lines:
         text = f"{local} keeps its settings in {file}. To use the new key as intended, write"
         say(Text(f"{text} there: {' and '.join(lines)}", "yellow"), err=True)
-    stays = go_on(folder, has_service=has_service, quiet=quiet, is_moved=is_moved)
+    stays = start_syncing(folder, has_service=has_service, quiet=quiet, is_moved=is_moved)
     names = (name for _, _, files in os.walk(local) for name in files)
     note = record_of(folder).read()
     files = sum(not name.startswith(PREFIX) for name in names)
     return SetupResult(stays, files, 0 if note is None else note.problem_count)
 
 
-def go_on(folder: SyncFolder, *, has_service: bool, quiet: bool, is_moved: bool = False) -> Stays:
+def start_syncing(folder: SyncFolder, *, has_service: bool, quiet: bool, is_moved: bool = False) -> Stays:
     """Sync a listed folder and hand it over to the service; return what runs that.
 
     ``is_moved`` says that a process which syncs the folder already calls an old address.
