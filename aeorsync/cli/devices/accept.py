@@ -76,7 +76,7 @@ def accept(
     from aeorsync.cli.admin.trusting import UNENCRYPTED, parse_code, redeem  # noqa: PLC0415
     from aeorsync.cli.devices.keeping import (  # noqa: PLC0415
         set_up_folder,
-        listed,
+        configured_folders,
         require_place,
         without_service,
     )
@@ -86,7 +86,7 @@ def accept(
     local = None if folder is None else parse_local(Given(folder, "FOLDER"))
     if local is not None:
         require_place(local)
-        if not yes and _has_files(local) and all(one.local != local for one in listed()):
+        if not yes and _has_files(local) and all(one.local != local for one in configured_folders()):
             # The inviter wrote this name into the line that was pasted.
             advice = "The code still works: name an empty folder, or add --yes to share this one"
             _confirm_sharing(local, advice)
@@ -97,7 +97,7 @@ def accept(
         local = Path.home() / local_name(path)
         require_place(local)
         is_sensitive = local.name.startswith(".") or _has_files(local)
-        if is_sensitive and all(one.local != local for one in listed()):
+        if is_sensitive and all(one.local != local for one in configured_folders()):
             _confirm_sharing(local, "Ask for a new code, and specify a folder after the code")
     if not node.url.startswith("https:"):
         say(Text(UNENCRYPTED.format(node.url), "yellow"), err=True)

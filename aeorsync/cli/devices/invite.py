@@ -201,10 +201,10 @@ def _ask_if_local(text: str) -> bool:
 
 def _finish_setup(local: Path, *, has_service: bool, quiet: bool) -> None:
     """Finish the set-up of a listed folder, unless a process is syncing it already."""
-    from aeorsync.cli.devices.keeping import start_syncing, is_syncing, listed  # noqa: PLC0415
+    from aeorsync.cli.devices.keeping import start_syncing, is_syncing, configured_folders  # noqa: PLC0415
     from aeorsync.cli.devices.service import KEEPER, update_restart_rules  # noqa: PLC0415
 
-    for folder in (one for one in listed() if one.local == local):
+    for folder in (one for one in configured_folders() if one.local == local):
         if not is_syncing(folder):
             _warn_of_limits(local, start_syncing(folder, has_service=has_service, quiet=quiet))
         elif has_service:
@@ -215,7 +215,7 @@ def _set_up_sync(
     local: Path, caller: Caller, *, has_service: bool, may_merge: bool
 ) -> tuple[Target, TreePath]:
     """Keep a folder of this machine in sync with one of its name on the node."""
-    from aeorsync.cli.devices.keeping import set_up_folder, listed  # noqa: PLC0415
+    from aeorsync.cli.devices.keeping import set_up_folder, configured_folders  # noqa: PLC0415
 
     try:
         path = parse(f"/{local.name}")
@@ -223,14 +223,14 @@ def _set_up_sync(
         raise CommandError(f"{local}: {error.message}", Exit.USAGE) from error
     node = caller.node
     _require_plain(node, path)
-    for other in listed():
+    for other in configured_folders():
         if other.remote == Remote(node.url, path) and other.local != local:
             text = (
                 f"{path} on the node is already synced with {other.local}, and the two would "
                 "be mixed"
             )
             raise CommandError(f"{text}; nothing was sent. Rename {local} first", Exit.USAGE)
-    is_listed = any(other.local == local for other in listed())
+    is_listed = any(other.local == local for other in configured_folders())
     if not (may_merge or is_listed) and run_with_client(
         node, lambda client: is_folder(client, path)
     ):

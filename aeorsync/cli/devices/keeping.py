@@ -91,7 +91,7 @@ def set_up_folder(
     require_not_private(local, _NOT_ENCRYPTED)
     file, remote = folders.find(None), Remote(node.url, path)
     direction = Direction.BOTH if may_write else Direction.PULL
-    known = next((one for one in listed() if one.local == local), None)
+    known = next((one for one in configured_folders() if one.local == local), None)
     is_moved = known is not None and known.remote != remote
     if known is not None and is_moved:
         _require_same_place(known, remote, cluster, file)
@@ -170,7 +170,7 @@ def _first_pass(folder: SyncFolder, *, quiet: bool) -> int:
 
 def without_service(local: Path) -> str:
     """Return what happens to a listed folder for which no service was set up."""
-    if any(one.local == local and is_syncing(one) for one in listed()):
+    if any(one.local == local and is_syncing(one) for one in configured_folders()):
         return f"No service was set up, but another aeorsync process is syncing {local}."
     return f"No service was set up, so nothing keeps syncing {local}. To do that, run: {AGAIN}"
 
@@ -198,11 +198,11 @@ def _save_environment(folder: SyncFolder) -> None:
     service_environment.save(
         uses_proxy=uses_proxy,
         uses_certificates=url.startswith("https:") and authority is None,
-        keep_stored=any(one.remote.url != url for one in listed()),
+        keep_stored=any(one.remote.url != url for one in configured_folders()),
     )
 
 
-def listed() -> tuple[SyncFolder, ...]:
+def configured_folders() -> tuple[SyncFolder, ...]:
     """Return the folders that the service syncs."""
     return folders.load_if_there(folders.find(None))
 
