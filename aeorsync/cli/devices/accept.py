@@ -77,7 +77,7 @@ def accept(
     from aeorsync.cli.devices.keeping import (  # noqa: PLC0415
         set_up_folder,
         configured_folders,
-        require_place,
+        require_valid_location,
         without_service,
     )
     from aeorsync.cli.devices.service import Stays, limits  # noqa: PLC0415
@@ -85,7 +85,7 @@ def accept(
     given = parse_code(_read_code() if code is None else code)
     local = None if folder is None else parse_local(Given(folder, "FOLDER"))
     if local is not None:
-        require_place(local)
+        require_valid_location(local)
         if not yes and _has_files(local) and all(one.local != local for one in configured_folders()):
             # The inviter wrote this name into the line that was pasted.
             advice = "The code still works: name an empty folder, or add --yes to share this one"
@@ -95,7 +95,7 @@ def accept(
     path = parse(welcome.path)
     if local is None:
         local = Path.home() / local_name(path)
-        require_place(local)
+        require_valid_location(local)
         is_sensitive = local.name.startswith(".") or _has_files(local)
         if is_sensitive and all(one.local != local for one in configured_folders()):
             _confirm_sharing(local, "Ask for a new code, and specify a folder after the code")

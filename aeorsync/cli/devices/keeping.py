@@ -59,7 +59,7 @@ class SetupResult(msgspec.Struct, frozen=True):
     problems: int = 0  # paths that could not be synced
 
 
-def require_place(local: Path) -> None:
+def require_valid_location(local: Path) -> None:
     """Reject an unsuitable location for a synced folder before anything is sent.
 
     The location must not be a file or a private folder, and must not overlap a listed folder.
