@@ -256,14 +256,14 @@ def _profile_for(node: Target, local: Path, entry: SyncFolder | None) -> str:
             return name
     if entry is not None:
         old = known.get(entry.profile or DEFAULT_PROFILE)
-        if old is None or _has_ended(old, node):
+        if old is None or _is_login_invalid(old, node):
             return entry.profile or DEFAULT_PROFILE
     if DEFAULT_PROFILE not in known:
         return DEFAULT_PROFILE
     return Profiles.find().unused(f"{urlsplit(node.url).hostname}-{local.name}")
 
 
-def _has_ended(login: Profile, node: Target) -> bool:
+def _is_login_invalid(login: Profile, node: Target) -> bool:
     """Whether its server refuses a login, or is ``node`` and has a new certificate authority.
 
     A login whose server cannot be asked may still be good.
