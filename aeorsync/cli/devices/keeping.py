@@ -164,7 +164,7 @@ def start_syncing(folder: SyncFolder, *, has_service: bool, quiet: bool, is_move
 def _first_pass(folder: SyncFolder, *, quiet: bool) -> int:
     if record_of(folder).is_running:  # the pass would only print an error
         return Exit.DATA_LOCKED
-    with _signals_kept(), redirect_stdout(sys.stderr if quiet else sys.stdout):
+    with _preserve_signal_handlers(), redirect_stdout(sys.stderr if quiet else sys.stdout):
         return keeper.run((folder,), SyncOptions(quiet=quiet or not sys.stdout.isatty()))
 
 
@@ -221,7 +221,7 @@ def is_syncing(folder: SyncFolder) -> bool:
 
 
 @contextmanager
-def _signals_kept() -> Iterator[None]:
+def _preserve_signal_handlers() -> Iterator[None]:
     """Restore the signal handlers that a sync pass replaces."""
     before = {number: signal.getsignal(number) for number in _SIGNALS}
     try:
