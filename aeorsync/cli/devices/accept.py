@@ -80,7 +80,7 @@ def accept(
         require_valid_location,
         without_service,
     )
-    from aeorsync.cli.devices.service import Stays, limits  # noqa: PLC0415
+    from aeorsync.cli.devices.service import ServiceManager, limits  # noqa: PLC0415
 
     given = parse_code(_read_code() if code is None else code)
     local = None if folder is None else parse_local(Given(folder, "FOLDER"))
@@ -123,7 +123,7 @@ def accept(
     if kept.problems:
         here += f" {count(kept.problems, 'path')} could not be synced; see aeorsync sync status."
         state = "The rest stays in sync"
-    if kept.stays is Stays.NO:
+    if kept.stays is ServiceManager.NO:
         say(Text(f"{here} {without_service(local)}"))
     elif limit is not None:
         say(Text(f"{here} {state} while the service runs."), Text(limit))

@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 from rich.text import Text
 
-from aeorsync.cli.devices.service import Service, Stays, command_of, install, say_limits
+from aeorsync.cli.devices.service import Service, ServiceManager, command_of, install, say_limits
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
@@ -69,8 +69,8 @@ def ensure_node_running(node: Target, *, may_start: bool, is_named: bool, has_se
     text = f"No node is running here yet. Starting one, with its data in {data}"
     say(Text(text, "dim"), err=True)
     durable.make_folders(data.parent, mode=0o700)
-    stays = install(service) if has_service else Stays.NO
-    if stays is not Stays.NO:
+    stays = install(service) if has_service else ServiceManager.NO
+    if stays is not ServiceManager.NO:
         _log_in(url, data, None)
         say_limits(stays)
         yield

@@ -34,7 +34,7 @@ from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
-    from aeorsync.cli.devices.service import Stays
+    from aeorsync.cli.devices.service import ServiceManager
     from aeorsync.client import AsyncClient
 
 EPILOG: Final = """\
@@ -268,11 +268,11 @@ async def _is_empty(client: "AsyncClient", path: TreePath) -> bool:
         return await anext(entries, None) is None
 
 
-def _warn_of_limits(local: Path, stays: "Stays") -> None:
+def _warn_of_limits(local: Path, stays: "ServiceManager") -> None:
     from aeorsync.cli.devices.keeping import without_service  # noqa: PLC0415
-    from aeorsync.cli.devices.service import Stays, say_limits  # noqa: PLC0415
+    from aeorsync.cli.devices.service import ServiceManager, say_limits  # noqa: PLC0415
 
-    if stays is Stays.NO:
+    if stays is ServiceManager.NO:
         say(Text(without_service(local), "yellow"), err=True)
     say_limits(stays)
 

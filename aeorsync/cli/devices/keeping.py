@@ -23,7 +23,7 @@ import msgspec
 from rich.text import Text
 
 from aeorsync.cli.devices.reinstalled import forget_old_cluster, is_reinstalled, require_consent
-from aeorsync.cli.devices.service import KEEPER, Stays, install, restart_command
+from aeorsync.cli.devices.service import KEEPER, ServiceManager, install, restart_command
 from aeorsync.cli.devices.service_check import ServiceCheck, record_of
 from aeorsync.cli.node_call import CommandError, send_request
 from aeorsync.cli.output.text import say
@@ -54,7 +54,7 @@ _SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 class SetupResult(msgspec.Struct, frozen=True):
     """The result of setting up a synced folder."""
 
-    stays: Stays  # the service manager that syncs it after a restart
+    stays: ServiceManager  # the service manager that syncs it after a restart
     files: int  # files in it now
     problems: int = 0  # paths that could not be synced
 
@@ -124,7 +124,7 @@ def set_up_folder(
     return SetupResult(stays, files, 0 if note is None else note.problem_count)
 
 
-def start_syncing(folder: SyncFolder, *, has_service: bool, quiet: bool, is_moved: bool = False) -> Stays:
+def start_syncing(folder: SyncFolder, *, has_service: bool, quiet: bool, is_moved: bool = False) -> ServiceManager:
     """Sync a listed folder and hand it over to the service; return what runs that.
 
     ``is_moved`` says that a process which syncs the folder already calls an old address.
@@ -139,21 +139,21 @@ def start_syncing(folder: SyncFolder, *, has_service: bool, quiet: bool, is_move
         code = Exit.INTERRUPTED
     finally:  # also if the terminal is gone, so that printing fails
         was_running, check = is_running(folder), ServiceCheck(folder)
-        stays = install(KEEPER) if has_service else Stays.NO
+        stays = install(KEEPER) if has_service else ServiceManager.NO
     is_held = code == Exit.DATA_LOCKED and was_running
-    if stays is Stays.NO:
+    if stays is ServiceManager.NO:
         can_succeed = is_held and is_syncing(folder)
     else:
         can_succeed = is_held or code == Exit.NODE_UNREACHABLE
     if not (code in _PASS_COMPLETED or can_succeed):
         raise _unfinished(folder, stays, code)
-    if is_held and is_moved and stays in {Stays.CRON, Stays.NO}:  # these end no process
+    if is_held and is_moved and stays in {ServiceManager.CRON, ServiceManager.NO}:  # these end no process
         text = (
             f"a process is syncing {folder.local} through the old address; stop it, then run: "
             f"{AGAIN}"
         )
         raise CommandError(text, code)
-    if stays is not Stays.NO:
+    if stays is not ServiceManager.NO:
         try:
             check.wait(stays)
         except KeyboardInterrupt:
@@ -175,9 +175,9 @@ def without_service(local: Path) -> str:
     return f"No service was set up, so nothing keeps syncing {local}. To do that, run: {AGAIN}"
 
 
-def _unfinished(folder: SyncFolder, stays: Stays, code: int) -> CommandError:
+def _unfinished(folder: SyncFolder, stays: ServiceManager, code: int) -> CommandError:
     text = f"{folder.local} is set up, but not in sync yet."
-    if stays is Stays.NO:
+    if stays is ServiceManager.NO:
         return CommandError(f"{text} {without_service(folder.local)}", code)
     if code in _NOT_RETRIED:
         advice = f"Resolve the error above, then run `{restart_command(KEEPER, stays)}`."

@@ -49,7 +49,7 @@ _PROGRAM: Final = re.compile(rf'^(?:{_PLACES})?(?:{_WORD} -m |\S*/|"[^"]*/)aeors
 _ADDRESS: Final = re.compile(r" --tls auto| --port \d+")
 
 
-class Stays(Enum):
+class ServiceManager(Enum):
     """The service manager that runs a command after a reboot. Values appear in JSON."""
 
     SYSTEMD = "systemd"
@@ -69,13 +69,13 @@ KEEPER: Final = Service("aeorsync-sync", ("sync", "--all", "--watch"))
 """The service that syncs all folders in ``aeorsync.toml``."""
 
 
-def install(service: Service, *, start: bool = True) -> Stays:
+def install(service: Service, *, start: bool = True) -> ServiceManager:
     """Have a service run after every boot, and start or restart it now; return what runs it."""
     command = command_of(service)
-    for way, begin in ((Stays.SYSTEMD, _systemd), (Stays.LAUNCHD, _launchd), (Stays.CRON, _cron)):
+    for way, begin in ((ServiceManager.SYSTEMD, _systemd), (ServiceManager.LAUNCHD, _launchd), (ServiceManager.CRON, _cron)):
         if begin(service, command, start=start):
             return way
-    return Stays.NO
+    return ServiceManager.NO
 
 
 def update_restart_rules(service: Service) -> None:
@@ -88,32 +88,32 @@ def update_restart_rules(service: Service) -> None:
             _runs("systemctl", "--user", "daemon-reload")
 
 
-def limits(stays: Stays) -> str | None:
+def limits(stays: ServiceManager) -> str | None:
     """Return when a service does not run, for people; None if it always does.
 
     The services of a user need somebody who is logged in, unless systemd may let them linger.
     """
-    lingers = stays is Stays.SYSTEMD and _runs("loginctl", "enable-linger")
-    if stays is not Stays.NO and services.is_wsl():
+    lingers = stays is ServiceManager.SYSTEMD and _runs("loginctl", "enable-linger")
+    if stays is not ServiceManager.NO and services.is_wsl():
         return _wsl_limit(stays)
-    if stays is Stays.SYSTEMD and not lingers:
+    if stays is ServiceManager.SYSTEMD and not lingers:
         return (
             f"Runs while you are logged in. To run always: sudo loginctl enable-linger {getuser()}"
         )
-    return "Runs while you are logged in." if stays is Stays.LAUNCHD else None
+    return "Runs while you are logged in." if stays is ServiceManager.LAUNCHD else None
 
 
 @cache
-def say_limits(stays: Stays) -> None:
+def say_limits(stays: ServiceManager) -> None:
     """Print the `limits` once, although a command may install two services."""
     if limit := limits(stays):
         say(Text(limit), err=True)
 
 
-def _wsl_limit(stays: Stays) -> str:
+def _wsl_limit(stays: ServiceManager) -> str:
     name = services.wsl_distribution()
     # Without systemd, WSL does not start cron either.
-    command = ["sleep", "infinity"] if stays is Stays.SYSTEMD else command_of(KEEPER)
+    command = ["sleep", "infinity"] if stays is ServiceManager.SYSTEMD else command_of(KEEPER)
     words = ["wsl.exe", *(["-d", name] if name else []), "--exec", *command]
     return (
         "WSL stops the service when its last terminal closes. Keep one open, or have the"
@@ -121,26 +121,26 @@ def _wsl_limit(stays: Stays) -> str:
     )
 
 
-def restart_command(service: Service, stays: Stays) -> str:
+def restart_command(service: Service, stays: ServiceManager) -> str:
     """Return the shell command that starts an installed service again."""
-    if stays is Stays.SYSTEMD:
+    if stays is ServiceManager.SYSTEMD:
         return f"systemctl --user restart {service.name}"
-    if stays is Stays.LAUNCHD:
+    if stays is ServiceManager.LAUNCHD:
         return f"launchctl kickstart -k gui/{os.getuid()}/{service.name}"
     return f"nohup {shlex.join(command_of(service))} > /dev/null 2>&1 &"
 
 
-def has_failed(service: Service, stays: Stays) -> bool:
+def has_failed(service: Service, stays: ServiceManager) -> bool:
     """Whether systemd has given up on a service. The other managers never say so."""
-    if stays is not Stays.SYSTEMD:
+    if stays is not ServiceManager.SYSTEMD:
         return False
     done = _run("systemctl", "--user", "is-failed", service.name)
     return done is not None and done.stdout.strip() == "failed"
 
 
-def last_output(service: Service, stays: Stays, since_ms: int) -> str:
+def last_output(service: Service, stays: ServiceManager, since_ms: int) -> str:
     """Return the end of a service's log since a time; only systemd keeps one."""
-    if stays is not Stays.SYSTEMD:
+    if stays is not ServiceManager.SYSTEMD:
         return ""
     since = f"--since=@{since_ms // 1000}"
     done = _run("journalctl", "--user", "-q", "-u", service.name, since, "-n", "8", "-o", "cat")

@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Final
 
 from aeorsync.cli.devices import service
-from aeorsync.cli.devices.service import KEEPER, Stays
+from aeorsync.cli.devices.service import KEEPER, ServiceManager
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import console, count
 from aeorsync.cli.sync.folder_status import Client, FolderStatus, read_status
@@ -51,7 +51,7 @@ class ServiceCheck:
         self._may_pause_at = 0.0
         self._note_before = record_of(folder).read()
 
-    def wait(self, stays: Stays) -> None:
+    def wait(self, stays: ServiceManager) -> None:
         """Return when the service has completed a pass; else raise `CommandError` with why not."""
         with console(err=True).status("Waiting for the service to sync") as spinner:
             progress, progress_at = None, self._clock.monotonic()
@@ -59,7 +59,7 @@ class ServiceCheck:
                 status = read_status(record_of(self._folder))
                 if status is not None and self._has_synced(status, stays):
                     return
-                if status is not None and stays is Stays.CRON:
+                if status is not None and stays is ServiceManager.CRON:
                     self._restart_earlier_watcher(status)
                 note = None if status is None else status.note
                 if note is not None and progress != (now := _progress_of(note)):
@@ -86,11 +86,11 @@ class ServiceCheck:
                 asyncio.run(asyncio.sleep(_PAUSE_S))
             self._may_pause_at = self._clock.monotonic() + _RESUME_S
 
-    def _has_synced(self, status: FolderStatus, stays: Stays) -> bool:
+    def _has_synced(self, status: FolderStatus, stays: ServiceManager) -> bool:
         """Whether the service has completed a pass; raises if it has failed."""
         note, client = status.note, status.client
         if note.started_at < self._since:
-            if client in {Client.WATCHING, Client.WAITING} and stays is not Stays.CRON:
+            if client in {Client.WATCHING, Client.WAITING} and stays is not ServiceManager.CRON:
                 raise self._other_process(note, stays)
             # A client that ends with an error leaves no start time.
             is_new = record_of(self._folder).read() != self._note_before
@@ -111,11 +111,11 @@ class ServiceCheck:
         text = f"the service is installed, but has not synced {self._folder.local}"
         return CommandError(f"{text}: {reason.rstrip('.')}. {advice}", code)
 
-    def _other_process(self, note: Note, stays: Stays) -> CommandError:
+    def _other_process(self, note: Note, stays: ServiceManager) -> CommandError:
         reason = f"another aeorsync process watches it, through {note.url}"
         return self._failed(reason, Exit.DATA_LOCKED, _to_replace(note, stays))
 
-    def _did_not_start(self, stays: Stays) -> CommandError:
+    def _did_not_start(self, stays: ServiceManager) -> CommandError:
         reason = service.last_output(KEEPER, stays, self._since) or "it did not start"
         return self._failed(reason, Exit.FAILED, _to_restart(stays))
 
@@ -133,19 +133,19 @@ def _progress_of(note: Note) -> tuple[int, int, int]:
     return note.waiting, note.bytes_left, sum(late.done for late in note.late)
 
 
-def _to_restart(stays: Stays) -> str:
+def _to_restart(stays: ServiceManager) -> str:
     restart = service.restart_command(KEEPER, stays)
     return f"To see its output, run `{_RUN_BY_HAND}`. When that works, run `{restart}` instead."
 
 
-def _to_replace(note: Note, stays: Stays) -> str:
+def _to_replace(note: Note, stays: ServiceManager) -> str:
     return f"Run `kill {note.pid}`, then `{service.restart_command(KEEPER, stays)}`."
 
 
-def _while_waiting(status: FolderStatus, stays: Stays) -> str:
+def _while_waiting(status: FolderStatus, stays: ServiceManager) -> str:
     advice = [status.advice]
     if service_environment.file().exists():
         advice.append(f"Its proxy and certificate variables are in {service_environment.file()}.")
-    if stays is Stays.CRON:
+    if stays is ServiceManager.CRON:
         advice.append(f"If it still uses old settings: {_to_replace(status.note, stays)}")
     return " ".join(advice)

@@ -9,19 +9,19 @@ from types import SimpleNamespace
 import pytest
 
 from aeorsync.cli.devices import service
-from aeorsync.cli.devices.service import KEEPER, Stays
+from aeorsync.cli.devices.service import KEEPER, ServiceManager
 
 
 @pytest.mark.parametrize(
     ("listing", "stays", "kept"),
     [
-        ("echo 'no crontab for ada' >&2; exit 1", Stays.CRON, b"@reboot "),
-        (r"printf '# caf\351\n'", Stays.CRON, b"# caf\xe9\n@reboot "),
-        ("echo 'Input/output error' >&2; exit 1", Stays.NO, b"as it was"),
+        ("echo 'no crontab for ada' >&2; exit 1", ServiceManager.CRON, b"@reboot "),
+        (r"printf '# caf\351\n'", ServiceManager.CRON, b"# caf\xe9\n@reboot "),
+        ("echo 'Input/output error' >&2; exit 1", ServiceManager.NO, b"as it was"),
     ],
 )
 def test_no_line_of_a_crontab_is_lost(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, listing: str, stays: Stays, kept: bytes
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, listing: str, stays: ServiceManager, kept: bytes
 ) -> None:
     table, program = tmp_path / "table", tmp_path / "crontab"
     table.write_bytes(b"as it was")
@@ -78,7 +78,7 @@ def test_what_somebody_changed_in_a_unit_stays(
     unit.chmod(0o600)
     link.parent.mkdir(parents=True)
     link.symlink_to(unit)
-    assert service.install(KEEPER) is Stays.SYSTEMD
+    assert service.install(KEEPER) is ServiceManager.SYSTEMD
     new = "/new/aeorsync sync --all --watch"
     assert link.read_bytes() == text % (line if stays else new).encode()
     assert (link.is_symlink(), link.stat().st_mode & 0o777) == (True, 0o600)

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from aeorsync.cli.devices import service, service_check
-from aeorsync.cli.devices.service import KEEPER, Stays
+from aeorsync.cli.devices.service import KEEPER, ServiceManager
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.sync.folder_status import Client, FolderStatus
 from aeorsync.config import service_environment
@@ -91,7 +91,7 @@ def test_launchctl_bootstrap_is_retried_after_bootout(
         ),
     )
     save({"https_proxy": "http://ada:s3cret@proxy"})
-    assert (service.install(KEEPER), results) == (Stays.LAUNCHD, [])
+    assert (service.install(KEEPER), results) == (ServiceManager.LAUNCHD, [])
     agent = (tmp_path / "Library/LaunchAgents/aeorsync-sync.plist").read_text()
     assert f"AEORSYNC_ENV_FILE={service_environment.file()}" in agent
     assert "s3cret" not in agent
@@ -133,7 +133,7 @@ def test_a_new_cron_line_replaces_earlier_ones_of_the_service(tmp_path: Path) ->
     program.chmod(0o755)
     for environment in ({}, {"https_proxy": "http://proxy"}):
         save(environment)
-        assert service.install(KEEPER, start=False) is Stays.CRON
+        assert service.install(KEEPER, start=False) is ServiceManager.CRON
     mine, ours = table.read_text().splitlines()
     assert (mine.split()[1], "AEORSYNC_ENV_FILE" in ours) == ("mine", True)
 
@@ -158,10 +158,10 @@ def test_the_wait_for_the_service_is_bounded_only_while_it_makes_no_progress(
     monkeypatch.setattr(asyncio, "sleep", sleep)
     check = service_check.ServiceCheck(SyncFolder(tmp_path, Remote(URL, parse("/notes"))))
     if makes_progress:
-        check.wait(Stays.SYSTEMD)
+        check.wait(ServiceManager.SYSTEMD)
     else:
         with pytest.raises(CommandError, match="no progress for 120 s"):
-            check.wait(Stays.SYSTEMD)
+            check.wait(ServiceManager.SYSTEMD)
     assert minutes == [60 if makes_progress else 3]
 
 
@@ -186,5 +186,5 @@ def test_under_cron_an_earlier_watcher_that_takes_the_folder_late_is_restarted(
     monkeypatch.setattr(service_check, "SystemClock", lambda: clock)
     monkeypatch.setattr(service_check, "read_status", status)
     monkeypatch.setattr(asyncio, "sleep", sleep)
-    service_check.ServiceCheck(folder).wait(Stays.CRON)
+    service_check.ServiceCheck(folder).wait(ServiceManager.CRON)
     assert started_at == [3]
