@@ -202,13 +202,13 @@ def _ask_if_local(text: str) -> bool:
 def _finish_setup(local: Path, *, has_service: bool, quiet: bool) -> None:
     """Finish the set-up of a listed folder, unless a process is syncing it already."""
     from aeorsync.cli.devices.keeping import start_syncing, is_syncing, configured_folders  # noqa: PLC0415
-    from aeorsync.cli.devices.service import KEEPER, update_restart_rules  # noqa: PLC0415
+    from aeorsync.cli.devices.service import SYNC_SERVICE, update_restart_rules  # noqa: PLC0415
 
     for folder in (one for one in configured_folders() if one.local == local):
         if not is_syncing(folder):
             _warn_of_limits(local, start_syncing(folder, has_service=has_service, quiet=quiet))
         elif has_service:
-            update_restart_rules(KEEPER)
+            update_restart_rules(SYNC_SERVICE)
 
 
 def _set_up_sync(

@@ -23,7 +23,7 @@ import msgspec
 from rich.text import Text
 
 from aeorsync.cli.devices.reinstalled import forget_old_cluster, is_reinstalled, require_consent
-from aeorsync.cli.devices.service import KEEPER, ServiceManager, install, restart_command
+from aeorsync.cli.devices.service import SYNC_SERVICE, ServiceManager, install, restart_command
 from aeorsync.cli.devices.service_check import ServiceCheck, record_of
 from aeorsync.cli.node_call import CommandError, send_request
 from aeorsync.cli.output.text import say
@@ -133,13 +133,13 @@ def start_syncing(folder: SyncFolder, *, has_service: bool, quiet: bool, is_move
         _save_environment(folder)
     try:
         if has_service:
-            install(KEEPER, start=False)
+            install(SYNC_SERVICE, start=False)
         code = _first_pass(folder, quiet=quiet)
     except KeyboardInterrupt:  # before the pass had taken over the signal
         code = Exit.INTERRUPTED
     finally:  # also if the terminal is gone, so that printing fails
         was_running, check = is_running(folder), ServiceCheck(folder)
-        stays = install(KEEPER) if has_service else ServiceManager.NO
+        stays = install(SYNC_SERVICE) if has_service else ServiceManager.NO
     is_held = code == Exit.DATA_LOCKED and was_running
     if stays is ServiceManager.NO:
         can_succeed = is_held and is_syncing(folder)
@@ -180,7 +180,7 @@ def _unfinished(folder: SyncFolder, stays: ServiceManager, code: int) -> Command
     if stays is ServiceManager.NO:
         return CommandError(f"{text} {without_service(folder.local)}", code)
     if code in _NOT_RETRIED:
-        advice = f"Resolve the error above, then run `{restart_command(KEEPER, stays)}`."
+        advice = f"Resolve the error above, then run `{restart_command(SYNC_SERVICE, stays)}`."
         return CommandError(f"{text} The service cannot sync it either. {advice}", code)
     does = "continues" if code == Exit.INTERRUPTED else "retries"
     advice = f"The service {does} in the background. To check on it, run: aeorsync sync status"

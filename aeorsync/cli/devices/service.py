@@ -65,7 +65,7 @@ class Service(msgspec.Struct, frozen=True):
     arguments: tuple[str, ...]  # what follows ``aeorsync``
 
 
-KEEPER: Final = Service("aeorsync-sync", ("sync", "--all", "--watch"))
+SYNC_SERVICE: Final = Service("aeorsync-sync", ("sync", "--all", "--watch"))
 """The service that syncs all folders in ``aeorsync.toml``."""
 
 
@@ -113,7 +113,7 @@ def say_limits(stays: ServiceManager) -> None:
 def _wsl_limit(stays: ServiceManager) -> str:
     name = services.wsl_distribution()
     # Without systemd, WSL does not start cron either.
-    command = ["sleep", "infinity"] if stays is ServiceManager.SYSTEMD else command_of(KEEPER)
+    command = ["sleep", "infinity"] if stays is ServiceManager.SYSTEMD else command_of(SYNC_SERVICE)
     words = ["wsl.exe", *(["-d", name] if name else []), "--exec", *command]
     return (
         "WSL stops the service when its last terminal closes. Keep one open, or have the"
@@ -153,7 +153,7 @@ def command_of(service: Service) -> list[str]:
     is_program = called.name == "aeorsync" and called.is_file()
     program = [str(called.absolute())] if is_program else [sys.executable, "-m", "aeorsync"]
     told = services.places()
-    if service == KEEPER and service_environment.file().exists():
+    if service == SYNC_SERVICE and service_environment.file().exists():
         told.append(f"{service_environment.FILE_VARIABLE}={service_environment.file()}")
     return [*(["/usr/bin/env", *told] if told else []), *program, *service.arguments]
 

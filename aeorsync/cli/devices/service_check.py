@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Final
 
 from aeorsync.cli.devices import service
-from aeorsync.cli.devices.service import KEEPER, ServiceManager
+from aeorsync.cli.devices.service import SYNC_SERVICE, ServiceManager
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import console, count
 from aeorsync.cli.sync.folder_status import Client, FolderStatus, read_status
@@ -68,7 +68,7 @@ class ServiceCheck:
                     spinner.update(f"Waiting for the service to sync{left}")
                 is_absent = status is None or status.client is Client.NONE
                 is_stalled = self._clock.monotonic() - progress_at > _STALL_S
-                if is_absent and (is_stalled or service.has_failed(KEEPER, stays)):
+                if is_absent and (is_stalled or service.has_failed(SYNC_SERVICE, stays)):
                     raise self._did_not_start(stays)
                 if is_stalled:
                     raise self._stalled(status)
@@ -116,7 +116,7 @@ class ServiceCheck:
         return self._failed(reason, Exit.DATA_LOCKED, _to_replace(note, stays))
 
     def _did_not_start(self, stays: ServiceManager) -> CommandError:
-        reason = service.last_output(KEEPER, stays, self._since) or "it did not start"
+        reason = service.last_output(SYNC_SERVICE, stays, self._since) or "it did not start"
         return self._failed(reason, Exit.FAILED, _to_restart(stays))
 
     def _stalled(self, status: FolderStatus | None) -> CommandError:
@@ -134,12 +134,12 @@ def _progress_of(note: Note) -> tuple[int, int, int]:
 
 
 def _to_restart(stays: ServiceManager) -> str:
-    restart = service.restart_command(KEEPER, stays)
+    restart = service.restart_command(SYNC_SERVICE, stays)
     return f"To see its output, run `{_RUN_BY_HAND}`. When that works, run `{restart}` instead."
 
 
 def _to_replace(note: Note, stays: ServiceManager) -> str:
-    return f"Run `kill {note.pid}`, then `{service.restart_command(KEEPER, stays)}`."
+    return f"Run `kill {note.pid}`, then `{service.restart_command(SYNC_SERVICE, stays)}`."
 
 
 def _while_waiting(status: FolderStatus, stays: ServiceManager) -> str:

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from aeorsync.cli.devices import service
-from aeorsync.cli.devices.service import KEEPER, ServiceManager
+from aeorsync.cli.devices.service import SYNC_SERVICE, ServiceManager
 
 
 @pytest.mark.parametrize(
@@ -38,7 +38,7 @@ def test_no_line_of_a_crontab_is_lost(
         return begun[-1]
 
     monkeypatch.setattr(subprocess, "Popen", begin)
-    assert service.install(KEEPER) is stays
+    assert service.install(SYNC_SERVICE) is stays
     assert all(process.wait() is not None for process in begun)
     assert table.read_bytes().startswith(kept)
 
@@ -48,7 +48,7 @@ def test_a_service_finds_the_list_of_folders_from_anywhere(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("AEORSYNC_CONFIG", "mine.toml")
-    assert f"AEORSYNC_CONFIG={tmp_path}/mine.toml" in service.command_of(KEEPER)
+    assert f"AEORSYNC_CONFIG={tmp_path}/mine.toml" in service.command_of(SYNC_SERVICE)
 
 
 @pytest.mark.parametrize(
@@ -71,14 +71,14 @@ def test_what_somebody_changed_in_a_unit_stays(
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     monkeypatch.setattr(service, "_runs", lambda *_: True)
-    monkeypatch.setattr(service, "command_of", lambda _: ["/new/aeorsync", *KEEPER.arguments])
+    monkeypatch.setattr(service, "command_of", lambda _: ["/new/aeorsync", *SYNC_SERVICE.arguments])
     unit, link = tmp_path / "mine", tmp_path / "systemd/user/aeorsync-sync.service"
     text = b"# caf\xe9\nEnvironment=AEORSYNC_PASSPHRASE=secret\nExecStart=%s\n"
     unit.write_bytes(text % line.encode())
     unit.chmod(0o600)
     link.parent.mkdir(parents=True)
     link.symlink_to(unit)
-    assert service.install(KEEPER) is ServiceManager.SYSTEMD
+    assert service.install(SYNC_SERVICE) is ServiceManager.SYSTEMD
     new = "/new/aeorsync sync --all --watch"
     assert link.read_bytes() == text % (line if stays else new).encode()
     assert (link.is_symlink(), link.stat().st_mode & 0o777) == (True, 0o600)
@@ -92,16 +92,16 @@ def test_what_somebody_changed_in_a_launch_agent_stays(
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setattr(service, "sys", SimpleNamespace(platform="darwin"))
     monkeypatch.setattr(service, "_runs", lambda *_: True)
-    old, new = (["/my old/aeorsync", *KEEPER.arguments], ["/new/aeorsync", *KEEPER.arguments])
-    assert service._launchd(KEEPER, old)
+    old, new = (["/my old/aeorsync", *SYNC_SERVICE.arguments], ["/new/aeorsync", *SYNC_SERVICE.arguments])
+    assert service._launchd(SYNC_SERVICE, old)
     file = tmp_path / "Library/LaunchAgents/aeorsync-sync.plist"
     mine = plistlib.loads(file.read_bytes()) | {"EnvironmentVariables": {"A": "secret"}}
     mine["ProgramArguments"] += added
     file.write_bytes(plistlib.dumps(mine))
     file.chmod(0o600)
-    assert service._launchd(KEEPER, new)
+    assert service._launchd(SYNC_SERVICE, new)
     assert plistlib.loads(file.read_bytes()) == mine | ({} if added else {"ProgramArguments": new})
     assert file.stat().st_mode & 0o777 == 0o600
     file.write_bytes(b"<plist><dict")
-    service._launchd(KEEPER, new)
+    service._launchd(SYNC_SERVICE, new)
     assert file.read_bytes() == b"<plist><dict"

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from aeorsync.cli.devices import service, service_check
-from aeorsync.cli.devices.service import KEEPER, ServiceManager
+from aeorsync.cli.devices.service import SYNC_SERVICE, ServiceManager
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.sync.folder_status import Client, FolderStatus
 from aeorsync.config import service_environment
@@ -68,7 +68,7 @@ def test_the_restart_rules_of_a_released_unit_are_updated_unless_the_user_change
     unit = tmp_path / "systemd/user/aeorsync-sync.service"
     unit.parent.mkdir(parents=True)
     unit.write_text(RELEASED_UNIT.replace("32 33", "32 33 1") if is_changed else RELEASED_UNIT)
-    service.install(KEEPER)
+    service.install(SYNC_SERVICE)
     found = rules(unit)
     assert (found["StartLimitIntervalSec"], found["Nice"]) == ("0", "5")
     wanted = "2 3 4 5 9 11 32 33 1" if is_changed else "2 3 34"
@@ -91,7 +91,7 @@ def test_launchctl_bootstrap_is_retried_after_bootout(
         ),
     )
     save({"https_proxy": "http://ada:s3cret@proxy"})
-    assert (service.install(KEEPER), results) == (ServiceManager.LAUNCHD, [])
+    assert (service.install(SYNC_SERVICE), results) == (ServiceManager.LAUNCHD, [])
     agent = (tmp_path / "Library/LaunchAgents/aeorsync-sync.plist").read_text()
     assert f"AEORSYNC_ENV_FILE={service_environment.file()}" in agent
     assert "s3cret" not in agent
@@ -133,7 +133,7 @@ def test_a_new_cron_line_replaces_earlier_ones_of_the_service(tmp_path: Path) ->
     program.chmod(0o755)
     for environment in ({}, {"https_proxy": "http://proxy"}):
         save(environment)
-        assert service.install(KEEPER, start=False) is ServiceManager.CRON
+        assert service.install(SYNC_SERVICE, start=False) is ServiceManager.CRON
     mine, ours = table.read_text().splitlines()
     assert (mine.split()[1], "AEORSYNC_ENV_FILE" in ours) == ("mine", True)
 
