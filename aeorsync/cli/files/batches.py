@@ -50,7 +50,7 @@ NO_FILE: Final = Path(":memory:")
 
 
 @asynccontextmanager
-async def held(folder: Path, tag: str, client: AsyncClient) -> AsyncIterator[SafeRoot]:
+async def open_root(folder: Path, tag: str, client: AsyncClient) -> AsyncIterator[SafeRoot]:
     """Open a local folder, using the chunking that the client requires.
 
     Raises:

@@ -12,7 +12,7 @@ from rich.text import Text
 
 from aeorsync.cli.amounts import name_moment
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.files.batches import BatchTransfer, held, listed
+from aeorsync.cli.files.batches import BatchTransfer, open_root, listed
 from aeorsync.cli.files.folder_then import FolderThen, folder_at, state_of
 from aeorsync.cli.files.hashes import hash_of
 from aeorsync.cli.files.target_folder import TargetFolder, made
@@ -132,7 +132,7 @@ class _Run:
         own = name(path)
         if own and own not in found and await bridge.run((to / own).is_dir):
             self._report.note_beside(own, str(to))
-        async with held(to, await bridge.run(made, to, path), client) as root:
+        async with open_root(to, await bridge.run(made, to, path), client) as root:
             landing = await bridge.run(
                 TargetFolder, root, scope, found, self._report, force=self._force
             )

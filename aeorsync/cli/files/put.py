@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.files.batches import BatchTransfer, held, listed
+from aeorsync.cli.files.batches import BatchTransfer, open_root, listed
 from aeorsync.cli.files.source_folder import SourceFolder
 from aeorsync.cli.files.transfer_report import Bar, Job, Report, bar, each
 from aeorsync.cli.node_call import CommandError
@@ -176,7 +176,7 @@ class _Run:
         elif load.gives:
             if self._wish.base is not None:
                 load.taken = await self._taken(client, load)
-            async with held(load.folder, _UNUSED_TAG, client) as root:
+            async with open_root(load.folder, _UNUSED_TAG, client) as root:
                 carrier = BatchTransfer(client, root, load.scope, self._report, self._shown)
                 await carrier.carry(push, load.plan)
         self._report.problems += load.problems.items()
