@@ -188,7 +188,7 @@ def _size(plan: Plan) -> int:
     return plan.upload_bytes(()) + sum(take.told.size for take in plan.take)
 
 
-async def listed(client: AsyncClient, scope: RemoteScope) -> dict[str, RemoteState]:
+async def list_remote_folder(client: AsyncClient, scope: RemoteScope) -> dict[str, RemoteState]:
     """Return everything in a folder on the server by relative paths, with the chunks of files.
 
     Raises:

@@ -12,7 +12,7 @@ from rich.text import Text
 
 from aeorsync.cli.amounts import name_moment
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.files.batches import BatchTransfer, open_root, listed
+from aeorsync.cli.files.batches import BatchTransfer, open_root, list_remote_folder
 from aeorsync.cli.files.folder_then import FolderThen, folder_at, state_of
 from aeorsync.cli.files.hashes import hash_of
 from aeorsync.cli.files.target_folder import TargetFolder, made
@@ -173,7 +173,7 @@ class _Run:
     async def _found(self, client: AsyncClient, path: str) -> dict[str, RemoteState]:
         """Return the contents of a folder on the server."""
         if self._state.snapshot is None and self._state.fork is None:
-            return await listed(client, RemoteScope.of(path))
+            return await list_remote_folder(client, RemoteScope.of(path))
         return await self._walked(client, path)
 
     async def _walked(self, client: AsyncClient, path: str) -> dict[str, RemoteState]:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.files.batches import BatchTransfer, open_root, listed
+from aeorsync.cli.files.batches import BatchTransfer, open_root, list_remote_folder
 from aeorsync.cli.files.source_folder import SourceFolder
 from aeorsync.cli.files.transfer_report import Bar, Job, Report, bar, each
 from aeorsync.cli.node_call import CommandError
@@ -199,7 +199,7 @@ class _Run:
     async def _taken(self, client: AsyncClient, load: SourceFolder) -> Container[str]:
         """Return the paths of a local folder that the server has already."""
         if len(load.gives) > _FEW:
-            return await listed(client, load.scope)
+            return await list_remote_folder(client, load.scope)
         absolute = load.scope.absolute
         return {give.path for give in load.gives if await client.exists(absolute(give.path))}
 
