@@ -118,7 +118,7 @@ class BatchTransfer:
 
     async def _carry(self, work: PassContext, act: Act, planner: Planner) -> set[str]:
         """Carry out the plan until only files are left that keep changing, and return those."""
-        stats, traffic, patience = work.stats, work.traffic, _Patience(self._clock)
+        stats, traffic, patience = work.stats, work.traffic, _RetryTimer(self._clock)
         plan = await bridge.run(planner, None)
         self._shown.expect(_size(plan))
         arrived = frozenset[str]()
@@ -206,7 +206,7 @@ async def list_remote_folder(client: AsyncClient, scope: RemoteScope) -> dict[st
     return found
 
 
-class _Patience:
+class _RetryTimer:
     """Waits for an unreachable server, up to the retry timeout of a single request."""
 
     def __init__(self, clock: SystemClock) -> None:
