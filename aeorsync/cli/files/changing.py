@@ -105,7 +105,7 @@ def mv(
     caller: Caller,
 ) -> None:
     """Move files, links and folders on the server, without transferring content."""
-    *sources, to = _several(paths, caller)
+    *sources, to = _resolve_sources_and_target(paths, caller)
     moved: list[dict[str, str | int]] = []
 
     async def move(client: "AsyncClient") -> None:
@@ -168,7 +168,7 @@ def cp(
     The destination is treated as a folder if it is an existing folder, ends with a slash, or
     receives several sources. It is created if needed.
     """
-    *sources, to = _several(paths, caller)
+    *sources, to = _resolve_sources_and_target(paths, caller)
 
     async def copy(client: "AsyncClient") -> "Copied":
         from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
@@ -290,7 +290,7 @@ async def _delete(
     return failed
 
 
-def _several(paths: list[str], server: Server) -> list[ServerPath]:
+def _resolve_sources_and_target(paths: list[str], server: Server) -> list[ServerPath]:
     if len(paths) < 2:  # noqa: PLR2004  # one and its goal
         raise CommandError("specify a source and a destination", Exit.USAGE)
     return resolve_paths(paths, server)
