@@ -80,7 +80,7 @@ def events(
     async def listen(client: "AsyncClient") -> None:
         left = count
         async for event in client.events(kind or (), prefix=folder, last_id=since):
-            _tell(event, as_json=caller.as_json)
+            _print_event(event, as_json=caller.as_json)
             left = None if left is None else left - 1
             if left == 0:
                 return
@@ -118,7 +118,7 @@ def trigger(
         raise CommandError(text, is_told=True)
 
 
-def _tell(event: "Event", *, as_json: bool) -> None:
+def _print_event(event: "Event", *, as_json: bool) -> None:
     if as_json:
         from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
