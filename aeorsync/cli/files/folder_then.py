@@ -16,7 +16,7 @@ from aeorsync.wire.headers import parse_closed
 
 
 @dataclass(slots=True)
-class FolderThen:
+class PastFolder:
     """The differences between a folder now and at an earlier time.
 
     Attributes:
@@ -92,9 +92,9 @@ class FolderThen:
                 self.places[path] = place
 
 
-async def folder_at(client: AsyncClient, path: str, at: int) -> FolderThen | None:
+async def folder_at(client: AsyncClient, path: str, at: int) -> PastFolder | None:
     """Return what was different in a folder at a moment; None if no folder was there."""
-    then = FolderThen(path, at)
+    then = PastFolder(path, at)
     await then.ask(client)
     if path in then.changes:
         return then if then.changes[path].kind == "directory" else None

@@ -13,7 +13,7 @@ from rich.text import Text
 from aeorsync.cli.amounts import name_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import BatchTransfer, open_root, list_remote_folder
-from aeorsync.cli.files.folder_then import FolderThen, folder_at, state_of
+from aeorsync.cli.files.folder_then import PastFolder, folder_at, state_of
 from aeorsync.cli.files.hashes import hash_of
 from aeorsync.cli.files.target_folder import TargetFolder, made
 from aeorsync.cli.files.transfer_report import Bar, Job, Report, bar, each
@@ -119,7 +119,7 @@ class _Run:
         await each(files, self._report, alone=is_one)
 
     async def _folder(
-        self, client: AsyncClient, path: str, to: Path, then: FolderThen | None = None
+        self, client: AsyncClient, path: str, to: Path, then: PastFolder | None = None
     ) -> None:
         """Fetch the contents of a folder, or what they were ``then``, into a local folder."""
         path = path if then else await self._real(client, path)

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from aeorsync.cli.files.folder_then import FolderThen, folder_at
+from aeorsync.cli.files.folder_then import PastFolder, folder_at
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import Entry, MomentChange
 from aeorsync.core import paths
@@ -77,7 +77,7 @@ async def list_at(
     return PastListing([found[at] for at in ordered], unknown_paths, private)
 
 
-async def _present(client: AsyncClient, then: FolderThen, *, recursive: bool) -> list[Entry]:
+async def _present(client: AsyncClient, then: PastFolder, *, recursive: bool) -> list[Entry]:
     """Return the present entries that a listing needs; none if the path is not a folder now."""
     try:
         if not (await client.stat(then.path)).is_folder:
@@ -97,7 +97,7 @@ async def _present(client: AsyncClient, then: FolderThen, *, recursive: bool) ->
     return children + inner
 
 
-def _changed_children(then: FolderThen) -> set[str]:
+def _changed_children(then: PastFolder) -> set[str]:
     """Return the entries of a folder at or below which something was different."""
     return {_child(then.path, at) for at in (*then.changes, *then.unknown, *then.private)}
 
