@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from aeorsync.cli.files.get import State, _Run
+from aeorsync.cli.files.get import State, _Downloader
 from aeorsync.cli.files.transfer_report import Report, bar
 from aeorsync.client.calls.downloading import TEMP_PREFIX, PartialDownload
 from aeorsync.client.model import Entry
@@ -137,7 +137,7 @@ def get(folder: Path, *, force: bool = False, **changes: object) -> dict[str, st
     server = Teller([a_page(**changes, **honest)])
     report = Report()
     with bar(is_quiet=True) as shown:
-        fetching = _Run(State(), report, shown, force=force)
+        fetching = _Downloader(State(), report, shown, force=force)
         run(fetching._folder(cast("Any", server), "/", folder), 60)
     assert (folder / "honest").read_bytes() == BODY
     return dict(report.problems)

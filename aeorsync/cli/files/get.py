@@ -77,12 +77,12 @@ def get(  # one parameter a flag
         raise CommandError("--version applies to a single file", Exit.USAGE)
     report = Report()
     with bar(is_quiet=is_quiet) as shown:
-        run = _Run(state, report, shown, force=force)
+        run = _Downloader(state, report, shown, force=force)
         on_paths(wanted, lambda client: run.all(client, wanted, output, at))
     report.end("fetched", as_json=as_json, is_quiet=is_quiet)
 
 
-class _Run:
+class _Downloader:
     """Carries out one ``aeorsync get``."""
 
     def __init__(self, state: State, report: Report, shown: Bar, *, force: bool) -> None:
