@@ -104,12 +104,12 @@ class _Downloader:
         for one in wanted:
             then = None if at is None else await folder_at(client, one.path, at)
             if then is not None:
-                to = _goal(one, output, is_folder=True, several=not is_one)
+                to = _local_destination(one, output, is_folder=True, several=not is_one)
                 await self._folder(client, one.path, to, then)
                 continue
             path, state = await _state_at(client, one.path, self._state, at)
             entry = await client.stat(path, follow=True, **asdict(state))
-            to = _goal(one, output, is_folder=entry.is_folder, several=not is_one)
+            to = _local_destination(one, output, is_folder=entry.is_folder, several=not is_one)
             if entry.is_folder:
                 await self._folder(client, one.path, to)
                 continue
@@ -247,7 +247,7 @@ async def _state_at(
     return found.path or path, State(version=found.id)
 
 
-def _goal(one: ServerPath, output: str | None, *, is_folder: bool, several: bool) -> Path:
+def _local_destination(one: ServerPath, output: str | None, *, is_folder: bool, several: bool) -> Path:
     """Return the local path for a file, or for the contents of a folder.
 
     ``output`` is a folder to put it into if there are several paths, or if a file is fetched and
