@@ -113,7 +113,7 @@ def history(
         say(Text(f"note: {printable(found.no_timeline)}", "yellow"), err=True)
 
 
-class _Found(NamedTuple):
+class _PathHistory(NamedTuple):
     """The version history and timeline of a path."""
 
     reply: Reply  # of the route for the versions of one path
@@ -124,7 +124,7 @@ class _Found(NamedTuple):
 
 async def _read(
     client: "AsyncClient", where: ServerPath, limit: int | None, before_ms: int | None
-) -> _Found:
+) -> _PathHistory:
     """Return the versions of a path and, if it is or was a directory, its timeline."""
     read_timeline = partial(client.timeline, where.path, limit or _ENTRIES, before=before_ms)
     try:
@@ -136,17 +136,17 @@ async def _read(
         except (NotFoundError, BadRequestError):
             raise unknown from None
         reply = {"path": where.path[1:], **_NO_VERSIONS}
-        return _Found(reply, timeline, not await is_folder(client, where.path))
+        return _PathHistory(reply, timeline, not await is_folder(client, where.path))
     if [row["entry_type"] for row in reply["history"][:1]] != [Kind.DIRECTORY]:
-        return _Found(reply)
+        return _PathHistory(reply)
     try:
-        return _Found(reply, await read_timeline())
+        return _PathHistory(reply, await read_timeline())
     except (NotFoundError, BadRequestError) as error:
-        return _Found(reply, no_timeline=error.message)
+        return _PathHistory(reply, no_timeline=error.message)
 
 
 def _show_timeline(
-    where: ServerPath, found: _Found, timeline: "Timeline", *, all_commands: bool, as_json: bool
+    where: ServerPath, found: _PathHistory, timeline: "Timeline", *, all_commands: bool, as_json: bool
 ) -> None:
     from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
