@@ -205,7 +205,7 @@ def require_genuine(entries: "Sequence[Entry]") -> None:
 
 def say_entries_json(where: ServerPath, entries: "Sequence[Entry]", *, is_more: bool) -> None:
     """Show entries to a program, and whether there are more."""
-    items = [plain(entry) for entry in entries]
+    items = [entry_json(entry) for entry in entries]
     say_json({"path": where.path, "items": items, "more": is_more})
 
 
@@ -235,7 +235,7 @@ def tree(
 
     entries = on_paths([where], look)
     if caller.as_json:
-        say_json({"path": where.path, "items": [plain(entry) for entry in entries]})
+        say_json({"path": where.path, "items": [entry_json(entry) for entry in entries]})
     else:
         say(*_drawn(where, entries))
     require_genuine(entries)
@@ -260,7 +260,7 @@ def stat(
         ),
     )
     if caller.as_json:
-        say_json(plain(entry))
+        say_json(entry_json(entry))
         return
     facts = [
         ("path", printable(entry.path)),
@@ -328,7 +328,7 @@ def sort_word(word: str) -> str:
     return word
 
 
-def plain(entry: "Entry") -> dict[str, object]:
+def entry_json(entry: "Entry") -> dict[str, object]:
     """Return an entry as ``--json`` prints it."""
     from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
