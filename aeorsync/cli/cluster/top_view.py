@@ -20,7 +20,7 @@ from textual.widgets import DataTable, Footer, RichLog, Static
 
 from aeorsync.cli.admin.console import link_to
 from aeorsync.cli.cluster.overview import COLOURS, THIS, display_name, lag, name_cell, nodes, role
-from aeorsync.cli.conflicts.work import version_line, describe_conflict
+from aeorsync.cli.conflicts.work import describe_conflict, version_line
 from aeorsync.cli.files.events import event_lines
 from aeorsync.cli.node_call import Reply, error_text
 from aeorsync.cli.output.tables import terms

@@ -47,7 +47,11 @@ def resolve_conflict_path(text: str, server: Server) -> ServerPath:
         StartupError: The URL, the key or the login cannot be used.
     """
     is_url = text.startswith(("http://", "https://"))
-    found = None if is_url or server.url is not None or not text.isprintable() else find_local_path(text)
+    found = (
+        None
+        if is_url or server.url is not None or not text.isprintable()
+        else find_local_path(text)
+    )
     if found is None:
         return file_client.resolve_path(text, server)
     node = node_of(found.note, server)

@@ -75,9 +75,9 @@ def accept(
     # Imported here: HTTP takes a while to load, and help and refusals need not wait for it.
     from aeorsync.cli.admin.trusting import UNENCRYPTED, parse_code, redeem  # noqa: PLC0415
     from aeorsync.cli.devices.keeping import (  # noqa: PLC0415
-        set_up_folder,
         configured_folders,
         require_valid_location,
+        set_up_folder,
         without_service,
     )
     from aeorsync.cli.devices.service import ServiceManager, limits  # noqa: PLC0415
@@ -86,7 +86,11 @@ def accept(
     local = None if folder is None else parse_local(Given(folder, "FOLDER"))
     if local is not None:
         require_valid_location(local)
-        if not yes and _has_files(local) and all(one.local != local for one in configured_folders()):
+        if (
+            not yes
+            and _has_files(local)
+            and all(one.local != local for one in configured_folders())
+        ):
             # The inviter wrote this name into the line that was pasted.
             advice = "The code still works: name an empty folder, or add --yes to share this one"
             _confirm_sharing(local, advice)

@@ -40,7 +40,9 @@ _NO_RESPONSE_ERRORS: Final = (UnavailableError, SilentError)
 
 
 @contextmanager
-def ensure_node_running(node: Target, *, may_start: bool, is_named: bool, has_service: bool) -> Iterator[None]:
+def ensure_node_running(
+    node: Target, *, may_start: bool, is_named: bool, has_service: bool
+) -> Iterator[None]:
     """Ensure that a node is running during the block, and afterwards if it is a service.
 
     With ``may_start``, an unresponsive local node is started. A new node never replaces one for

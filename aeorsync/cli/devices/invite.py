@@ -105,7 +105,9 @@ def invite(
     first = (
         parse_server_path(path, caller).node if path and path.startswith(_URLS) else caller.node
     )
-    with ensure_node_running(first, may_start=may_start, is_named=is_named, has_service=not no_service):
+    with ensure_node_running(
+        first, may_start=may_start, is_named=is_named, has_service=not no_service
+    ):
         caller = Caller(caller.url, caller.key, caller.profile, caller.as_json)
         target = caller.node  # which may be a new one
         if path is not None:
@@ -201,7 +203,7 @@ def _ask_if_local(text: str) -> bool:
 
 def _finish_setup(local: Path, *, has_service: bool, quiet: bool) -> None:
     """Finish the set-up of a listed folder, unless a process is syncing it already."""
-    from aeorsync.cli.devices.keeping import start_syncing, is_syncing, configured_folders  # noqa: PLC0415
+    from aeorsync.cli.devices.keeping import configured_folders, is_syncing, start_syncing  # noqa: PLC0415
     from aeorsync.cli.devices.service import SYNC_SERVICE, update_restart_rules  # noqa: PLC0415
 
     for folder in (one for one in configured_folders() if one.local == local):
@@ -215,7 +217,7 @@ def _set_up_sync(
     local: Path, caller: Caller, *, has_service: bool, may_merge: bool
 ) -> tuple[Target, TreePath]:
     """Keep a folder of this machine in sync with one of its name on the node."""
-    from aeorsync.cli.devices.keeping import set_up_folder, configured_folders  # noqa: PLC0415
+    from aeorsync.cli.devices.keeping import configured_folders, set_up_folder  # noqa: PLC0415
 
     try:
         path = parse(f"/{local.name}")
@@ -235,7 +237,9 @@ def _set_up_sync(
         node, lambda client: is_folder(client, path)
     ):
         _confirm_merge(node, path, local)
-    kept = set_up_folder(node, path, local, may_write=True, has_service=has_service, quiet=caller.as_json)
+    kept = set_up_folder(
+        node, path, local, may_write=True, has_service=has_service, quiet=caller.as_json
+    )
     _warn_of_limits(local, kept.stays)
     return node, path
 
@@ -289,7 +293,12 @@ def _show(made: Reply) -> None:
         say(Text(text))
         return
     say(Text(f"{text} Or scan this with a phone:"))
-    say(Text(_render_qr_code(f"{made['url']}/console/#sign-in={made['code']}"), "bright_white on black"))
+    say(
+        Text(
+            _render_qr_code(f"{made['url']}/console/#sign-in={made['code']}"),
+            "bright_white on black",
+        )
+    )
 
 
 def _render_qr_code(link: str) -> str:

@@ -124,7 +124,9 @@ def set_up_folder(
     return SetupResult(stays, files, 0 if note is None else note.problem_count)
 
 
-def start_syncing(folder: SyncFolder, *, has_service: bool, quiet: bool, is_moved: bool = False) -> ServiceManager:
+def start_syncing(
+    folder: SyncFolder, *, has_service: bool, quiet: bool, is_moved: bool = False
+) -> ServiceManager:
     """Sync a listed folder and hand it over to the service; return what runs that.
 
     ``is_moved`` says that a process which syncs the folder already calls an old address.
@@ -147,7 +149,9 @@ def start_syncing(folder: SyncFolder, *, has_service: bool, quiet: bool, is_move
         can_succeed = is_held or code == Exit.NODE_UNREACHABLE
     if not (code in _PASS_COMPLETED or can_succeed):
         raise _unfinished(folder, stays, code)
-    if is_held and is_moved and stays in {ServiceManager.CRON, ServiceManager.NO}:  # these end no process
+    if (
+        is_held and is_moved and stays in {ServiceManager.CRON, ServiceManager.NO}
+    ):  # these end no process
         text = (
             f"a process is syncing {folder.local} through the old address; stop it, then run: "
             f"{AGAIN}"

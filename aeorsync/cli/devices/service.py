@@ -72,7 +72,11 @@ SYNC_SERVICE: Final = Service("aeorsync-sync", ("sync", "--all", "--watch"))
 def install(service: Service, *, start: bool = True) -> ServiceManager:
     """Have a service run after every boot, and start or restart it now; return what runs it."""
     command = command_of(service)
-    for way, begin in ((ServiceManager.SYSTEMD, _systemd), (ServiceManager.LAUNCHD, _launchd), (ServiceManager.CRON, _cron)):
+    for way, begin in (
+        (ServiceManager.SYSTEMD, _systemd),
+        (ServiceManager.LAUNCHD, _launchd),
+        (ServiceManager.CRON, _cron),
+    ):
         if begin(service, command, start=start):
             return way
     return ServiceManager.NO
@@ -113,7 +117,9 @@ def say_limits(stays: ServiceManager) -> None:
 def _wsl_limit(stays: ServiceManager) -> str:
     name = services.wsl_distribution()
     # Without systemd, WSL does not start cron either.
-    command = ["sleep", "infinity"] if stays is ServiceManager.SYSTEMD else command_of(SYNC_SERVICE)
+    command = (
+        ["sleep", "infinity"] if stays is ServiceManager.SYSTEMD else command_of(SYNC_SERVICE)
+    )
     words = ["wsl.exe", *(["-d", name] if name else []), "--exec", *command]
     return (
         "WSL stops the service when its last terminal closes. Keep one open, or have the"

@@ -13,10 +13,10 @@ from aeorsync.cli.files.listing import (
     FolderArgument,
     entry_name,
     first_entries,
+    parse_sort_field,
     require_genuine,
     say_entries,
     say_entries_json,
-    sort_word,
 )
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say, say_json, when
@@ -116,7 +116,7 @@ def find(  # noqa: PLR0913  # one parameter a flag
         found = client.query(
             where.path,
             **asked,
-            sort=sort_word(sort),  # type: ignore[arg-type]  # one of the words
+            sort=parse_sort_field(sort),  # type: ignore[arg-type]  # one of the words
             descending=reverse,
             limit=None if limit is None else limit + 1,
             snapshot=snapshot,

@@ -12,7 +12,7 @@ from rich.text import Text
 
 from aeorsync.cli.amounts import name_moment
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.files.batches import BatchTransfer, open_root, list_remote_folder
+from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_root
 from aeorsync.cli.files.folder_then import PastFolder, folder_at, state_of
 from aeorsync.cli.files.hashes import hash_of
 from aeorsync.cli.files.target_folder import TargetFolder, made
@@ -247,7 +247,9 @@ async def _state_at(
     return found.path or path, State(version=found.id)
 
 
-def _local_destination(one: ServerPath, output: str | None, *, is_folder: bool, several: bool) -> Path:
+def _local_destination(
+    one: ServerPath, output: str | None, *, is_folder: bool, several: bool
+) -> Path:
     """Return the local path for a file, or for the contents of a folder.
 
     ``output`` is a folder to put it into if there are several paths, or if a file is fetched and

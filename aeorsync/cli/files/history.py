@@ -146,7 +146,12 @@ async def _read(
 
 
 def _show_timeline(
-    where: ServerPath, found: _PathHistory, timeline: "Timeline", *, all_commands: bool, as_json: bool
+    where: ServerPath,
+    found: _PathHistory,
+    timeline: "Timeline",
+    *,
+    all_commands: bool,
+    as_json: bool,
 ) -> None:
     from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 

@@ -124,7 +124,7 @@ def ls(  # noqa: PLR0913  # one parameter a flag
         return
     moment = parse_at_option(at, snapshot=snapshot, fork=fork, glob=glob, after=after, limit=limit)
     if moment is not None:
-        field = sort_word(sort)
+        field = parse_sort_field(sort)
         past = _list_past(where, moment, recursive=recursive)
         shown = [one for one in past.entries if not (recursive and one.is_folder)]
         shown = _in_order(shown, field, descending=reverse)
@@ -145,7 +145,7 @@ def ls(  # noqa: PLR0913  # one parameter a flag
         listing = client.list(
             where.path,
             glob=glob,
-            sort=sort_word(sort),  # type: ignore[arg-type]  # one of the words
+            sort=parse_sort_field(sort),  # type: ignore[arg-type]  # one of the words
             descending=reverse,
             after=after,
             depth=-1 if recursive else 0,
@@ -316,7 +316,7 @@ def _list_deleted(where: ServerPath, *, as_json: bool) -> None:
         say(Text(f"Not listed: {omitted}. Find one: aeorsync history OLD_PATH", "dim"))
 
 
-def sort_word(word: str) -> str:
+def parse_sort_field(word: str) -> str:
     """Return the text of ``--sort``.
 
     Raises:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.files.batches import BatchTransfer, open_root, list_remote_folder
+from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_root
 from aeorsync.cli.files.source_folder import SourceFolder
 from aeorsync.cli.files.transfer_report import Bar, Job, Report, bar, each
 from aeorsync.cli.node_call import CommandError

@@ -6,7 +6,11 @@ import blake3
 import pytest
 
 from aeorsync.cli.commands import Server
-from aeorsync.cli.conflicts.local_paths import resolve_conflict_path, find_local_path, version_shown
+from aeorsync.cli.conflicts.local_paths import (
+    find_local_path,
+    resolve_conflict_path,
+    version_shown,
+)
 from aeorsync.client.model import ConflictVersion
 from aeorsync.folder.ledger.registry import FolderRegistry, Note
 from aeorsync.folder.model.events import Conflicted

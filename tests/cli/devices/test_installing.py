@@ -21,7 +21,11 @@ from aeorsync.cli.devices.service import SYNC_SERVICE, ServiceManager
     ],
 )
 def test_no_line_of_a_crontab_is_lost(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, listing: str, stays: ServiceManager, kept: bytes
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    listing: str,
+    stays: ServiceManager,
+    kept: bytes,
 ) -> None:
     table, program = tmp_path / "table", tmp_path / "crontab"
     table.write_bytes(b"as it was")
@@ -71,7 +75,9 @@ def test_what_somebody_changed_in_a_unit_stays(
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     monkeypatch.setattr(service, "_runs", lambda *_: True)
-    monkeypatch.setattr(service, "command_of", lambda _: ["/new/aeorsync", *SYNC_SERVICE.arguments])
+    monkeypatch.setattr(
+        service, "command_of", lambda _: ["/new/aeorsync", *SYNC_SERVICE.arguments]
+    )
     unit, link = tmp_path / "mine", tmp_path / "systemd/user/aeorsync-sync.service"
     text = b"# caf\xe9\nEnvironment=AEORSYNC_PASSPHRASE=secret\nExecStart=%s\n"
     unit.write_bytes(text % line.encode())
@@ -92,7 +98,10 @@ def test_what_somebody_changed_in_a_launch_agent_stays(
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setattr(service, "sys", SimpleNamespace(platform="darwin"))
     monkeypatch.setattr(service, "_runs", lambda *_: True)
-    old, new = (["/my old/aeorsync", *SYNC_SERVICE.arguments], ["/new/aeorsync", *SYNC_SERVICE.arguments])
+    old, new = (
+        ["/my old/aeorsync", *SYNC_SERVICE.arguments],
+        ["/new/aeorsync", *SYNC_SERVICE.arguments],
+    )
     assert service._launchd(SYNC_SERVICE, old)
     file = tmp_path / "Library/LaunchAgents/aeorsync-sync.plist"
     mine = plistlib.loads(file.read_bytes()) | {"EnvironmentVariables": {"A": "secret"}}

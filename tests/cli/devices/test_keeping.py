@@ -49,7 +49,10 @@ def test_the_marks_of_a_folder_are_not_counted_among_its_files(
         (notes / name).touch()
     node, path = Target(URL, "key"), parse("/notes")
     assert (
-        keeping.set_up_folder(node, path, notes, may_write=True, has_service=False, quiet=True).files == 2
+        keeping.set_up_folder(
+            node, path, notes, may_write=True, has_service=False, quiet=True
+        ).files
+        == 2
     )
 
 
@@ -63,6 +66,8 @@ def test_a_listed_folder_that_goes_on_only_receiving_says_so(
     for key, may_write in (("reads", False), ("writes", True)):
         assert not capsys.readouterr().err
         node = Target(URL, key)
-        keeping.set_up_folder(node, path, notes, may_write=may_write, has_service=False, quiet=True)
+        keeping.set_up_folder(
+            node, path, notes, may_write=may_write, has_service=False, quiet=True
+        )
     said = " ".join(capsys.readouterr().err.split())
     assert 'profile = "nas.example-notes" and direction = "both"' in said
