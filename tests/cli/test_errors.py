@@ -153,6 +153,6 @@ def test_a_node_that_was_killed_gives_invite_an_exit_code_of_the_list(
 ) -> None:
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
     monkeypatch.setattr(
-        "aeorsync.cli.devices.bare.command_of", lambda _: ["sh", "-c", "kill -9 $$"]
+        "aeorsync.cli.devices.local_node.command_of", lambda _: ["sh", "-c", "kill -9 $$"]
     )
     aeorsync("invite", "--node", "--no-service", "--json", "--url", NOBODY, code=Exit.FAILED)

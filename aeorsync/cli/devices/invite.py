@@ -97,7 +97,7 @@ def invite(
     if (path is None) == (not node) or (node and (read or user is not None)):
         raise CommandError("specify either PATH, or --node on its own", Exit.USAGE)
     body: dict[str, Any] = {"is_for_node": node, "may_write": not read, "address": address}
-    from aeorsync.cli.devices.bare import ensure_node_running  # noqa: PLC0415  # loads HTTP
+    from aeorsync.cli.devices.local_node import ensure_node_running  # noqa: PLC0415  # loads HTTP
 
     # Do not start a node for a folder that does not exist.
     may_start = node or parse_local(Given(path or "", "PATH")).is_dir()
