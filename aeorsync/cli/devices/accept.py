@@ -74,7 +74,7 @@ def accept(
     """
     # Imported here: HTTP takes a while to load, and help and refusals need not wait for it.
     from aeorsync.cli.admin.trusting import UNENCRYPTED, parse_code, redeem  # noqa: PLC0415
-    from aeorsync.cli.devices.keeping import (  # noqa: PLC0415
+    from aeorsync.cli.devices.folder_setup import (  # noqa: PLC0415
         configured_folders,
         require_valid_location,
         set_up_folder,

@@ -203,7 +203,7 @@ def _ask_if_local(text: str) -> bool:
 
 def _finish_setup(local: Path, *, has_service: bool, quiet: bool) -> None:
     """Finish the set-up of a listed folder, unless a process is syncing it already."""
-    from aeorsync.cli.devices.keeping import configured_folders, is_syncing, start_syncing  # noqa: PLC0415
+    from aeorsync.cli.devices.folder_setup import configured_folders, is_syncing, start_syncing  # noqa: PLC0415
     from aeorsync.cli.devices.service import SYNC_SERVICE, update_restart_rules  # noqa: PLC0415
 
     for folder in (one for one in configured_folders() if one.local == local):
@@ -217,7 +217,7 @@ def _set_up_sync(
     local: Path, caller: Caller, *, has_service: bool, may_merge: bool
 ) -> tuple[Target, TreePath]:
     """Keep a folder of this machine in sync with one of its name on the node."""
-    from aeorsync.cli.devices.keeping import configured_folders, set_up_folder  # noqa: PLC0415
+    from aeorsync.cli.devices.folder_setup import configured_folders, set_up_folder  # noqa: PLC0415
 
     try:
         path = parse(f"/{local.name}")
@@ -273,7 +273,7 @@ async def _is_empty(client: "AsyncClient", path: TreePath) -> bool:
 
 
 def _warn_of_limits(local: Path, stays: "ServiceManager") -> None:
-    from aeorsync.cli.devices.keeping import without_service  # noqa: PLC0415
+    from aeorsync.cli.devices.folder_setup import without_service  # noqa: PLC0415
     from aeorsync.cli.devices.service import ServiceManager, say_limits  # noqa: PLC0415
 
     if stays is ServiceManager.NO:

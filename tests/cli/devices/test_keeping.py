@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.devices import keeping
+from aeorsync.cli.devices import folder_setup
 from aeorsync.cli.node_call import CommandError
 from aeorsync.config import folders
 from aeorsync.config.folders import Remote, SyncFolder
@@ -26,13 +26,13 @@ def test_a_new_key_for_a_listed_folder_replaces_only_a_login_that_has_ended(
         return []
 
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    monkeypatch.setattr(keeping, "send_request", ask)
-    monkeypatch.setattr(keeping.keeper, "run", lambda *_: Exit.OK)
+    monkeypatch.setattr(folder_setup, "send_request", ask)
+    monkeypatch.setattr(folder_setup.keeper, "run", lambda *_: Exit.OK)
     notes, path = tmp_path / "notes", parse("/notes")
     Profiles.find().save(Profile(DEFAULT_PROFILE, URL, "old"))
     folders.add(folders.find(None), SyncFolder(notes, Remote(URL, path)))
     node = Target(URL, "new")
-    keeping.set_up_folder(node, path, notes, may_write=True, has_service=False, quiet=True)
+    folder_setup.set_up_folder(node, path, notes, may_write=True, has_service=False, quiet=True)
     kept = Profiles.find().get(DEFAULT_PROFILE)
     assert kept is not None
     assert kept.key == ("new" if is_revoked else "old")
@@ -42,14 +42,14 @@ def test_the_marks_of_a_folder_are_not_counted_among_its_files(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    monkeypatch.setattr(keeping.keeper, "run", lambda *_: Exit.OK)
+    monkeypatch.setattr(folder_setup.keeper, "run", lambda *_: Exit.OK)
     notes = tmp_path / "notes"
     notes.mkdir()
     for name in ("a.txt", ".hidden", MARK):
         (notes / name).touch()
     node, path = Target(URL, "key"), parse("/notes")
     assert (
-        keeping.set_up_folder(
+        folder_setup.set_up_folder(
             node, path, notes, may_write=True, has_service=False, quiet=True
         ).files
         == 2
@@ -60,13 +60,13 @@ def test_a_listed_folder_that_goes_on_only_receiving_says_so(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    monkeypatch.setattr(keeping, "send_request", lambda *_: [])
-    monkeypatch.setattr(keeping.keeper, "run", lambda *_: Exit.OK)
+    monkeypatch.setattr(folder_setup, "send_request", lambda *_: [])
+    monkeypatch.setattr(folder_setup.keeper, "run", lambda *_: Exit.OK)
     notes, path = tmp_path / "notes", parse("/notes")
     for key, may_write in (("reads", False), ("writes", True)):
         assert not capsys.readouterr().err
         node = Target(URL, key)
-        keeping.set_up_folder(
+        folder_setup.set_up_folder(
             node, path, notes, may_write=may_write, has_service=False, quiet=True
         )
     said = " ".join(capsys.readouterr().err.split())
