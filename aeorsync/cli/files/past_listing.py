@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from aeorsync.cli.files.folder_then import PastFolder, folder_at
+from aeorsync.cli.files.past_folder import PastFolder, folder_at
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import Entry, MomentChange
 from aeorsync.core import paths
