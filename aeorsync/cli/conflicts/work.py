@@ -241,7 +241,7 @@ async def _current_version(client: AsyncClient, where: ServerPath) -> str:
     return found.version
 
 
-def _report_failures(failed: _Failed, verb: str = "settled") -> None:
+def _report_failures(failed: _Failed, verb: str = "resolved") -> None:
     """Print each conflict that failed, with the reason.
 
     Raises:
