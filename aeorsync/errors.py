@@ -1,36 +1,38 @@
-"""Every error the package raises on purpose.
+"""All exceptions that the package raises deliberately.
 
-The class says what the reader should do; ``code`` is the word on the wire, ``status`` the HTTP
-status that carries it. Errors that never travel have no status of their own.
+The class tells the caller how to react. ``code`` is the error code in API responses, and
+``status`` is the HTTP status. Errors that are never sent in a response do not define their own
+status.
 """
 
 from typing import Final
 
 UNREADABLE: Final = (ValueError, OverflowError, RecursionError)
-"""What a decoder raises for bytes from elsewhere that are not what they should be: the errors of
-msgspec and of text that is no UTF-8 are ValueErrors, and what is nested too deeply is neither."""
+"""The exceptions that a decoder raises for malformed external input.
+
+Errors from msgspec and from invalid UTF-8 are ValueErrors, but excessive nesting is not."""
 
 
 class AeorError(Exception):
-    """Base of all errors raised on purpose."""
+    """Base class of all errors that aeorsync raises deliberately."""
 
-    code = "INTERNAL_ERROR"  # stable upper-case word for programs
+    code = "INTERNAL_ERROR"  # stable upper-case error code
     status = 500
-    retry = False  # whether the same call may work later without a change by the caller
-    is_passing = False  # whether it may work in a moment: who has patience sends it again
-    # Whether the same request was sent before, and nobody knows what became of it.
+    retry = False  # whether the unchanged call may succeed later
+    is_passing = False  # whether the error is transient, so clients retry automatically
+    # Whether the same request was sent before, with an unknown outcome.
     is_doubtful = False
-    retry_after: int | None = None  # seconds until it may work, where somebody said so
-    told: str = ""  # the reason that the other end of a connection gave, if any
+    retry_after: int | None = None  # seconds to wait before retrying, if known
+    told: str = ""  # the error message from the remote side, if any
 
     def __init__(self, message: str) -> None:
         super().__init__(message)
-        self.message = message  # for a person: what happened, what was kept, what to do
-        self.details: dict[str, object] = {}  # what else is told, by the names that programs read
+        self.message = message  # for users: what happened, what was kept, what to do
+        self.details: dict[str, object] = {}  # additional machine-readable fields
 
     @property
     def path(self) -> str | None:
-        """Which one of many paths it is about, where there is one to name."""
+        """The path that the error concerns, if any."""
         path = self.details.get("path")
         return path if isinstance(path, str) else None
 
@@ -40,7 +42,7 @@ class AeorError(Exception):
 
 
 class BadRequestError(AeorError):
-    """The caller sent something that can never be accepted."""
+    """The request is invalid, and retrying it will not help."""
 
     code = "INVALID_INPUT"
     status = 400
@@ -54,20 +56,20 @@ class InvalidFieldError(BadRequestError):
 
 
 class ReusedIdError(BadRequestError):
-    """The id of this write was that of another one; nothing was changed."""
+    """The request ID was already used for a different write. Nothing was changed."""
 
     code = "ID_REUSED"
     status = 422
 
 
 class TooDeepError(BadRequestError):
-    """A path in a private folder is longer than nodes allow, once it is encrypted."""
+    """A path in a private folder exceeds the maximum path length once it is encrypted."""
 
     code = "TOO_DEEP"
 
 
 class TooLargeError(BadRequestError):
-    """The body, or what it asks for, is over a limit."""
+    """The request body or the requested data exceeds a limit."""
 
     code = "PAYLOAD_TOO_LARGE"
     status = 413
@@ -81,83 +83,86 @@ class BadRangeError(BadRequestError):
 
     def __init__(self, message: str, size: int) -> None:
         super().__init__(message)
-        self.size = size  # of the whole file
+        self.size = size  # size of the whole file
 
 
 class UnauthorizedError(AeorError):
-    """No token, or one that is forged, expired or of another cluster."""
+    """The token is missing, forged, expired or from another cluster."""
 
     code = "AUTH_REQUIRED"
     status = 401
 
 
 class DeniedError(AeorError):
-    """The caller is known and may not do this."""
+    """The caller is authenticated but lacks permission."""
 
     code = "FORBIDDEN"
     status = 403
 
 
 class RemovedError(DeniedError):
-    """A node that was removed from the cluster; it has to begin anew, with no data."""
+    """The node was removed from the cluster and must start again with no data."""
 
     code = "REMOVED"
 
 
 class RevokedError(DeniedError):
-    """A node whose certificate was revoked; it needs a new key for another."""
+    """The node's certificate was revoked. It needs a new key to get another certificate."""
 
     code = "REVOKED"
 
 
 class ReadOnlyError(DeniedError):
-    """The node takes no changes of files from clients, whoever asks; others may."""
+    """The node rejects file changes from all clients. Other nodes may accept them."""
 
     code = "READ_ONLY"
 
 
 class TwinError(DeniedError):
-    """A second process under the id of a node: its data folder is a copy."""
+    """A second process uses a node's ID, because its data folder is a copy."""
 
     code = "TWIN"
 
 
 class NotFoundError(AeorError):
-    """No such path, version or object, or none this caller may know of."""
+    """The path, version or object does not exist or is hidden from the caller."""
 
     code = "NOT_FOUND"
     status = 404
 
 
 class EndedError(AeorError):
-    """A public link was revoked, or its time, its downloads or its maker's rights are over."""
+    """A public link is no longer valid.
+
+    It was revoked, has expired, has reached its download limit, or its creator has lost access.
+    """
 
     code = "ENDED"
     status = 410
 
 
 class ConflictError(AeorError):
-    """The change does not fit what is there: a taken name, a file where a folder is."""
+    """The change conflicts with an existing entry, such as a name that is in use."""
 
     code = "ALREADY_EXISTS"
     status = 409
 
 
 class WouldMergeError(ConflictError):
-    """Joining would make one cluster of two, for good; nothing was changed."""
+    """Joining would permanently merge two clusters. Nothing was changed."""
 
     code = "WOULD_MERGE"
 
 
 class PreconditionError(AeorError):
-    """``If-Match`` or ``If-None-Match`` did not hold; nothing was changed."""
+    """An ``If-Match`` or ``If-None-Match`` condition failed. Nothing was changed."""
 
     code = "PRECONDITION_FAILED"
     status = 412
 
 
 class LockedError(AeorError):
-    """A WebDAV client has locked it, and the request does not show that lock."""
+    """A WebDAV client has locked the path, and the request lacks the lock token."""
 
     code = "LOCKED"
     status = 423
@@ -177,7 +182,7 @@ class RateLimitedError(AeorError):
 
 
 class OverloadedError(AeorError):
-    """More is being taken in at once than memory is set aside for; the same call works later."""
+    """Concurrent requests exceed the server's memory budget. Retry later."""
 
     code = "OVERLOADED"
     status = 429
@@ -189,7 +194,7 @@ class OverloadedError(AeorError):
 
 
 class StaleError(AeorError):
-    """The head moved between reading and committing, or has yet to; read again and retry."""
+    """The head changed between reading and committing, or is behind. Read again and retry."""
 
     code = "STALE"
     status = 409
@@ -197,7 +202,7 @@ class StaleError(AeorError):
 
 
 class BusyError(AeorError):
-    """What may be done only once at a time is being done already."""
+    """An operation that cannot run concurrently is already in progress."""
 
     code = "BUSY"
     status = 409
@@ -205,32 +210,32 @@ class BusyError(AeorError):
 
 
 class CorruptError(AeorError):
-    """Stored or received bytes do not match the hash they go by."""
+    """Stored or received data does not match its hash."""
 
     code = "CORRUPT"
     status = 500
 
 
 class ForgedError(AeorError):
-    """Something in a private folder was written, moved or put back without its key."""
+    """An entry in a private folder was written, moved or replayed without the folder's key."""
 
     code = "FORGED"
 
 
 class PassphraseError(AeorError):
-    """No slot of a private folder opens with this passphrase."""
+    """The passphrase does not unlock the private folder."""
 
     code = "WRONG_PASSPHRASE"
 
 
 class OtherFolderError(AeorError):
-    """Where a private folder was, the node has none, or one with another key."""
+    """The node has no private folder at the expected path, or has one with a different key."""
 
     code = "OTHER_FOLDER"
 
 
 class UnavailableError(AeorError):
-    """A peer, a disk or this node cannot serve now; the same call may work later."""
+    """A peer, a disk or this node is temporarily unavailable. The call may succeed later."""
 
     code = "SERVICE_UNAVAILABLE"
     status = 503
@@ -238,13 +243,13 @@ class UnavailableError(AeorError):
 
 
 class AwayError(UnavailableError):
-    """A node that was away for long exchanges nothing before it knows what was deleted since."""
+    """A node was offline for a long time and cannot sync until it learns of deletions."""
 
     code = "AWAY"
 
 
 class FullError(UnavailableError):
-    """There is no room on a disk, here or there; the same call works when there is."""
+    """A local or remote disk is full. The call can succeed once space is freed."""
 
     code = "DISK_FULL"
     status = 507
@@ -252,34 +257,34 @@ class FullError(UnavailableError):
 
 
 class QuorumError(UnavailableError):
-    """Too few nodes can be reached for the consistency that was asked; nothing was changed."""
+    """Too few nodes are reachable for the requested consistency. Nothing was changed."""
 
     code = "QUORUM_UNAVAILABLE"
 
 
 class SilentError(UnavailableError):
-    """A peer did not answer for as long as it was waited for, nor did it on another connection."""
+    """A peer did not respond before the timeout, even on another connection."""
 
 
 class FailedError(UnavailableError):
-    """A peer answered what means nothing to us: a redirect, an error of its own."""
+    """A peer sent an unexpected response, such as a redirect or an internal error."""
 
     is_passing = False
 
 
 class PlainError(UnavailableError):
-    """A server closed a connection by ``http://`` as one does that expects HTTPS."""
+    """A server closed an ``http://`` connection in a way that suggests it expects HTTPS."""
 
 
 class UntrustedError(UnavailableError):
-    """A peer by ``https://`` did not prove who it is; nothing was sent to it."""
+    """An ``https://`` peer failed certificate verification. Nothing was sent to it."""
 
     is_passing = False
-    is_unknown = False  # whether nobody here knows the authority that signed its certificate
+    is_unknown = False  # whether the certificate was signed by an unknown CA
 
 
 class UnconfirmedError(AeorError):
-    """The change is made and stays, but too few nodes have said in time that they hold it."""
+    """The change is stored, but too few nodes acknowledged it before the timeout."""
 
     code = "NOT_ACKNOWLEDGED"
     status = 504
@@ -297,4 +302,4 @@ class StartupError(AeorError):
 
 
 class NotYetError(StartupError):
-    """What the start needs may come by itself: the node to join, a volume, room on the disk."""
+    """The node cannot start yet, because a node to join, a volume or disk space is missing."""

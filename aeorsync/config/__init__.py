@@ -1,1 +1,1 @@
-"""Reads and checks the settings of a node, the logins of clients, and the folders to sync."""
+"""Reads and validates node settings, client logins and the list of synced folders."""

@@ -172,7 +172,7 @@ def _cancellable(file: _Readable) -> _Readable:
 
 def _as_bytes(source: object) -> bytes | None:
     try:
-        return memoryview(source).tobytes()  # type: ignore[arg-type]  # whether it is one
+        return memoryview(source).tobytes()  # type: ignore[arg-type]  # a type probe
     except TypeError:
         return None
 

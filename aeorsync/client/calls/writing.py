@@ -1,13 +1,13 @@
-"""Writing files: small ones at once, long ones chunk by chunk, in bounded memory.
+"""Uploads small files in one request and large files in chunks, with bounded memory.
 
-| what | how | where a connection breaks |
+| file | method | after an interruption |
 | --- | --- | --- |
-| at most `SMALL` bytes | one PUT | it is sent again |
-| more | chunks, as far as the server lacks them; then one commit | what was sent stays |
-| more, into a fork | one PUT, as it is read | it is to be put again |
+| at most `SMALL` bytes | one PUT | the request is retried |
+| larger | the chunks that the server lacks, then one commit | uploaded chunks are kept |
+| larger, into a fork | one streaming PUT | the caller must upload it again |
 
-A long upload that was interrupted goes on where it was when it is started again: the server keeps
-chunks for a day, and is asked first. A file that changes while it is read is not stored.
+An interrupted large upload resumes when it is started again, because the server retains chunks for
+a day and the client asks which are missing. A file that changes while it is read is not stored.
 """
 
 import os
@@ -42,28 +42,29 @@ from aeorsync.wire.headers import MODE, MTIME, print_mode, print_mtime
 from aeorsync.wire.limits import MIB
 
 SMALL: Final = MIB
-"""Longest file that is sent at once."""
+"""Maximum size of a file that is uploaded in one request."""
 PIECE: Final = MIB
 _NOTHING: Final = '""'
-"""On the wire: the writer had seen nothing."""
+"""The base ETag that means the writer saw no file at the path."""
 OnConflict = Literal["keep", "refuse"]
 Progress = Callable[[int, int | None], None]
-"""Told how many bytes are done, and of how many, where that is known."""
+"""A callback that receives the bytes transferred so far and the total size, if known."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WriteOptions:
-    """How a file is to be stored.
+    """Options for storing a file.
 
     Attributes:
-        content_type: Media type; None: the server guesses.
-        mtime_ns: When its content changed; None: now.
-        executable: None: as before.
-        closed: Whom it is closed to (`core.modes`).
-        base: ETag of what was edited; ``""``: nothing was there; None: whatever is there.
-        on_conflict: What becomes of a version that ``base`` does not cover.
-        fork: Name or id of a fork to write into.
-        consistency: See `Consistency`; None: as the client has it.
+        content_type: Media type, or None to let the server guess.
+        mtime_ns: Modification time, or None for the current time.
+        executable: The executable bit, or None to leave it unchanged.
+        closed: The permission bits that are withheld (see `core.modes`).
+        base: ETag of the version that was edited. ``""`` means that no file existed, and None
+            replaces any version.
+        on_conflict: How to handle a version that ``base`` does not cover.
+        fork: Name or ID of a fork to write to.
+        consistency: See `Consistency`. None uses the client's setting.
     """
 
     content_type: str | None = None
@@ -76,7 +77,7 @@ class WriteOptions:
     consistency: Consistency | None = None
 
     def completed(self, facts: os.stat_result | None) -> "WriteOptions":
-        """Return the options, completed from what the disk says of the file."""
+        """Return the options with defaults filled in from the file's stat result."""
         if facts is None:
             return self
         is_executable = bool(facts.st_mode & stat.S_IXUSR)
@@ -88,7 +89,7 @@ class WriteOptions:
         )
 
     def fields(self) -> dict[str, str]:
-        """As fields of a PUT."""
+        """Return the options as headers of a PUT request."""
         given = {
             "Content-Type": self.content_type,
             MTIME: None if self.mtime_ns is None else print_mtime(self.mtime_ns),
@@ -107,9 +108,9 @@ class WriteOptions:
 
 
 class WriteCalls(SyncCalls):
-    """Store files."""
+    """Calls that upload files."""
 
-    async def put(  # noqa: PLR0913  # what may be said of a file
+    async def put(  # noqa: PLR0913  # file metadata and write options
         self,
         path: str,
         source: Source,
@@ -123,28 +124,29 @@ class WriteCalls(SyncCalls):
         consistency: Consistency | None = None,
         progress: Progress | None = None,
     ) -> Written:
-        """Store a file, and the folders above it; durable when this returns.
+        """Upload a file, creating its parent folders. The file is durable on return.
 
         Args:
-            path: Where.
-            source: The bytes; the name or `Path` of a file on disk; an open binary file; or what
-                yields pieces of bytes, such as a generator, also an asynchronous one.
-            content_type: Media type; guessed by the server when not given.
-            mtime_ns: When the content changed, nanoseconds since the Unix epoch; of a file on
-                disk its own, else now, when not given.
-            executable: Whether it may be executed; likewise, else as it was before.
-            base: ETag of what was edited: what somebody else wrote since stays, as a conflict.
-                ``""``: nothing was there. None: replace whatever is there.
-            on_conflict: ``refuse``: raise instead of making a conflict.
-            fork: Name or id of a fork to write into.
-            consistency: For this call only; see `Consistency`.
-            progress: Told now and then how many bytes are stored, and of how many.
+            path: The remote path.
+            source: Bytes, the name or `Path` of a local file, an open binary file, or a
+                synchronous or asynchronous iterable of bytes.
+            content_type: Media type. By default the server guesses it.
+            mtime_ns: Modification time in nanoseconds since the Unix epoch. The default is the
+                local file's time, or the current time for other sources.
+            executable: The executable bit. The default is the local file's bit. For other sources,
+                the bit is left unchanged.
+            base: ETag of the version that was edited. A newer version by another writer is kept as
+                a conflict. ``""`` means that no file existed, and None replaces any version.
+            on_conflict: With ``refuse``, raise an exception instead of creating a conflict.
+            fork: Name or ID of a fork to write to.
+            consistency: Overrides the client's `Consistency` for this call.
+            progress: Called periodically with the bytes stored so far and the total size.
 
         Raises:
-            PreconditionError: It would be a conflict, and that is to be refused.
-            ConflictError: A folder is there, or a file is where a folder would have to be.
-            StaleError: The file on disk changed while it was read; nothing was stored.
-            OSError: The file on disk cannot be read.
+            PreconditionError: The write would create a conflict and ``on_conflict`` is ``refuse``.
+            ConflictError: The path is a folder, or one of its parents is a file.
+            StaleError: The local file changed while it was read. Nothing was stored.
+            OSError: The local file cannot be read.
 
         Example:
             >>> written = client.put("/notes/hello.txt", b"hello")
@@ -155,7 +157,7 @@ class WriteCalls(SyncCalls):
             content_type=content_type,
             mtime_ns=mtime_ns,
             executable=executable,
-            # Who names no base has seen nothing that may be replaced.
+            # A caller that gives no base has seen no version that it may replace.
             base="" if base is None and on_conflict == "refuse" else base,
             on_conflict=on_conflict,
             fork=fork,
@@ -177,7 +179,7 @@ class WriteCalls(SyncCalls):
 
     async def _put_at_once(self, path: str, body: bytes, wish: WriteOptions) -> Written:
         if wish.mtime_ns is None and wish.base is not None:
-            # A time of our own distinguishes our file from an equal one of another writer.
+            # An explicit mtime distinguishes our file from an identical one by another writer.
             wish = replace(wish, mtime_ns=SystemClock().now_ns())
         url = url_path("/files", path) + format_query({"fork": wish.fork})
         request = Request("PUT", url, body, {**wish.fields(), **new_id()}, idle_s=LONG_TIMEOUT_S)
@@ -190,10 +192,10 @@ class WriteCalls(SyncCalls):
             return own
 
     async def _own(self, path: str, body: bytes, wish: WriteOptions) -> Written | None:
-        """Return the file on the server if it is the one that this client sent.
+        """Return the file on the server if it is the one that this client uploaded.
 
-        A server that does not remember its answers refuses a repeated request after the first one
-        succeeded and its answer was lost: the file of the first request is in the way.
+        If a request succeeded but its response was lost, a server that does not deduplicate
+        requests rejects the retry, because the file now exists.
         """
         url, query = url_path("/files", path), {"fork": wish.fork}
         try:
@@ -257,8 +259,8 @@ class WriteCalls(SyncCalls):
         except BadRequestError as error:
             if "missing" not in error.details or not await bridge.run(local.rewind):
                 raise
-            # Behind a load balancer, other nodes may have got some of the chunks. Now one node
-            # gets all of them.
+            # Behind a load balancer, some chunks may have gone to other nodes. Send all of them
+            # with the commit, so that they reach one node.
             along = partial(_all_chunks, local)
             reply = await self.commit(request, along=along, consistency=wish.consistency)
         [done] = reply.files

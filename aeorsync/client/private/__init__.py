@@ -1,1 +1,1 @@
-"""Opens private folders: all that is encrypted or decrypted is so here, never on a node."""
+"""Client for private folders. All encryption and decryption happens here, never on a node."""

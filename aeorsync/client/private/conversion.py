@@ -47,7 +47,7 @@ from aeorsync.wire.sync import FolderAdded, Loser
 STAGING: Final = ".aeorsync-converting"
 _TRIES: Final = 5
 _BATCH: Final = 500
-"""Files of one commit, so that an interrupted copy keeps most of its work."""
+"""Maximum files per commit, so that an interrupted copy keeps most of its progress."""
 
 Listing: TypeAlias = dict[str, Told]
 """The entries of a folder by paths like ``/a/b``."""
@@ -56,8 +56,8 @@ Listing: TypeAlias = dict[str, Told]
 class Purge(NamedTuple):
     """The two requests of a purge of the folder."""
 
-    preview: Callable[[], Awaitable[str | None]]  # returns ``seen``; None if nothing is known
-    run: Callable[[str], Awaitable[bool]]  # returns False if there is more than was seen
+    preview: Callable[[], Awaitable[str | None]]  # returns ``seen``, or None if empty
+    run: Callable[[str], Awaitable[bool]]  # returns False if the preview is outdated
 
 
 class Conversion:
@@ -131,7 +131,7 @@ class Conversion:
         target = AsyncPrivateFolder(self._node, self._root, key)
         await target.store.require_key()
         for _ in range(_TRIES):
-            # Before the listing: the purge is refused if anything is written after this.
+            # Preview before listing, because any write after the preview makes the purge fail.
             seen = await purge.preview()
             source = await self._plaintext()
             await self._copy(source, target)
@@ -168,12 +168,12 @@ class Conversion:
                 " out first"
             )
         await self._require_no_fork_changes()
-        # Also below the marker file: a node that was offline may have written there.
+        # List below the marker file too, because a node that was offline may have written there.
         globs = paths.literal(root), f"{paths.literal(root)}/**"
         found = await vault.list_changes(self._node, globs)
         entries: list[Told] = [*found.directories_added, *found.files_added, *found.symlinks_added]
         for one in entries:
-            # The other side of a conflict with a deletion is history, which is not kept.
+            # A deletion that lost a conflict is only history, which the conversion does not keep.
             losers = [loser for loser in one.losers if not loser.deleted]
             if one.path == root:
                 visible = [] if isinstance(one, FolderAdded) else [visible_of(one)]
@@ -205,7 +205,7 @@ class Conversion:
         there = await _encrypted(target)
         missing = [at for at in deepest_first(source) if not _has(there.get(at), source[at])][::-1]
         for path in missing:
-            target.store.server.hide(target.root + path)  # it may be too deep
+            target.store.server.hide(target.root + path)  # raises if the path is too long
 
         async def encrypted(path: str) -> Change:
             one, new = source[path], target.root + path
@@ -238,7 +238,7 @@ def _is_folder_or_sign(version: Loser) -> bool:
 
 
 def _has(encrypted: Told | None, plain: Told | None) -> bool:
-    """Whether an entry of the private folder has a genuine version that equals a plain entry."""
+    """Return whether an encrypted entry has an authentic version equal to a plaintext entry."""
     if encrypted is None or plain is None:
         return False
     if isinstance(encrypted, FolderAdded) or isinstance(plain, FolderAdded):

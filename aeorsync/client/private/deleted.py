@@ -1,7 +1,8 @@
 """Translates ``POST /sync/trash`` for a private folder.
 
-The node gets encrypted paths and no hashes. A version counts only if its seal holds and a deletion
-note covers it, so a node cannot pass off a file as deleted that nobody with the key has deleted.
+The node receives encrypted paths and no hashes. A version is accepted only if its authenticated
+header is valid and a deletion record covers it. A node therefore cannot report a file as deleted
+unless a key holder deleted it.
 """
 
 from collections.abc import Callable, Iterator
@@ -42,7 +43,7 @@ class PrivateDeletions:
         wanted = await bridge.run(self._by_encrypted_path, list(request.versions))
         versions = {hidden: request.versions[path] for hidden, path in wanted.items()}
         reply = await self._calls.deleted(TrashRequest(list(paths), versions))
-        # What was deleted before the store was moved cannot be restored through this folder.
+        # Files deleted before the store was moved cannot be restored through this folder.
         items = [one for one in reply.items if one.path in paths and one.kept_at == one.path]
         if items:
             await self._notes.read()

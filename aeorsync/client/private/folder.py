@@ -1,4 +1,4 @@
-"""A private folder, open: the calls of `AsyncClient` for the paths in it. Conflicts stand here."""
+"""The client for an unlocked private folder, including its conflict calls."""
 
 from contextlib import suppress
 from typing import Any, NoReturn
@@ -23,23 +23,24 @@ from aeorsync.wire.timeline import Timeline
 
 
 class AsyncPrivateFolder(PrivatePast):
-    """A private folder, made by `AsyncClient.private`; it lasts as long as that client.
+    """An asynchronous client for a private folder, returned by `AsyncClient.private`.
 
-    It has the calls of the client, for whole paths in it, such as ``/diary/may.txt``. Names and
-    contents are encrypted here. What a node has changed raises `ForgedError`, and is listed as a
-    `ForgedEntry`. Calls that a node would have to read for (``search_texts``, ``watch``,
-    ``patch``, ``share``, ...) raise `BadRequestError`, and send nothing.
+    The object is usable until the parent client is closed. It has the client's methods, which take
+    full server paths inside the folder, such as ``/diary/may.txt``. Names and content are
+    encrypted locally. An entry that a node has tampered with raises `ForgedError` and is listed as
+    a `ForgedEntry`. Methods that need a node to read plaintext (``search_texts``, ``watch``,
+    ``patch``, ``share`` and others) raise `BadRequestError` without sending anything.
 
-    It remembers nothing between runs. So unlike a synced folder it cannot notice that a node
-    withholds a file, or shows an older version of it.
+    The client keeps no state between runs. Unlike a synced folder, it therefore cannot detect that
+    a node withholds a file or serves an older version.
     """
 
     async def search_texts(self, *_words: Any, **_how: Any) -> NoReturn:  # noqa: ANN401
-        """Refuse; `search` and `query` compare names here."""
+        """Raise `BadRequestError`. Use `search` or `query`, which match names locally."""
         raise BadRequestError(f"{self.root} is private: nodes cannot search it")
 
     async def undo_resolve(self, *_which: Any, **_how: Any) -> NoReturn:  # noqa: ANN401
-        """Refuse; `restore` brings back a version that was given up."""
+        """Raise `BadRequestError`. Use `restore` to recover a discarded version."""
         raise BadRequestError(
             f"{self.root} is private: a settled conflict cannot be brought back, but each of its"
             " versions can, by restore. Nothing was changed"
@@ -73,7 +74,10 @@ class AsyncPrivateFolder(PrivatePast):
         return await each(lambda path: self._shown(path, ours[path]), order)
 
     async def conflict(self, path: str, *, consistency: Consistency | None = None) -> Conflict:
-        """Return one conflict; a version whose seal does not hold is of the kind ``forged``."""
+        """Return the conflict at a path.
+
+        Versions that fail authentication have kind ``forged``.
+        """
         own = self._inside(path)
         with self._server.plainly():
             found = await self._node.conflict(self._server.hide(own), consistency=consistency)
@@ -113,7 +117,7 @@ class AsyncPrivateFolder(PrivatePast):
         *,
         consistency: Consistency | None = None,
     ) -> Resolved:
-        """Settle a conflict: the version that stays gets a seal that is made from all of them."""
+        """Resolve a conflict by rewriting the chosen version as a successor of all versions."""
         return await self._resolve(path, pick, if_match, None, consistency)
 
     async def keep_both(
@@ -125,7 +129,7 @@ class AsyncPrivateFolder(PrivatePast):
         *,
         consistency: Consistency | None = None,
     ) -> Resolved:
-        """Settle a conflict, and in the same commit save what does not stay beside it."""
+        """Resolve a conflict and save the other versions as copies in the same commit."""
         if "/" in name:
             raise BadRequestError("the name of a copy has no slash; nothing was changed")
         return await self._resolve(path, pick, if_match, name, consistency)
@@ -138,7 +142,7 @@ class AsyncPrivateFolder(PrivatePast):
         *,
         consistency: Consistency | None = None,
     ) -> Resolved:
-        """Give up one version that readers do not see."""
+        """Discard one losing version of a conflict."""
         conflict = await self._unchanged(path, if_match, consistency)
         given_up = _picked(conflict, version)
         if given_up.is_winner:
@@ -168,7 +172,7 @@ class AsyncPrivateFolder(PrivatePast):
         name: str | None,
         consistency: Consistency | None,
     ) -> Resolved:
-        """Keep one version; with a ``name``, also an empty one, save the others beside it."""
+        """Keep one version. Unless ``name`` is None, also save the others as copies."""
         conflict = await self._unchanged(path, if_match, consistency)
         own, versions = conflict.path, conflict.versions
         folder = next(
@@ -201,7 +205,7 @@ class AsyncPrivateFolder(PrivatePast):
     async def _beside(
         self, path: str, name: str, versions: list[ConflictVersion]
     ) -> dict[str, ConflictVersion]:
-        """Return a free path in the same folder for each of some versions."""
+        """Return an unused path in the same folder for each version."""
         folder, _, own = path.rpartition("/")
         taken: set[str] = set()
         with suppress(NotFoundError):

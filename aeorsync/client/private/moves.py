@@ -1,8 +1,9 @@
-"""Finds where a file or directory in a private folder was before it was renamed or moved.
+"""Finds the previous path of a renamed or moved file or directory in a private folder.
 
-A node recognizes a move by equal contents (`storage.snapshots.moment`). In a private folder it
-cannot, because a seal names its path. So the client applies the same rule to what it decrypts: a
-file came from elsewhere if the same content was deleted there at about the same time.
+A node detects a move by equal content (`storage.snapshots.moment`). It cannot do so in a private
+folder, because each file's authenticated header includes its path. The client therefore applies
+the same rule to the decrypted data: a file was moved if the same content was deleted elsewhere at
+about the same time.
 """
 
 import math
@@ -17,11 +18,11 @@ MAX_MOVES: Final = 8
 _NEAR_MS: Final = 3_600_000
 """Maximum time between the two halves of a move."""
 _MAX_FILES: Final = 100
-"""Files of a directory that are looked for at its old path."""
+"""Maximum number of a directory's files that are searched for at its old path."""
 
 
 class MoveFinder:
-    """Looks for the moves that happened in one private folder since a moment."""
+    """Finds the moves in one private folder since a given time."""
 
     def __init__(
         self,
@@ -71,7 +72,7 @@ class MoveFinder:
         return None
 
     async def _first_version(self, file: str) -> Version | None:
-        """Return the first version that came to a path since the moment; not an empty one."""
+        """Return the first version written to a path since that time, or None if it is empty."""
         since = [
             one
             for one in await self._versions_of(file)

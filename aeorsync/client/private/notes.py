@@ -1,7 +1,8 @@
-"""Reads and writes the notes by which a private folder vouches for its deletions.
+"""Reads and writes the records that authenticate deletions in a private folder.
 
-The commit that deletes writes a note. Notes stay for ever, so that a home may be away for any
-time, and no clock has a say. Once there are `_MANY` small ones, the next writer joins them.
+Each commit that deletes files also writes a deletion record. Records are kept forever, so a
+trusted device may be offline for any length of time and no clock is involved. Once there are
+`_COMPACT_THRESHOLD` small records, the next writer merges them.
 """
 
 import asyncio
@@ -27,7 +28,7 @@ _SMALL: Final = MAX_PLAIN // 4
 
 
 class Noting(NamedTuple):
-    """What a commit has to do besides its deletions."""
+    """The record changes that a commit must include with its deletions."""
 
     files: list[CommitFile]
     chunks: list[Chunk]
@@ -35,7 +36,7 @@ class Noting(NamedTuple):
 
 
 class DeletionNotes:
-    """The notes of one folder, as far as they were read. Belongs to one event loop."""
+    """The deletion records of one folder that were read so far, bound to one event loop."""
 
     def __init__(self, calls: SyncCalls, root: str, key: FolderKey) -> None:
         self._known: Deletions = {}
@@ -50,19 +51,20 @@ class DeletionNotes:
         self._turn = asyncio.Lock()
 
     def deleted(self, path: str) -> History:
-        """Return what was deleted at a path of the folder, by the notes that were read."""
+        """Return the deleted history of a path according to the records read so far."""
         return self._known.get(self._name(path), {}) if self._known else {}
 
     def _name(self, path: str) -> bytes:
         return self._key.path_id(path[len(self._root) + 1 :])
 
     async def read(self, *, unless_within_s: float = 0) -> None:
-        """Read the notes that are new, unless that was done a moment ago.
+        """Read new records, unless they were read within ``unless_within_s`` seconds.
 
-        The same request shows whether the folder still has our key, so every write begins here.
+        The same request verifies that the folder still uses our key, so every write starts with
+        this call.
 
         Raises:
-            OtherFolderError: It has another one, or none.
+            OtherFolderError: The folder has a different key or no key.
         """
         async with self._turn:
             if SystemClock().monotonic() < self._read_at + unless_within_s:
@@ -81,7 +83,7 @@ class DeletionNotes:
             self._cursor, self._read_at = cursor, SystemClock().monotonic()
 
     async def _changes(self) -> tuple[dict[str, FileAdded | None], str, bool]:
-        """Return what changed (None: it is gone), the next cursor, and whether that is all."""
+        """Return the changed files (None if deleted), the next cursor and the ``full`` flag."""
         globs = [literal(self._kdf), f"{literal(self._folder)}/*"]
         files: dict[str, FileAdded | None] = {}
         cursor, is_full = "", False
@@ -96,14 +98,14 @@ class DeletionNotes:
         return files, cursor, is_full
 
     def _take(self, file: FileAdded, piece: bytes) -> None:
-        with suppress(ForgedError):  # it vouches for nothing, and that is noticed where it counts
+        with suppress(ForgedError):  # a forged record authenticates nothing, so ignore it
             deletions = seals.open_note(self._key, piece)
             seals.add_deletions(self._known, deletions)
             if len(piece) < _SMALL:
                 self._small[file.path] = file.etag or "", deletions
 
     def write(self, deletes: Iterable[CommitDelete]) -> Noting:
-        """Return what vouches for some deletions, whose bases tell their histories."""
+        """Return the record changes for some deletions, taking each history from its base."""
         deletions: Deletions = {}
         for one in deletes:
             if history := Marked.parse(one.base or "").history:

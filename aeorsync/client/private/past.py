@@ -1,8 +1,9 @@
-"""Tells what was in a private folder, and brings it back.
+"""Version history, trash and restores for a private folder.
 
-A node that put an old version back would be a node that forges. So the client reads that version,
-and writes it with a new seal, as made from what is there now. Its pieces travel here once, since
-only they tell their ids, and back only if the node asks for them.
+A node that restored an old version itself would be indistinguishable from a node that forges data.
+The client therefore reads the old version and writes it with a new authenticated header, as a
+successor of the current version. The encrypted pieces are downloaded once to compute their IDs,
+and are uploaded again only if the node lacks them.
 """
 
 import shlex
@@ -46,20 +47,20 @@ from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitFolder, CommitLi
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
 FORGED: Final = "forged"
-"""The kind of a past version whose seal does not hold."""
+"""The kind of a past version that fails authentication."""
 _Source = tuple[Entry, State]
-"""A past version, and where it is read."""
+"""A past version and the state to read it from."""
 _Wanted = Mapping[str, _Source | None]
-"""What is to be at some paths; None for nothing."""
+"""The desired version at each path, or None to delete the path."""
 
 
 class PrivatePast(PrivateWrites):
-    """Look back, go back."""
+    """History, trash and restore calls for a private folder."""
 
     async def history(
         self, path: str, limit: int = 200, *, consistency: Consistency | None = None
     ) -> History:
-        """Return what a path was; a version whose seal does not hold is of the kind ``forged``."""
+        """Return a path's history. Versions that fail authentication have kind ``forged``."""
         own = self._inside(path)
         with self._server.plainly():
             found = await self._node.history(
@@ -78,7 +79,7 @@ class PrivatePast(PrivateWrites):
         return replace(found, path=own[1:], history=rows, kept=kept, versions=versions)
 
     async def _kept(self, path: str, some: Iterable[Kept]) -> list[Kept]:
-        """Return what the seals say of versions that the node keeps."""
+        """Return retained versions with the metadata from their authenticated headers."""
 
         async def opened(kept: Kept) -> Kept:
             if kept.kind == "directory":
@@ -96,7 +97,7 @@ class PrivatePast(PrivateWrites):
         return await each(opened, some)
 
     async def _version(self, path: str, version: str) -> Entry | None:
-        """Return a version, also a forged one; None if no node can give its seal."""
+        """Return a version, even if forged, or None if no node can provide its header."""
         with suppress(NotFoundError):
             return (await self.store.look(path, State(version))).entry
         return None
@@ -110,7 +111,7 @@ class PrivatePast(PrivateWrites):
         *,
         consistency: Consistency | None = None,
     ) -> Sequence[Trashed]:
-        """Return what was deleted at and below a path, the latest first."""
+        """Return the deleted entries at and below a path, most recently deleted first."""
 
         async def sized(one: Trashed) -> Trashed:
             last = None if one.entry_type == DIRECTORY else await self._last(one.path)
@@ -127,7 +128,7 @@ class PrivatePast(PrivateWrites):
         return [replace(one, path=own, name=own.rpartition("/")[2]) for own, one in shown if own]
 
     async def _last(self, path: str) -> tuple[Entry, State] | None:
-        """Return the version that was deleted last at a path; None if its bytes are gone."""
+        """Return the most recently deleted version of a path, or None if its content is gone."""
         with suppress(NotFoundError), self._server.plainly():
             kept = (await self._node.history(self._server.hide(path))).kept
             for one in sorted(kept, key=lambda one: one.given_up_at, reverse=True):
@@ -139,7 +140,7 @@ class PrivatePast(PrivateWrites):
     async def undelete(
         self, path: str, *, recursive: bool = False, consistency: Consistency | None = None
     ) -> Undeleted:
-        """Bring back what was deleted last at a path, with new seals."""
+        """Restore the most recently deleted entry at a path, writing new headers."""
         own = self._inside(path)
         there = await self._stat_or_none(own)
         deleted = await self._deleted(own, consistency)
@@ -160,7 +161,7 @@ class PrivatePast(PrivateWrites):
         found = dict(zip((one.path for one in some), await each(last, some), strict=True))
         for inner, what in found.items():
             if what and isinstance(what[0], ForgedEntry) and inner != own:
-                found[inner] = None  # it keeps no other file from coming back
+                found[inner] = None  # do not let it block the other files
         missing = sorted(one for one, what in found.items() if what is None)
         if own in missing:
             raise NotFoundError(
@@ -174,7 +175,7 @@ class PrivatePast(PrivateWrites):
             path=own, changed=len(back), paths=back, missing=missing, taken=sorted(taken)
         )
 
-    # Versions, snapshots and moments
+    # Versions, snapshots and point-in-time restores
 
     async def restore(  # noqa: PLR0913  # all but the path are keywords
         self,
@@ -189,9 +190,9 @@ class PrivatePast(PrivateWrites):
         check_content: bool = True,
         consistency: Consistency | None = None,
     ) -> Restored:
-        """Make a file or folder what it was, with new seals; no snapshot is made before.
+        """Restore a file or folder, writing new headers. No automatic snapshot is created.
 
-        A dry run lists all paths, whatever the ``limit``.
+        A dry run lists all paths, regardless of ``limit``.
         """
         own, ways = self._inside(path), (snapshot, version, at)
         if ways.count(None) != len(ways) - 1:
@@ -219,7 +220,7 @@ class PrivatePast(PrivateWrites):
         return Restored(changed=len(wanted), path=own, kept=kept, before=before)
 
     async def _all(self, top: Entry, state: State) -> dict[str, Entry]:
-        """Return an entry and all that is below it."""
+        """Return an entry and all its descendants."""
         if not top.is_folder:
             return {top.path: top}
         _, there = await self._listed(top.path, state, None, is_deep=True)
@@ -257,7 +258,7 @@ class PrivatePast(PrivateWrites):
                 wanted[change.path], others[change.path] = then, losers
                 facts = {"size": then[0].size, "kind": then[0].kind} if then else {}
                 changes.append(replace(change, **facts))
-        # Nodes keep no past of folders, so one that was made anew seems to have come later.
+        # Nodes keep no history of folders, so a recreated folder appears to be newer than it is.
         for one in _holding(now, wanted) & wanted.keys() & now.keys():
             if wanted[one] is None and now[one].is_folder:
                 del wanted[one]
@@ -277,7 +278,7 @@ class PrivatePast(PrivateWrites):
         )
 
     async def _sides(self, change: MomentChange) -> list[_Source]:
-        """Return the versions that a path had, best first; none if one of them cannot be read."""
+        """Return a path's past versions, winner first, or an empty list if any is unreadable."""
         if change.kind == "directory":
             return [(_folder(change.path), NOW)]
         sides: list[_Source] = []
@@ -285,7 +286,7 @@ class PrivatePast(PrivateWrites):
             found = await self._version(change.was_at or change.path, version)
             if found is None:
                 return []
-            # A forged side must not keep the genuine one from coming back.
+            # A forged loser must not prevent the authentic version from being restored.
             if not (sides and (found.is_folder or isinstance(found, ForgedEntry))):
                 sides.append((found, State(version)))
         return sides
@@ -320,14 +321,14 @@ class PrivatePast(PrivateWrites):
         return None
 
     async def _different(self, path: str, at: Moment, *, check_content: bool) -> Restored:
-        """Return what the node says was different at a moment, and of which paths it cannot."""
+        """Return the node's list of paths that differ from a past time, and of unknown paths."""
         try:
             kdf = await self._node.version_at(self.store.kdf, at)
             if kdf.end is not None:
                 data = await self._node.read(kdf.path or self.store.kdf, version=kdf.id)
                 self.store.require_kdf(data)
         except (NotFoundError, OtherFolderError) as error:
-            # To the node all of today would look as if it came later, and had to go.
+            # The node would treat all current files as newer and delete them.
             text = f"{self.root} was not there then, or had another key. Nothing was changed"
             raise NotFoundError(text + await self._beginning(at)) from error
         changes, unknown, after = [], list[str](), None
@@ -367,9 +368,9 @@ class PrivatePast(PrivateWrites):
         consistency: Consistency | None,
         others: Mapping[str, Sequence[_Source]] | None = None,
     ) -> int | None:
-        """Write and delete what it takes; return the moment right before, by the node's clock.
+        """Apply the necessary writes and deletions, and return the node's time just before them.
 
-        ``others`` has the versions that are to be in conflict with the wanted ones.
+        ``others`` holds the versions to restore as conflicts with the wanted versions.
         """
         gone, made = [], []
         stays = _holding(now, wanted)
@@ -385,7 +386,7 @@ class PrivatePast(PrivateWrites):
                 made.append((path, then, "" if there is None or is_other else there.etag or ""))
 
         async def write(path: str, then: _Source, base: str) -> Step:
-            # A version without a base replaces nothing, and readers see the one written last.
+            # A version without a base replaces nothing, and the version written last wins.
             losers = reversed((others or {}).get(path, ()))
             sides = [await self._again(path, *loser, "") for loser in losers]
             return [*sides, await self._again(path, *then, base)]
@@ -402,7 +403,7 @@ class PrivatePast(PrivateWrites):
         return None
 
     async def _again(self, path: str, entry: Entry, state: State, base: str) -> Change:
-        """Return the change that writes a past version at a path; the node then has its pieces."""
+        """Upload any missing pieces of a past version and return the change that writes it."""
         if entry.is_folder:
             return CommitFolder(path=path, mode=entry.mode or "755")
         sealed = (await self.store.look(entry.path, state, SHORT)).genuine()
@@ -428,7 +429,7 @@ class PrivatePast(PrivateWrites):
 
 
 def _came_later(changes: Sequence[MomentChange], now: Mapping[str, Entry]) -> bool:
-    """Whether no file was at or below a path at a moment, by what differs and what is there."""
+    """Return whether no file existed at or below a path at the requested time."""
     new = {one.path for one in changes if one.change == "gone"}
     had_files = any(one.kind not in {None, "directory"} for one in changes)
     return not had_files and all(one.is_folder or path in new for path, one in now.items())
@@ -443,9 +444,9 @@ def _as_moved(
     *,
     is_gone: bool,
 ) -> tuple[list[MomentChange], list[str]]:
-    """Turn what differs at an old path into what differs at the path that it was moved to."""
+    """Map the differences at an old path to the path that it was moved to."""
     unsure = [path + one[len(origin) :] for one in unknown]
-    # Nodes keep no past of directories, so the moved one itself stays.
+    # Nodes keep no history of directories, so the moved directory itself is kept.
     new = now.keys() - {*unsure} - ({path} if path in now and now[path].is_folder else set())
     found = {one: MomentChange(path=one, change="gone") for one in new}
     for one in changes:
@@ -458,7 +459,7 @@ def _as_moved(
 
 
 def _holding(now: Mapping[str, Entry], wanted: _Wanted) -> set[str]:
-    """Return the folders in which something is afterwards that is there now, or is written."""
+    """Return the folders that will still contain something after the restore."""
     left = (path for path in {*now, *wanted} if wanted.get(path, True))
     return {one for path in left for one in ancestors(TreePath(path))}
 
@@ -468,7 +469,7 @@ def _folder(path: str) -> Entry:
 
 
 def _is_same(was: Entry, now: Entry | None) -> bool:
-    """Whether two versions differ in nothing but their seals."""
+    """Return whether two versions are equal except for their authenticated headers."""
     if now is None or was.is_folder or now.is_folder:
         return now is not None and was.is_folder and now.is_folder
     if isinstance(was, ForgedEntry) or isinstance(now, ForgedEntry):
@@ -478,7 +479,7 @@ def _is_same(was: Entry, now: Entry | None) -> bool:
 
 
 def _has_losers(now: Told | None, losers: Sequence[_Source]) -> bool:
-    """Whether the contents that are in conflict at a path now are just those of ``losers``."""
+    """Return whether the current losing versions have exactly the contents of ``losers``."""
     live = [] if now is None else [one for one in now.losers if not one.deleted]
     contents = sorted(one.target or one.content_hash or "" for one in live)
     return contents == sorted(one.target or one.content_hash or "" for one, _ in losers)

@@ -1,16 +1,17 @@
-"""Reads the pieces of one version of a private file, and hands out only what its seal vouches for.
+"""Reads the encrypted pieces of one file version and returns only authenticated data.
 
-A node could mix the pieces of a folder, and each would decrypt. So the ids of all pieces are held
-against the seal before the first byte is handed out, and each piece against its id:
+A node could mix pieces from the same folder, and each would still decrypt. The IDs of all pieces
+are therefore verified against the authenticated header before the first byte is returned, and each
+piece is verified against its ID:
 
-    version                 ids come from           pieces come
-    -------                 -------------           -----------
-    short                   its bytes, read once    from these
-    long, there now         the list of changes     by their ids
-    long, of the past       its bytes, read once    by reading them again
+    version                 IDs come from           pieces come from
+    -------                 -------------           ----------------
+    small                   one read of its bytes   the same read
+    large, current          the change feed         requests by ID
+    large, past             one read of its bytes   a second read
 
-Pieces are padded, so where one begins in the file is known only from those before or behind it.
-A jump decrypts its way from the nearest place that is known, at first from one of the two ends.
+Pieces are padded, so the file offset of a piece is known only from its neighbors. A seek decrypts
+pieces starting from the nearest known offset, which is initially one end of the file.
 """
 
 from collections import deque
@@ -33,20 +34,20 @@ _LENGTH: Final = 4
 
 
 class Pieces(NamedTuple):
-    """The ids that a seal vouches for, and what fetches some of them by number, checked."""
+    """The authenticated piece IDs, and a function that fetches and verifies pieces by index."""
 
     ids: Sequence[bytes]
     fetch: Callable[[range], Awaitable[Sequence[bytes]]]
 
 
 class Splitter:
-    """Cuts the bytes that a node has of a file into its seal and its pieces."""
+    """Splits a file's stored bytes into its authenticated header and its pieces."""
 
     def __init__(self) -> None:
         self._rest = b""
 
     def feed(self, data: bytes) -> list[bytes]:
-        """Return the pieces that are whole by now, or raise `ForgedError`."""
+        """Return the pieces that are now complete, or raise `ForgedError`."""
         data, at, found = self._rest + data, 0, []
         while len(data) - at >= _LENGTH:
             size = piece_size(data[at : at + _LENGTH])
@@ -66,14 +67,14 @@ class Splitter:
 
 
 def forged(path: str, flaw: str) -> ForgedError:
-    """Return the error about a version whose seal does not hold."""
+    """Return the error for a version that fails authentication."""
     error = ForgedError(f"{path} is forged: {flaw}")
     error.path = path
     return error
 
 
 class PrivateDownload(Download):
-    """A private file, or a part of one, being read."""
+    """A streaming download of a private file or a byte range of it."""
 
     def __init__(
         self, entry: Entry, key: FolderKey, pieces: Pieces, start: int, stop: int | None
@@ -90,7 +91,7 @@ class PrivateDownload(Download):
         self._buffered = memoryview(b"")
         self._is_whole = (start, self.stop) == (0, entry.size)
         self._hasher = hasher()
-        self._starts = {len(pieces.ids): entry.size, 0: 0}  # offsets, by the number of a piece
+        self._starts = {len(pieces.ids): entry.size, 0: 0}  # file offsets by piece index
         self._coming: AsyncGenerator[list[bytes], None] | None = None
         self._ready: deque[bytes] = deque()
 
@@ -102,10 +103,10 @@ class PrivateDownload(Download):
             await coming.aclose()
 
     async def __anext__(self) -> bytes:
-        """The next bytes.
+        """Return the next decrypted bytes.
 
         Raises:
-            ForgedError: The node gives other pieces than those that were written.
+            ForgedError: The node returned pieces other than those that were written.
         """
         if self._buffered:
             rest, self._buffered = self._buffered, memoryview(b"")
@@ -125,14 +126,14 @@ class PrivateDownload(Download):
         try:
             parts = await anext(self._coming, None)
         except BaseException:
-            self._coming = None  # so that the next attempt begins here again
+            self._coming = None  # so that a retry restarts from this offset
             raise
         if parts is None:
             raise forged(self.entry.path, "it is shorter than its seal says")
         self._ready.extend(parts)
 
     async def _parts(self, at: int) -> AsyncGenerator[list[bytes], None]:
-        """Yield the file from an offset on."""
+        """Yield the decrypted content, starting at an offset."""
         number = await self._number_before(at)
         offset = self._starts[number]
         async with aclosing(prepared(self._fetched(number))) as batches:
@@ -149,7 +150,10 @@ class PrivateDownload(Download):
                 yield parts
 
     async def _fetched(self, number: int) -> AsyncGenerator[Sequence[bytes], None]:
-        """Yield the pieces from one on; after a jump few at first, since another may follow."""
+        """Yield pieces from an index on.
+
+        Batches start small after a seek, as another may follow.
+        """
         end, some = len(self._sealed.ids), BATCH if self._is_whole else 1
         while number < end:
             yield await self._sealed.fetch(range(number, min(number + some, end)))

@@ -1,7 +1,7 @@
-"""Looks at entries, lists folders and reads files of a private folder.
+"""Reads metadata, lists folders and reads files in a private folder.
 
-The classes of this package replace calls of `AsyncClient`. All calls that they leave as they are
-go to a connection that leads nowhere, so none of them can tell a node a plain name or content.
+The classes in this package override methods of `AsyncClient`. All other methods use a connection
+that rejects every request, so none of them can leak a plaintext name or content to a node.
 """
 
 from collections.abc import AsyncGenerator, Sequence
@@ -27,11 +27,11 @@ from aeorsync.wire.limits import MAX_LINK_HOPS
 from aeorsync.wire.sync import FolderAdded
 
 _MANY: Final = 100
-"""Of more files the seals are not read one by one."""
+"""Above this many files, their headers are read in bulk."""
 
 
 class _Nowhere(Connection):
-    """Refuses all requests."""
+    """A connection that rejects all requests."""
 
     def __init__(self, address: str, root: str) -> None:
         self.address = address
@@ -51,7 +51,7 @@ class _Nowhere(Connection):
 
 
 class PrivateReads(AsyncClient):
-    """Look at entries, list, read.
+    """Stat, list and read calls for a private folder.
 
     Attributes:
         root: The path of the private folder.
@@ -65,7 +65,7 @@ class PrivateReads(AsyncClient):
         self._server = self.store.server
 
     def _inside(self, path: str | None) -> TreePath:
-        """Return the normal form of a path in this folder; ``/`` and None stand for its root."""
+        """Normalize a path inside this folder. ``/`` and None mean the folder's root."""
         own = paths.parse(path or "/")
         if own == paths.ROOT:
             return TreePath(self.root)
@@ -76,7 +76,7 @@ class PrivateReads(AsyncClient):
         return own
 
     async def _catch_up(self, path: str, consistency: Consistency | None) -> None:
-        """Have the node fetch what a majority has of a path."""
+        """Make the node catch up with a majority of the nodes for a path."""
         if consistency is not None:
             await self._node.exists(self._server.hide(path), consistency=consistency)
 
@@ -90,14 +90,14 @@ class PrivateReads(AsyncClient):
         fork: str | None = None,
         consistency: Consistency | None = None,
     ) -> Entry:
-        """Look at one path; raises `ForgedError` if its seal does not hold."""
+        """Return the metadata of a path. Raises `ForgedError` if authentication fails."""
         own, state = self._inside(path), State(version, snapshot, fork)
         await self._catch_up(own, consistency)
         found = await (self._follow(own, state) if follow else self.store.look(own, state))
         return replace(found.genuine().entry, path=own, name=paths.name(own))
 
     async def real_path(self, path: str, snapshot: str | None, fork: str | None) -> str:
-        """Return where the symlinks at a path lead."""
+        """Return the path with symbolic links resolved."""
         return (await self._follow(self._inside(path), State(None, snapshot, fork))).entry.path
 
     async def _follow(self, path: TreePath, state: State, *, reads: bool = False) -> Sealed:
@@ -126,7 +126,7 @@ class PrivateReads(AsyncClient):
         if_match: str | None = None,
         consistency: Consistency | None = None,
     ) -> AsyncGenerator[Download, None]:
-        """Open a file to read, or a part of it; a jump decrypts its way from the nearer end."""
+        """Open a file or byte range for reading. A seek decrypts from the nearer end."""
         own = self._inside(path)
         await self._catch_up(own, consistency)
         found = (await self._follow(own, State(version, snapshot, fork), reads=True)).genuine()
@@ -178,7 +178,7 @@ class PrivateReads(AsyncClient):
     async def _listed(
         self, path: str, state: State, consistency: Consistency | None, *, is_deep: bool
     ) -> tuple[str, dict[str, Entry]]:
-        """Return the folder that a path leads to, and the node's entries in it by plain paths."""
+        """Return the resolved folder path and the node's entries in it, by plaintext path."""
         own = self._inside(path)
         await self._catch_up(own, consistency)
         folder = (await self._follow(own, state)).entry
@@ -207,7 +207,7 @@ class PrivateReads(AsyncClient):
         return folder.path, found
 
     async def _opened(self, there: dict[str, Entry], state: State) -> list[Entry]:
-        """Return what the seals say of entries of the node, without those that are gone by now."""
+        """Return the authenticated form of the node's entries, omitting those deleted since."""
         files = [path for path, one in there.items() if not one.is_folder]
         is_many = state == State() and len(files) > _MANY
         told = {}
@@ -227,7 +227,7 @@ class PrivateReads(AsyncClient):
 
 
 def require_match(entry: Entry, etag: str | None) -> None:
-    """Raise `PreconditionError` if an ETag is given, and is not that of an entry."""
+    """Raise `PreconditionError` if an ETag is given and does not match the entry."""
     if etag not in {None, "*"} and bare(etag) != bare(entry.etag):
         raise PreconditionError(f"{entry.path} has changed; nothing was done")
 
@@ -237,7 +237,7 @@ def _text(value: object) -> str | None:
 
 
 def _globbed(some: dict[str, Entry], text: object) -> list[str]:
-    """Return the paths that a glob matches: as a whole if it has a slash, else by their names."""
+    """Return the paths matching a glob, by full path if it has a slash and else by name."""
     if text is None:
         return list(some)
     glob, is_whole = Glob.parse(str(text)), "/" in str(text)
@@ -245,7 +245,7 @@ def _globbed(some: dict[str, Entry], text: object) -> list[str]:
 
 
 def _fits(entry: Entry, asked: dict[str, Any]) -> bool:
-    """Whether type, size and times are what a query asks for."""
+    """Return whether an entry's type, size and times match a query."""
     for fact in {"size", "mtime", "created_at", "updated_at"} & asked.keys():
         least, most, value = asked[fact]["min"], asked[fact]["max"], getattr(entry, fact)
         if (least is not None and value < least) or (most is not None and value > most):

@@ -1,18 +1,18 @@
-"""Gives a private folder a new key: sends all of it again beside the old one, and swaps the two.
+"""Rotates the key of a private folder by re-encrypting it into a new store and swapping.
 
     step                                              after an interruption
     ----                                              ---------------------
-    1  copy into a new store, beside the folder       the folder is as it was
-    2  move the old store aside: writers stop         the folder is closed until it is done again
-    3  copy what was written during 1, and write      the same
-       the id of the new key into the old store
-    4  move the new store into place                  it has the new key and the new passphrase
-    5  copy writes that were on their way during 2    the same
-    6  make the other passphrases, and tell them      the same
+    1  copy into a new store next to the folder       the folder is unchanged
+    2  move the old store aside, stopping writers     the folder is unavailable until a rerun
+    3  copy files written during step 1, and write    the same
+       the new key's ID into the old store
+    4  move the new store into place                  the folder has the new key and passphrase
+    5  copy writes that were in flight during step 2  the same
+    6  create and report the other passphrases        the same
     7  delete the old store
 
-Doing it again begins at 1 as long as 4 was not done, else at 5. Nothing is deleted before all of
-it is in the new store. A write of step 5 that meets another version becomes a conflict.
+A rerun starts at step 1, or at step 5 if step 4 has completed. Nothing is deleted until the new
+store has everything. A write in step 5 that meets another version becomes a conflict.
 """
 
 import shlex
@@ -53,21 +53,21 @@ from aeorsync.wire.sync import FolderAdded, Loser
 _OLD: Final = ".aeorsync-old"
 _NEW: Final = ".aeorsync-new-"
 _SUCCESSOR: Final = f"{layout.RECORDS}/renewed"
-"""In the old store: the id of the key under which all of it is in the new one."""
+"""A file in the old store with the key ID of the new store, which has a complete copy."""
 _SENT: Final = 2 * MIB
 _TRIES: Final = 20
 
 
 class Begun(NamedTuple):
-    """A folder that was opened to be renewed."""
+    """A folder that was unlocked for key renewal."""
 
     root: str
     key: FolderKey
-    label: str  # of the passphrase that opened it
+    label: str  # label of the passphrase that unlocked it
 
 
 class Renewed(NamedTuple):
-    """What went along, and the generated passphrases by their labels."""
+    """The number and size of the copied files, and the generated passphrases by label."""
 
     files: int
     size: int
@@ -75,10 +75,10 @@ class Renewed(NamedTuple):
 
 
 async def begin(node: AsyncClient, root: str, passphrase: str) -> Begun:
-    """Open a folder by its old passphrase, also after a renewal that was interrupted.
+    """Unlock a folder with its old passphrase, even after an interrupted renewal.
 
     Raises:
-        DeniedError: Rules bind the API key.
+        DeniedError: The API key is restricted by access rules.
     """
     is_aside = await Roots(node).has_keys(root + _OLD)
     opened = root + _OLD if is_aside else root
@@ -104,12 +104,14 @@ async def renew(
     progress: Progress,
     tell: Callable[[Renewed], None],
 ) -> None:
-    """Renew a folder, and ``tell`` the result while doing it again would still tell another.
+    """Renew a folder's key and pass the result to the ``report`` callback.
+
+    The callback runs before the last step, while a rerun could still report new passphrases.
 
     Raises:
-        ForgedError: A file cannot go along; the message names it.
-        PassphraseError: An interrupted renewal was begun with another new passphrase.
-        ConflictError: Another private folder was made in its place since.
+        ForgedError: A file cannot be copied. The message names the file.
+        PassphraseError: An interrupted renewal used a different new passphrase.
+        ConflictError: Another private folder has since been created at the path.
     """
     root, roots = begun.root, Roots(node)
     old, aside = Store(node, root, begun.key), Store(node, root + _OLD, begun.key)
@@ -133,7 +135,7 @@ async def renew(
 
 
 async def _require_successor(aside: Store, root: str) -> None:
-    """Raise `ConflictError` unless the folder at a root is the one that an old one went into."""
+    """Raise `ConflictError` unless the folder at ``root`` is the old store's successor."""
     with suppress(NotFoundError):
         successor = await aside.node.read(f"{vault.store_of(aside.root)}/{_SUCCESSOR}")
         if successor == (await vault.read_kdf(aside.node, root)).key.encode():
@@ -146,7 +148,7 @@ async def _require_successor(aside: Store, root: str) -> None:
 
 
 async def _make_new(node: AsyncClient, root: str, passphrase: str) -> AsyncPrivateFolder:
-    """Make an empty folder beside one, under a name that no other renewal has."""
+    """Create an empty private folder next to ``root``, with a name unique to this renewal."""
     above, _, name = root.rpartition("/")
     left = paths.literal(name + _NEW) + "?" * 8
     for glob in (left, left + layout.SUFFIX):
@@ -154,12 +156,12 @@ async def _make_new(node: AsyncClient, root: str, passphrase: str) -> AsyncPriva
             await node.delete(one.path, recursive=True)
     beside = f"{root}{_NEW}{randomness.token_hex(4)}"
     key, _ = await vault.create(node, beside, passphrase)
-    await node.delete(beside)  # its sign
+    await node.delete(beside)  # its marker file
     return AsyncPrivateFolder(node, beside, key)
 
 
 async def _swap(old: Store, aside: Store, new: AsyncPrivateFolder, copier: "_Copier") -> None:
-    """Move the new store into place; what a late write has made there goes into it first."""
+    """Move the new store into place, after copying any late writes from that location."""
     node, store = old.node, vault.store_of(old.root)
     for _ in range(_TRIES):
         with suppress(ConflictError):
@@ -169,7 +171,8 @@ async def _swap(old: Store, aside: Store, new: AsyncPrivateFolder, copier: "_Cop
             break
         await copier.take_late(old, aside, new)
         there = await vault.list_changes(node, [f"{paths.literal(store)}/**"])
-        # Notes go; their files stay, which loses nothing. Files of this moment wait for next time.
+        # Delete the deletion records. Their files are kept, so nothing is lost. Files written just
+        # now are handled in the next attempt.
         notes = [one for one in there.files_added if old.server.show(one.path) is None]
         folders = deepest_first({store, *(one.path for one in there.directories_added)})
         gone = [CommitDelete(path=one.path, base=one.etag) for one in notes]
@@ -183,7 +186,7 @@ async def _swap(old: Store, aside: Store, new: AsyncPrivateFolder, copier: "_Cop
 
 
 async def _passphrases(aside: Store, root: str, key: FolderKey, own: str) -> dict[str, str]:
-    """Make a slot for each label of the old folder but our own, and for recovery."""
+    """Create a key slot for recovery and for each of the old folder's labels except ours."""
     node = aside.node
     _, before = await vault.read_keys(node, aside.root)
     _, now = await vault.read_keys(node, root)
@@ -196,7 +199,7 @@ async def _passphrases(aside: Store, root: str, key: FolderKey, own: str) -> dic
 
 
 class _Copier:
-    """Writes the versions of one private folder into another; paths are relative here."""
+    """Copies versions from one private folder to another, using relative paths."""
 
     def __init__(self, progress: Progress) -> None:
         self._progress = progress
@@ -206,16 +209,16 @@ class _Copier:
 
     @property
     def files(self) -> int:
-        """How many files and symlinks went along."""
+        """The number of copied files and symlinks."""
         return len(self._sizes)
 
     @property
     def size(self) -> int:
-        """Their bytes."""
+        """The total size of the copied files in bytes."""
         return sum(self._sizes.values())
 
     async def mirror(self, source: Store, target: AsyncPrivateFolder) -> None:
-        """Make the target what the source is now; what was copied before is not sent again."""
+        """Make the target match the source, without sending already copied files again."""
         await source.require_key()
         await source.server.notes.read()
         now = {path: source.judged(one) for path, one in (await _all(source)).items()}
@@ -233,7 +236,7 @@ class _Copier:
         self._copied = states
 
     async def take_late(self, source: Store, aside: Store, target: AsyncPrivateFolder) -> None:
-        """Move what was written with the old key after the old store had gone ``aside``."""
+        """Move the files that were written with the old key after the old store was moved."""
         late = await _all(source)
         await aside.server.notes.read()
         new = {
@@ -244,7 +247,7 @@ class _Copier:
             one = late[path]
             gone = replace(deletion(one), path=source.server.hide(one.path))
             gone = replace(gone, base=gone.base and bare(gone.base))
-            with suppress(ConflictError, BadRequestError):  # a folder with more in it by now
+            with suppress(ConflictError, BadRequestError):  # the folder is no longer empty
                 await source.node.commit(CommitRequest(deletes=[gone]))
 
     async def _copy(
@@ -257,7 +260,7 @@ class _Copier:
             if isinstance(one, FolderAdded)
         ]
         await target.apply(folders)
-        # A version that is written as if nothing were there is a conflict, and the last one wins.
+        # A version written with an empty base creates a conflict, and the last one written wins.
         for rank in reversed(range(max(map(len, versions.values()), default=0))):
             chosen = [(path, all_[rank]) for path, all_ in versions.items() if rank < len(all_)]
             made = await each(lambda one: self._version(source, target, *one), chosen)
@@ -308,18 +311,18 @@ async def send_pieces(
 
 
 async def _all(store: Store) -> dict[str, Told]:
-    """Return all that is in a folder, by paths like ``/a/b``."""
+    """Return all entries of a folder, keyed by relative paths like ``/a/b``."""
     found = await store.server.below(store.root)
     return {path[len(store.root) :]: one for path, one in found.items() if path != store.root}
 
 
 def _state(one: Told) -> tuple[object, ...]:
-    """Return what tells whether an entry has changed; a move gives it other ids."""
+    """Return a value for detecting changes to an entry. Version IDs would change on a move."""
     return tuple((x.kind, x.chunk_ids, x.target, x.mtime_ns, x.mode) for x in _versions(one))
 
 
 def _versions(one: Told) -> list[Loser]:
-    """Return the versions of a file or symlink but for deletions, the visible one first."""
+    """Return the versions of a file or symlink except deletions, with the winner first."""
     others = [loser for loser in one.losers if not loser.deleted]
     is_folder = isinstance(one, FolderAdded)
     if any((loser.kind == "directory") != is_folder for loser in others):

@@ -11,7 +11,7 @@ from aeorsync.wire.sync import FileAdded, LinkAdded, Loser
 
 
 def visible_of(entry: FileAdded | LinkAdded) -> Loser:
-    """Return the version that readers see, in the shape of the others."""
+    """Return the winning version in the same form as the losing versions."""
     visible = Loser(
         version=entry.version or "",
         etag=entry.base or entry.etag or "",
@@ -31,7 +31,7 @@ def visible_of(entry: FileAdded | LinkAdded) -> Loser:
 
 
 def written_again(version: Loser, path: str, base: str | None) -> CommitFile | CommitLink:
-    """Return the change that writes a file or symlink at a path, from the pieces that it has."""
+    """Return the change that writes a file or symlink at a path, reusing its pieces."""
     if version.kind == "symlink":
         return CommitLink(path=path, target=version.target, base=base, mtime_ns=version.mtime_ns)
     return CommitFile(
@@ -47,7 +47,7 @@ def written_again(version: Loser, path: str, base: str | None) -> CommitFile | C
 
 
 def pick_version(path: str, versions: Iterable[Loser], version: str) -> Loser:
-    """Return the version with an id, among those of a path in conflict."""
+    """Return the version with the given ID from the versions of a conflict."""
     for one in versions:
         if bare(one.version) == bare(version):
             return one

@@ -1,7 +1,7 @@
-"""Finds out whether paths lie in private folders, without telling the node a name in one.
+"""Finds whether a path is in a private folder, without revealing names inside the folder.
 
-It asks about each folder on the way, from the top down, and stops at the first sign. Plain paths
-pay for that with a request for each folder above them, and load nothing of the ciphers.
+The client checks each ancestor from the top down and stops at the first marker file. For
+unencrypted paths this costs one request per ancestor, and the ciphers are not loaded.
 """
 
 import shlex
@@ -23,10 +23,10 @@ _NOT_FOR_US: Final = (NotFoundError, DeniedError, BadRequestError)
 
 
 class Roots:
-    """Asks one node, about each path once.
+    """Finds the roots of private folders on one node, looking up each path only once.
 
     Attributes:
-        seen: What was at the paths that it has asked about; None for nothing.
+        seen: The cached entry of each path that was looked up, or None if it does not exist.
     """
 
     def __init__(self, calls: ReadCalls) -> None:
@@ -34,12 +34,13 @@ class Roots:
         self._calls = calls
 
     async def above(self, path: str, *, is_folder: bool = False) -> str | None:
-        """Return the root of the private folder that a path is in; None if it is in none.
+        """Return the root of the private folder that contains a path, or None.
 
-        With ``is_folder`` it is about what is in the path, so that may be the root itself.
+        With ``is_folder``, the lookup is for the contents of the path, so the path itself may be
+        the root.
 
         Raises:
-            OtherFolderError: It is in one that was deleted or moved away.
+            OtherFolderError: The path is in a private folder that was deleted or moved away.
         """
         own = [path] if is_folder and path != "/" else []
         is_there = True
@@ -55,31 +56,31 @@ class Roots:
                 )
             if entry is not None and not entry.is_folder:
                 break
-            is_there = entry is not None  # if not, it may have taken a private folder along
+            is_there = entry is not None  # a missing folder may have held a private folder
         return None
 
     async def is_sign(self, path: str) -> bool:
-        """Whether the sign of a private folder is at a path whose folder is plain."""
+        """Return whether a path in an unencrypted folder is a private folder's marker file."""
         entry = await self._entry(path)
         return entry is not None and layout.is_sign(entry.content_type)
 
     async def is_folder(self, path: str) -> bool:
-        """Whether a plain folder is at a path."""
+        """Return whether a path is an unencrypted folder."""
         entry = await self._entry(path)
         return entry is not None and entry.is_folder
 
     async def is_root(self, path: str) -> bool:
-        """The same as `is_sign`, but also if the sign was deleted, or replaced by a file."""
+        """Return whether a path is a private root, even if its marker was deleted or replaced."""
         if await self.is_sign(path):
             return True
         return not await self.is_folder(path) and await self.has_keys(path)
 
     async def has_keys(self, root: str) -> bool:
-        """Whether the encrypted part of a private folder is there."""
+        """Return whether the encrypted store of a private folder exists."""
         return await self._entry(_kdf(root)) is not None
 
     async def was_root(self, path: str) -> bool:
-        """Whether the node keeps a private folder that was deleted or moved away at a path."""
+        """Return whether the trash has a private folder that was deleted or moved from a path."""
         with suppress(*_NOT_FOR_US):
             query = {"path": _kdf(path), "limit": "1"}
             return bool((await self._calls.call("GET", "/files/deleted", query=query))["items"])
@@ -95,7 +96,7 @@ class Roots:
 
 
 async def roots_in(calls: QueryCalls, folder: str) -> list[str]:
-    """Return the roots of the private folders at any depth of a plain one."""
+    """Return the roots of all private folders below an unencrypted folder."""
     tail = _kdf("")
     with suppress(*_NOT_FOR_US):
         found = calls.query(folder, glob=f"/**/*{literal(tail)}")
@@ -104,10 +105,10 @@ async def roots_in(calls: QueryCalls, folder: str) -> list[str]:
 
 
 async def has_rules(calls: ReadCalls, root: str) -> bool:
-    """Whether rules bind the API key or its user, as they do for all but root.
+    """Return whether access rules restrict the API key or its user, as for all except root.
 
-    What rules hide looks as if it were missing, so no request tells whether they hide anything of
-    the private folder at this root.
+    Paths hidden by rules appear to be missing, so no request can show whether the rules hide any
+    part of this private folder.
     """
     with suppress(NotFoundError, DeniedError):
         keys = await calls.call("GET", url_path("/files", f"{store_of(root)}/{layout.KEYS}") + "/")
@@ -119,24 +120,24 @@ def _kdf(root: str) -> str:
     return f"{store_of(root)}/{layout.KDF}"
 
 
-# By the calls of a folder client
+# Lookups for the sync client
 
 
 async def find_root(calls: "SyncCalls", path: str) -> str | None:
-    """Return the root of the private folder that a path is, or is in; None if it is in none.
+    """Return the root of the private folder at or above a path, or None.
 
-    It asks from the top down, so the node hears no name below the root.
+    The lookup goes from the top down, so the node receives no name below the root.
     """
-    # Not by the list of changes: for a folder it would have all that is in it.
+    # Avoid the change feed, which would list all contents of a folder.
     way, roots = "", Roots(calls.beside(ReadCalls))
     for name in filter(None, path.split("/")):
         way += f"/{name}"
-        # By its keys it is known also if somebody has put a file over its sign.
+        # The key files identify the folder even if its marker file was overwritten.
         if await roots.is_sign(way) or await roots.has_keys(way):
             return way
     return None
 
 
 def store_of(root: str) -> str:
-    """Return the folder on the node that holds what is encrypted."""
+    """Return the path of the folder that holds the encrypted data on the node."""
     return root + layout.SUFFIX

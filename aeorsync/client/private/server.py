@@ -1,16 +1,16 @@
-"""Shows a private folder as a server would show a plain one: the calls of `SyncCalls`, translated.
+"""Translates `SyncCalls` so that a private folder looks like an unencrypted one.
 
-    the caller has                 the node has
-    --------------                 ------------
+    the caller sees                the node stores
+    ---------------                ---------------
     /diary/2026/may.txt            /diary.private/NAME/NAME
-    size, hash, times, mode        a seal as the first chunk of the file
-    a symlink                      a file that is only a seal
-    a deletion                     a deletion, and a note in the same commit
-    ids and ETags with a mark      ids and ETags (`core.private.seals`)
+    size, hash, times, mode        an authenticated header as the first chunk of the file
+    a symlink                      a file that consists only of a header
+    a deletion                     a deletion, and a deletion record in the same commit
+    annotated IDs and ETags        plain IDs and ETags (`core.private.seals`)
 
-Chunks pass as they are: the caller cuts files by the folder's key, and has pieces for chunks.
-A version whose seal does not hold is shown as an empty file with a flaw in its mark. Whether the
-node has dropped or put back a version only a caller can tell that remembers what it held
+Chunks pass through unchanged, because the caller splits and encrypts files with the folder key. A
+version that fails authentication appears as an empty file whose annotation gives the reason. Only
+a caller that remembers earlier versions can detect that the node dropped or replayed one
 (`folder.observe.forgeries`).
 """
 
@@ -85,18 +85,18 @@ from aeorsync.wire.sync import (
 )
 
 NO_SEAL: Final = "the node cannot give its seal"
-"""The one flaw that may pass: the chunk may be on a node that is away."""
+"""The only failure reason that may be temporary, as the chunk may be on an offline node."""
 BACK: Final = "it was deleted, and is back on the node without the key"
-"""The flaw that callers find by the notes of deletions."""
+"""The failure reason that callers detect from the deletion records."""
 _GLOBS: Final = 20
-"""Paths that one request asks about; of more, their whole folder is listed."""
+"""Maximum paths per lookup request. For more paths, the whole folder is listed."""
 _EMPTY: Final = content_hash(b"")
 _Path = TypeVar("_Path", PathOnly, FolderAdded, FileAdded, LinkAdded)
 _Written = TypeVar("_Written", CommitFile, CommitLink, CommitDelete)
 
 
 class _Opened(NamedTuple):
-    """A version's seal and the ids of its pieces; an empty file if it has a flaw."""
+    """A version's header and piece IDs, or an empty file if authentication failed."""
 
     seal: Seal
     pieces: list[bytes]
@@ -107,7 +107,7 @@ class _Opened(NamedTuple):
 
 
 class PrivateServer:
-    """One private folder on a node. Belongs to one event loop; all paths are absolute."""
+    """One private folder on a node, bound to one event loop. All paths are absolute."""
 
     def __init__(
         self,
@@ -119,7 +119,7 @@ class PrivateServer:
         part: str | None = None,
         clock: WallClock | None = None,
     ) -> None:
-        """Prepare; with ``part``, a folder in it, `diff` and `events` tell only of that."""
+        """Create the adapter. ``part`` limits `diff` and `events` to one subfolder."""
         self.root = root
         self.key = key
         self._calls = calls
@@ -135,7 +135,7 @@ class PrivateServer:
     # Paths
 
     def hide(self, path: str) -> str:
-        """Return the path on the node of a path in this folder."""
+        """Return the encrypted path on the node for a plaintext path in this folder."""
         inner = self.key.hide(self._inner(path))
         hidden = f"{self._store}/{inner}" if inner else self._store
         if len(hidden.encode()) > MAX_PATH:
@@ -145,7 +145,7 @@ class PrivateServer:
         return hidden
 
     def show(self, hidden: str) -> str | None:
-        """Return the path that a path on the node stands for; None if it stands for none."""
+        """Return the plaintext path for a path on the node, or None if it has none."""
         if hidden == self._store:
             return self.root
         if hidden.startswith(f"{self._store}/"):
@@ -155,7 +155,7 @@ class PrivateServer:
 
     @contextmanager
     def plainly(self) -> Iterator[None]:
-        """Have errors of the node name plain paths."""
+        """Replace encrypted paths with plaintext paths in errors from the node."""
 
         def shown(text: str) -> str:
             hidden = rf"{re.escape(self._store)}(?:/[\w+-]+)*"
@@ -178,7 +178,7 @@ class PrivateServer:
         return path[len(self.root) + 1 :]
 
     def _is_own(self, hidden: str) -> bool:
-        """Whether a path that stands for none belongs to the format, or lies outside."""
+        """Return whether an undecryptable path is part of the format or outside the store."""
         first = hidden[len(self._store) + 1 :].partition("/")[0]
         is_inside = hidden.startswith(f"{self._store}/")
         return not is_inside or first in {layout.RECORDS, layout.IGNORE_FILE}
@@ -192,10 +192,10 @@ class PrivateServer:
         *,
         packed: bool = True,
     ) -> DiffReply:
-        """Return one page of the changes of the part; files tell their pieces as ``chunk_ids``.
+        """Return one page of changes in ``part``. Files list their pieces as ``chunk_ids``.
 
         Raises:
-            OtherFolderError: The node has no folder with this key there.
+            OtherFolderError: The node has no folder with this key at the path.
         """
         del paths, packed
         part = self.hide(self._part)
@@ -206,7 +206,7 @@ class PrivateServer:
             one.path for name in Changes.__struct_fields__ for one in getattr(page.changes, name)
         }
         if page.full or kdf in told:
-            await self.notes.read()  # which makes sure of the key
+            await self.notes.read()  # also verifies the key
         if page.full or self.root in told:
             self._is_sign_sure = False
         return replace(page, changes=await self._translate(page.changes))
@@ -214,7 +214,7 @@ class PrivateServer:
     async def look_up(
         self, paths: Iterable[str]
     ) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
-        """Return what is at some paths now, without the paths at which nothing is."""
+        """Return the current entries at some paths, omitting paths that do not exist."""
         hidden = set(map(self.hide, paths))
         globs = sorted(map(_glob, hidden))
         if len(globs) > _GLOBS:
@@ -222,7 +222,7 @@ class PrivateServer:
         return await self._listed(globs, hidden.__contains__)
 
     async def below(self, path: str) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
-        """Return what is at a path now, and all that is in it."""
+        """Return the current entry at a path and all its descendants."""
         top = self.hide(path)
         globs = [_glob(top), _glob(top, "/**")]
         return await self._listed(globs, lambda one: f"{one}/".startswith(f"{top}/"))
@@ -243,7 +243,7 @@ class PrivateServer:
         return {one.path: one for one in entries}
 
     async def remarks(self, *, mends: bool) -> list[str]:
-        """Return what a person should hear of, once; with ``mends`` put a lost sign back."""
+        """Return warnings not yet reported. With ``mends``, also restore a lost marker file."""
         found = []
         if self._foreign:
             first, more = min(self._foreign), len(self._foreign) - 1
@@ -271,7 +271,7 @@ class PrivateServer:
         versions += [loser for folder in folders for loser in folder.losers]
         first = (ids[0] for one in versions if (ids := ids_of(one)))
         heads = await vault.read_chunks(self._calls, first)
-        # A symlink is a file on the node, so a symlink there has no seal.
+        # Our symlinks are stored as files, so a real symlink on the node has no header.
         files += [_without_chunks(link) for link in links]
         entries = await bridge.run(lambda: [self._entry(file, heads) for file in files])
         return Changes(
@@ -286,7 +286,7 @@ class PrivateServer:
         )
 
     def _shown(self, entries: Iterable[_Path], *, is_there: bool = False) -> list[_Path]:
-        """Return entries under their plain paths, without those that have none."""
+        """Return entries with plaintext paths, omitting those that cannot be decrypted."""
         found = []
         for one in entries:
             if (path := self.show(one.path)) is not None:
@@ -365,7 +365,7 @@ class PrivateServer:
         )
 
     async def seen(self, versions: Mapping[str, Held]) -> SeenReply:
-        """Return what the node says has become of some versions."""
+        """Return the current status of some versions, as reported by the node."""
         paths, asked = self._hide_versions(versions)
         reply = await self._calls.seen(asked)
         lists = reply.stands, reply.past, reply.late, reply.hidden, reply.confirmed
@@ -375,7 +375,7 @@ class PrivateServer:
     async def deletions(
         self, versions: Mapping[str, Held], *, confirm: bool = False
     ) -> dict[str, int]:
-        """Return when some versions were deleted; with ``confirm``, confirm these deletions."""
+        """Return the deletion times of versions. With ``confirm``, also confirm the deletions."""
         paths, asked = self._hide_versions(versions)
         times = await self._calls.deletions(asked, confirm=confirm)
         return {paths[one]: when for one, when in times.items() if one in paths}
@@ -383,7 +383,7 @@ class PrivateServer:
     def _hide_versions(
         self, versions: Mapping[str, Held]
     ) -> tuple[dict[str, str], dict[str, Held]]:
-        """Return the plain paths, and the versions as the node knows them, by hidden path."""
+        """Return the plaintext paths and the node's form of the versions, by encrypted path."""
         paths = {self.hide(path): path for path in versions}
         return paths, {
             hidden: replace(one, version=bare(one.version), etag=bare(one.etag))
@@ -391,19 +391,19 @@ class PrivateServer:
         }
 
     async def older(self, contents: Mapping[str, bytes]) -> set[str]:
-        """Return no path: to ask would tell the node the hashes of plain files."""
+        """Return no paths, because the request would reveal plaintext hashes to the node."""
         del contents
         return set()
 
     async def deleted(self, request: TrashRequest) -> TrashReply:
-        """Return what is kept at deleted paths, as far as seals and notes vouch for it."""
+        """Return the retained versions at deleted paths that can be authenticated."""
         deletions = PrivateDeletions(self._calls, self.root, self.key, self.notes, self.hide)
         return await deletions.ask(request)
 
     async def events(
         self, kinds: Iterable[str] = (), prefix: str | None = None, last_id: str | None = None
     ) -> AsyncGenerator[Any, None]:
-        """Yield the events of the part; of each entry only its path is told."""
+        """Yield the events in ``part``, with each entry reduced to its path."""
         del prefix
         heard = self._calls.beside(EventCalls).events(kinds, self.hide(self._part), last_id)
         async with aclosing(heard):
@@ -424,7 +424,7 @@ class PrivateServer:
         *,
         consistency: Consistency | None = None,
     ) -> CommitReply:
-        """Seal and commit many changes, all or none; each file names its size and its hash."""
+        """Add headers and commit changes atomically. Each file must have its size and hash."""
         return await self._commit(request, chunks, along, consistency)
 
     async def _commit(
@@ -482,7 +482,7 @@ class PrivateServer:
         )
 
     async def _with_bases(self, request: CommitRequest) -> CommitRequest:
-        """Name what is there as the base of all that has none: its history has to be known."""
+        """Use the current version as the base of changes that have none, to get its history."""
         changes: list[CommitFile | CommitLink | CommitDelete] = [*request.files, *request.links]
         changes += [one for one in request.deletes if not one.folder]
         there = await self.look_up(one.path for one in changes if one.base is None)
@@ -509,7 +509,7 @@ class PrivateServer:
         history = base.history
         if is_edit:
             writer = self._writer if history else 1 + randomness.below(seals.BEGINNERS)
-            # It has to differ from all that was deleted here, even if a clock was set back.
+            # The edit must differ from all deleted edits, even if a clock was set back.
             deleted = self.notes.deleted(f"{self.root}/{inner}").get(writer, 0)
             history = seals.edited(history, writer, max(self._next_edit(), deleted + 1))
         edits = sorted(history.items())
@@ -521,7 +521,7 @@ class PrivateServer:
             )
         if one.size is None or one.content_hash is None:
             raise BadRequestError(f"{one.path}: a private file needs its size and its hash")
-        # As on a node: what was closed stays so, and a writer may leave open whether it is run.
+        # As on a node, restricted permissions persist, and the executable bit is optional.
         was = base.mode or modes.PLAIN
         is_run = bool(was & 0o100) if one.executable is None else one.executable
         closed = parse_closed(one.mode) | (0 if one.exact_mode else modes.closed_by(was))
@@ -561,18 +561,18 @@ class PrivateServer:
                 rest = [one for one in request.deletes if one.path != error.path]
                 if len(rest) == len(request.deletes) or not (error.path or "").endswith(GOES_ON):
                     raise
-                # A version that was not seen stays under this long name.
+                # An unseen version remains under this long name.
                 request = replace(request, deletes=rest, op="")
 
     def _told(self, some: Iterable[Committed]) -> list[Committed]:
         return [replace(one, path=path) for one in some if (path := self.show(one.path))]
 
     async def committed(self, op: str) -> CommitReply:
-        """Know no earlier commit: its answer has no seals. `diff` shows what it has made."""
+        """Raise `NotFoundError`, as a stored result has no headers. `diff` shows the outcome."""
         raise NotFoundError(f"what became of the commit {op} is not known")
 
     async def resolve(self, path: str, pick: str, if_match: str | None = None) -> None:
-        """Settle a conflict: seal the version with this id anew, as made from all of them."""
+        """Resolve a conflict by rewriting the chosen version as a successor of all versions."""
         entry, versions = await self._versions(path)
         if if_match is not None and bare(if_match) != bare(entry.etag):
             raise PreconditionError(f"{path} has other versions by now; nothing was changed")
@@ -580,12 +580,13 @@ class PrivateServer:
         if chosen.deleted:
             await self.commit(CommitRequest(deletes=[CommitDelete(path=path, base=entry.etag)]))
             return
-        # Homes that settle equal contents at once write the same seal, which is no new conflict.
+        # Devices that concurrently resolve equal contents write the same header, which avoids a
+        # new conflict.
         contents = {(one.deleted, one.content_hash, one.target) for one in versions}
         await self._commit(commit_again(path, chosen, entry.etag), is_edit=len(contents) > 1)
 
     async def give_up(self, path: str, version: str) -> None:
-        """Give up one version in conflict; first the visible one is sealed as made from it."""
+        """Discard one losing version, after rewriting the winner as its successor."""
         _, (visible, *losers) = await self._versions(path)
         loser = pick_version(path, losers, version)
         base = Marked.parse(visible.etag)
@@ -595,16 +596,16 @@ class PrivateServer:
         await self._calls.call("POST", where, {"give_up": bare(version)})
 
     async def _versions(self, path: str) -> tuple[FileAdded | LinkAdded, list[Loser]]:
-        """Return what is at a path, and all its versions, the visible one first."""
+        """Return the entry at a path and all its versions, with the winner first."""
         entry = (await self.look_up([path])).get(path)
         if entry is None or isinstance(entry, FolderAdded) or not entry.losers:
             raise NotFoundError(f"{path} is not in conflict")
         return entry, [visible_of(entry), *entry.losers]
 
-    # Pieces pass as they are
+    # Pieces pass through unchanged
 
     async def blob_config(self) -> ConfigReply:
-        """Return the names of the cluster."""
+        """Return the server's chunk configuration."""
         return await self._calls.blob_config()
 
     async def check(self, hashes: Sequence[bytes]) -> set[bytes]:
@@ -614,32 +615,32 @@ class PrivateServer:
     async def send_chunks(
         self, chunks: Sequence[Chunk], *, volatile: bool = False, coming: int = 0
     ) -> None:
-        """Store pieces."""
+        """Upload pieces."""
         await self._calls.send_chunks(chunks, volatile=volatile, coming=coming)
 
     def chunks(
         self, ids: Sequence[bytes], bases: Bases | None = None, *, checked: bool = False
     ) -> AsyncIterator[Chunk | Delta]:
-        """Yield pieces, each of them whole."""
+        """Yield complete pieces, never deltas."""
         del bases
         return self._calls.chunks(ids, checked=checked)
 
     async def knows_deltas(self) -> bool:
-        """Return False: pieces of similar bytes have nothing in common."""
+        """Return False, because similar plaintexts encrypt to unrelated pieces."""
         return False
 
     async def parts(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
-        """Return none; see `knows_deltas`."""
+        """Return an empty dict. See `knows_deltas`."""
         del ids
         return {}
 
     async def send_recipes(self, recipes: Sequence[Delta]) -> set[bytes]:
-        """Return all as having to be sent whole; see `knows_deltas`."""
+        """Report that all chunks need a full upload. See `knows_deltas`."""
         return {recipe.id for recipe in recipes}
 
 
 def _glob(hidden: str, tail: str = "") -> str:
-    """Return the glob of a path; if that is too long, of all in a folder above it."""
+    """Return the glob for a path, or for an ancestor's contents if that glob is too long."""
     while len(f"{literal(hidden)}/**".encode()) > MAX_GLOB:
         hidden, tail = hidden.rpartition("/")[0], "/**"
     return literal(hidden) + tail

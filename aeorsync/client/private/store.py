@@ -1,7 +1,7 @@
-"""Looks at single versions in the encrypted part of a private folder, also at those of the past.
+"""Reads individual versions, including past ones, from a private folder's encrypted store.
 
-`server.PrivateServer` learns all from the list of changes, which knows only the present. Here a
-seal is the beginning of a file that is read.
+`server.PrivateServer` uses the change feed, which covers only current versions. This module
+instead reads the authenticated header from the start of each file.
 """
 
 import mimetypes
@@ -41,29 +41,29 @@ T = TypeVar("T")
 _Told = TypeVar("_Told", bound=FileAdded | LinkAdded | FolderAdded)
 
 SHORT: Final = 4 * MIB
-"""A version of so many bytes is read at once."""
+"""Maximum size of a version that is read in one request."""
 _HEAD: Final = 1024
-"""Bytes that hold nearly every seal."""
+"""A read size that covers nearly every header."""
 _AT_ONCE: Final = 8
 _TRIES: Final = 8
 FRESH_S: Final = 1.0
-"""For so long, readers go by the notes of deletions that they have."""
+"""How long readers use cached deletion records, in seconds."""
 
 
 class ForgedEntry(Entry, frozen=True, kw_only=True):
-    """A name in a private folder under which the node shows what nobody with the key wrote there.
+    """An entry in a private folder that was not written with the folder's key.
 
-    It is listed as an empty file. It cannot be read, but it can be deleted or replaced.
+    The entry is listed as an empty file. It cannot be read, but it can be deleted or replaced.
 
     Attributes:
-        flaw: What is wrong with it.
+        flaw: The reason why authentication failed.
     """
 
     flaw: str
 
 
 class State(NamedTuple):
-    """Which version or tree to look into; all None for the present."""
+    """Selects a version, snapshot or fork. All fields are None for the current state."""
 
     version: str | None = None
     snapshot: str | None = None
@@ -74,23 +74,23 @@ NOW: Final = State()
 
 
 class Sealed(NamedTuple):
-    """A version as its seal tells it, and where its pieces are."""
+    """A version as described by its header, and the location of its pieces."""
 
     entry: Entry
     state: State = NOW
     hidden: str = ""
     pieces: bytes = b""  # `Seal.pieces`
-    whole: bytes | None = None  # all that the node has of it, if that was read
+    whole: bytes | None = None  # all stored bytes, if they were read
 
     def genuine(self) -> "Sealed":
-        """Return it, or raise if its seal does not hold."""
+        """Return this version, or raise an exception if it failed authentication."""
         if isinstance(self.entry, ForgedEntry):
             raise flawed(self.entry.path, self.entry.flaw)
         return self
 
 
 class Store:
-    """One private folder on a node. Belongs to one event loop; all paths are absolute."""
+    """The encrypted store of a private folder, bound to one event loop. Paths are absolute."""
 
     def __init__(self, node: AsyncClient, root: str, key: FolderKey) -> None:
         self.node = node
@@ -99,14 +99,14 @@ class Store:
         self.server = PrivateServer(node, root, key)
         self.kdf = f"{vault.store_of(root)}/{layout.KDF}"
         self.moved: dict[str, str] = {}
-        """Where the node has versions that were moved with their whole folder, by their ids."""
+        """The node's paths of versions that were moved with their whole folder, by version ID."""
 
     def part(self, folder: str) -> PrivateServer:
-        """Return a server whose list of changes has only a folder in this one."""
+        """Return a server whose change feed covers only one subfolder."""
         return PrivateServer(self.node, self.root, self.key, part=folder)
 
     async def require_key(self, state: State = NOW) -> None:
-        """Raise `OtherFolderError` unless the folder has our key, now or in another tree."""
+        """Raise `OtherFolderError` unless the folder uses our key in the given state."""
         try:
             data = await self.node.read(self.kdf, **state._asdict())
         except NotFoundError:
@@ -116,11 +116,11 @@ class Store:
         self.require_kdf(data)
 
     def require_kdf(self, data: bytes | None) -> None:
-        """Raise `OtherFolderError` unless this is ``kdf.json`` of our key."""
+        """Raise `OtherFolderError` unless ``data`` is the ``kdf.json`` of our key."""
         vault.require_key(self.root, vault.parse_kdf(self.root, data), self.key)
 
     def is_back(self, path: str, told: FileAdded | LinkAdded | FolderAdded) -> bool:
-        """Whether by the notes that were read, a node has put back what was deleted at a path."""
+        """Return whether the deletion records show that a node replayed a deleted version."""
         if isinstance(told, FolderAdded) or any(one.deleted for one in told.losers):
             return False
         return self._was_deleted(path, Marked.parse(told.etag or "").history)
@@ -129,13 +129,13 @@ class Store:
         return bool(history) and seals.covers(self.server.notes.deleted(path), history)
 
     def judged(self, told: _Told) -> _Told:
-        """Return what `PrivateServer` has told of the present; with a flaw if it `is_back`."""
+        """Return a current entry from `PrivateServer`, marked as forged if it `is_back`."""
         if isinstance(told, FolderAdded) or not self.is_back(told.path, told):
             return told
         return replace(told, version=str(Marked(bare(told.version), {}, flaw=BACK)))
 
     async def look(self, path: str, state: State = NOW, most: int = _HEAD) -> Sealed:
-        """Return what is at a path; a version of at most ``most`` bytes is read whole."""
+        """Return the version at a path. Versions of at most ``most`` bytes are read in full."""
         try:
             with self.server.plainly():
                 there = await self.node.stat(self._place(path, state), **state._asdict())
@@ -148,17 +148,17 @@ class Store:
         return self.moved.get(state.version or "") or self.server.hide(path)
 
     async def open(self, path: str, there: Entry, state: State, most: int = _HEAD) -> Sealed:
-        """Return what the seal says of an entry of the node."""
+        """Return the authenticated form of an entry on the node."""
         if there.kind == "directory":
             return Sealed(_named(there, path, mtime=there.updated_at, mtime_ns=None), state)
-        if there.kind == "symlink":  # ours are files on the node
+        if there.kind == "symlink":  # our symlinks are stored as files
             return Sealed(_forged(there, path, "it was written without the key"), state)
         found = await self.read_seal(path, state, most if there.size <= most else _HEAD)
         if state != NOW:
             return found
         await self.server.notes.read(unless_within_s=FRESH_S)
         history = Marked.parse(found.entry.etag or "").history
-        # Who replaces all sides of a conflict has to know what each was made from.
+        # Replacing all versions of a conflict requires the history of each.
         if found.entry.conflict or self._was_deleted(path, history):
             told = (await self.server.look_up([path])).get(path)
             if isinstance(told, FileAdded | LinkAdded) and (
@@ -168,7 +168,7 @@ class Store:
         return found
 
     async def read_seal(self, path: str, state: State, most: int = _HEAD) -> Sealed:
-        """Return what the seal says of a version that is a file on the node."""
+        """Read and verify the header of a version that is a file on the node."""
         hidden = self._place(path, state)
         with self.server.plainly():
             async with self.node.open(hidden, stop=most, **state._asdict()) as download:
@@ -199,11 +199,11 @@ class Store:
         return Sealed(entry, state, hidden, seal.pieces, data if len(data) == there.size else None)
 
     async def pieces(self, sealed: Sealed) -> Pieces:
-        """Return the pieces of a file, after holding their ids against its seal.
+        """Return the pieces of a file after verifying their IDs against its header.
 
         Raises:
-            ForgedError: They are others.
-            PreconditionError: It has changed since it was looked at.
+            ForgedError: The IDs do not match the header.
+            PreconditionError: The file changed after it was looked up.
         """
         path = sealed.genuine().entry.path
         if sealed.whole is None and sealed.state == NOW:
@@ -220,7 +220,7 @@ class Store:
         return found
 
     def pieces_of(self, path: str, version: Loser) -> Pieces:
-        """Return the pieces of a version that the list of changes has told of."""
+        """Return the pieces of a version from the change feed."""
         ids = parse_ids(genuine(path, version).chunk_ids)
 
         async def fetch(some: range) -> list[bytes]:
@@ -278,19 +278,19 @@ async def _held(whole: bytes) -> Pieces:
 
 
 def flawed(path: str, flaw: str) -> AeorError:
-    """Return the error about a version that has no seal that holds."""
+    """Return the error for a version without a valid header."""
     return UnavailableError(f"{path}: {flaw} just now") if flaw == NO_SEAL else forged(path, flaw)
 
 
 def genuine(path: str, version: Loser) -> Loser:
-    """Return a version that `PrivateServer` has told of, or raise if it has a flaw."""
+    """Return a version from `PrivateServer`, or raise if it failed authentication."""
     if flaw := Marked.parse(version.version).flaw:
         raise flawed(path, flaw)
     return version
 
 
 def entry_of(told: FileAdded | LinkAdded, there: Entry) -> Entry:
-    """Return the entry for what `PrivateServer` has told; ``there`` has the times of the node."""
+    """Convert an entry from `PrivateServer`, taking the node's timestamps from ``there``."""
     if flaw := Marked.parse(told.version or "").flaw:
         return replace(_forged(there, told.path, flaw), etag=told.etag)
     entry = Entry(
@@ -338,7 +338,7 @@ def _guessed(path: str) -> str:
 
 
 async def each(act: Callable[[A], Awaitable[T]], some: Iterable[A]) -> list[T]:
-    """Return the results of a call for each of some things, of which several run at a time."""
+    """Call ``act`` on each item with limited concurrency, and return the results in order."""
     waiting, found = enumerate(some), {}
 
     async def work() -> None:

@@ -1,7 +1,7 @@
-"""Makes and opens private folders on a node, and keeps their slots and signs.
+"""Creates and unlocks private folders, and manages their key slots and marker files.
 
-A *root* is the path by which people know a private folder, ``/diary``: that of its sign
-(`core.private.layout`).
+A *root* is the path that users see for a private folder, such as ``/diary``. It is the path of the
+marker file (`core.private.layout`).
 """
 
 import shlex
@@ -49,7 +49,7 @@ from aeorsync.wire.sync import Changes, FileAdded, LinkAdded, Loser
 
 FIRST: Final = "first"
 RECOVERY: Final = "recovery"
-"""With `FIRST`, the labels of the slots that a folder is made with."""
+"""`FIRST` and `RECOVERY` are the labels of a new folder's key slots."""
 NOT_UTF8: Final = (
     "the passphrase is not valid UTF-8; it may be encoded as Latin-1. Nothing was changed. Switch"
     " the terminal, script or variable to UTF-8, and try again"
@@ -59,24 +59,24 @@ _JSON: Final = "application/json"
 
 
 class Member(NamedTuple):
-    """A slot as the node has it."""
+    """A key slot as stored on the node."""
 
     path: str
     etag: str
     slot: Slot
 
     def label(self, key: FolderKey) -> str:
-        """Return whose passphrase opens it; empty if nobody with this key made it."""
+        """Return the slot's label, or an empty string if it was not created with this key."""
         with suppress(ForgedError, ValueError):
             return key.decrypt("label", self.slot.label).decode()
         return ""
 
 
 async def create(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKey, str]:
-    """Make an empty private folder in one commit; return its key and its recovery passphrase.
+    """Create an empty private folder atomically, and return its key and recovery passphrase.
 
     Raises:
-        ConflictError: Something is there already.
+        ConflictError: The path already exists.
     """
     if not passphrase:
         raise BadRequestError("a passphrase cannot be empty; nothing was changed")
@@ -98,7 +98,7 @@ async def create(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
 
 
 async def require_room(calls: SyncCalls, root: str) -> None:
-    """Raise `ConflictError` if something is where a private folder is to be."""
+    """Raise `ConflictError` if the path of a new private folder already exists."""
     if not root.strip("/"):
         raise BadRequestError("the top folder cannot be private; name a folder in it")
     if await list_changes(calls, [literal(root), literal(store_of(root))]) != Changes():
@@ -118,12 +118,12 @@ def generate_passphrase() -> str:
 
 
 async def unlock(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKey, Member]:
-    """Return the key of a folder, and the slot that a passphrase opens.
+    """Return the folder key and the key slot that a passphrase unlocks.
 
     Raises:
-        PassphraseError: It opens none.
-        ForgedError: Slot or ``kdf.json`` were changed.
-        OtherFolderError: The node has no keys of that folder.
+        PassphraseError: The passphrase unlocks no slot.
+        ForgedError: The slot or ``kdf.json`` was tampered with.
+        OtherFolderError: The node has no key files for that folder.
     """
     kdf, members = await read_keys(calls, root)
     return await bridge.run(open_with_passphrase, root, kdf, members, passphrase)
@@ -134,7 +134,7 @@ def open_with_passphrase(
 ) -> tuple[FolderKey, Member]:
     """Stretch a passphrase and try it on the slots; see `unlock`. Blocking."""
     try:
-        # Earlier versions made slots of bytes in any encoding, so these are tried too.
+        # Earlier versions accepted passphrases in any encoding, so invalid UTF-8 is tried too.
         return open_slots(root, kdf, members, kdf.stretch(passphrase))
     except PassphraseError as error:
         if _is_utf8(passphrase):
@@ -143,7 +143,7 @@ def open_with_passphrase(
 
 
 def _is_utf8(passphrase: str) -> bool:
-    """Whether no undecodable byte of a variable or a terminal is left in a passphrase."""
+    """Return whether a passphrase has no undecodable bytes from a variable or a terminal."""
     try:
         passphrase.encode()
     except UnicodeEncodeError:
@@ -166,12 +166,12 @@ def open_slots(
 
 
 def owner(label: str) -> str:
-    """Return whose passphrase is meant by who has opened a slot: recovery stands in for first."""
+    """Return the label of a slot's owner. The recovery slot counts as the first slot."""
     return FIRST if label in {RECOVERY, ""} else label
 
 
 async def read_kdf(calls: DownloadCalls, root: str) -> Kdf:
-    """Return ``kdf.json`` of a folder by one request."""
+    """Read a folder's ``kdf.json`` in one request."""
     try:
         return parse_kdf(root, await calls.read(f"{store_of(root)}/{layout.KDF}"))
     except NotFoundError:
@@ -179,7 +179,7 @@ async def read_kdf(calls: DownloadCalls, root: str) -> Kdf:
 
 
 async def read_keys(calls: SyncCalls, root: str) -> tuple[Kdf, list[Member]]:
-    """Return ``kdf.json`` of a folder, and its slots but for those that cannot be read."""
+    """Return a folder's ``kdf.json`` and its readable key slots."""
     files = await list_files(calls, [literal(f"{store_of(root)}/{layout.KEYS}") + "/*"])
     data = await read_small(calls, files)
     kdf = parse_kdf(root, data.pop(f"{store_of(root)}/{layout.KDF}", None))
@@ -192,7 +192,7 @@ async def read_keys(calls: SyncCalls, root: str) -> tuple[Kdf, list[Member]]:
 
 
 def parse_kdf(root: str, data: bytes | None) -> Kdf:
-    """Read ``kdf.json``; None stands for a folder that has none."""
+    """Parse ``kdf.json``. None means that the folder has no such file."""
     if data is None:
         raise OtherFolderError(
             f"the node shows no private folder {root}: {store_of(root)} was moved or deleted, or"
@@ -212,14 +212,14 @@ async def add_slot(
     label: str,
     replaces: Sequence[Member] = (),
 ) -> None:
-    """Let one more passphrase open a folder, and in the same commit some others no more."""
+    """Add a passphrase to a folder, and remove the ``replaces`` slots in the same commit."""
     kdf, _ = await read_keys(calls, root)
     require_key(root, kdf, key)
     await _write(calls, await _slot_file(root, key, kdf, passphrase, label), replaces)
 
 
 async def remove_slots(calls: SyncCalls, members: Sequence[Member]) -> None:
-    """Delete slots; like all deleted files they stay in the node's history until it is purged."""
+    """Delete key slots. Like all deleted files, they remain in the history until purged."""
     await _write(calls, {}, members)
 
 
@@ -233,10 +233,10 @@ def require_key(root: str, kdf: Kdf, key: FolderKey) -> None:
 
 
 async def mend_sign(calls: SyncCalls, root: str) -> str:
-    """Put back a sign or ignore file that was replaced or deleted; return what to tell of it.
+    """Restore a replaced or deleted marker file or ignore file, and return a warning.
 
     Raises:
-        OtherFolderError: A plain folder is in its place.
+        OtherFolderError: An unencrypted folder is at the path of the marker file.
     """
     ignore_file = f"{store_of(root)}/{layout.IGNORE_FILE}"
     there = await list_changes(calls, [literal(root), literal(ignore_file)])
@@ -249,14 +249,14 @@ async def mend_sign(calls: SyncCalls, root: str) -> str:
         )
     entries: list[FileAdded | LinkAdded] = [*there.files_added, *there.symlinks_added]
     if not any(one.path == ignore_file for one in entries):
-        # Another home may be quicker, and a key for a part may neither see nor write it.
+        # Another device may write it first, and a restricted API key may have no access to it.
         with suppress(PreconditionError, DeniedError, NotFoundError):
             await _write(calls, {ignore_file: _IGNORE_ALL})
     over = next((one for one in entries if one.path == root), None)
     if isinstance(over, FileAdded) and layout.is_sign(over.content_type):
         return ""
     base = "" if over is None else over.etag or ""
-    with suppress(PreconditionError):  # another home was quicker
+    with suppress(PreconditionError):  # another device wrote it first
         await _write(calls, {root: (layout.SIGN, layout.SIGN_TYPE)}, base=base)
     if over is None:
         return f"the sign {root} was deleted, and is back"
@@ -284,7 +284,7 @@ async def _write(
     *,
     base: str = "",
 ) -> None:
-    """Commit small files, given with their media types, unless others were quicker."""
+    """Commit small files with their media types, unless another writer was first."""
     request = CommitRequest(
         deletes=[CommitDelete(path=one.path, base=one.etag) for one in deleted],
         files=[
@@ -296,7 +296,7 @@ async def _write(
     await calls.commit(request, [as_chunk(data) for data, _ in files.values()])
 
 
-# Reading by the calls of a folder client, which tell the chunks of files
+# Reads through the sync calls, which list the chunks of files
 
 
 async def list_files(calls: SyncCalls, globs: Iterable[str]) -> list[FileAdded]:
@@ -305,7 +305,7 @@ async def list_files(calls: SyncCalls, globs: Iterable[str]) -> list[FileAdded]:
 
 
 async def list_changes(calls: SyncCalls, globs: Iterable[str]) -> Changes:
-    """Return all that is there and matches some globs, as if it were added."""
+    """Return all current entries that match some globs, as additions."""
     found = Changes()
     async for page in diff_pages(calls.diff, None, list(globs)):
         if page.begins:
@@ -327,7 +327,7 @@ def as_chunk(data: bytes) -> Chunk:
 
 
 async def read_chunks(calls: SyncCalls, ids: Iterable[bytes]) -> dict[bytes, bytes]:
-    """Return chunks by their ids, checked; without those that no node can give."""
+    """Return verified chunks by ID, omitting those that no node can provide."""
     found: dict[bytes, bytes] = {}
     wanted = set(ids)
     for is_checked in (False, True):  # the second time, the node replaces damaged ones
@@ -340,10 +340,10 @@ async def read_chunks(calls: SyncCalls, ids: Iterable[bytes]) -> dict[bytes, byt
 
 
 async def read_small(calls: SyncCalls, files: Iterable[FileAdded]) -> dict[str, bytes]:
-    """Return the bytes of those files that are one chunk, by path.
+    """Return the content of the single-chunk files, by path.
 
     Raises:
-        UnavailableError: The node cannot give one of them now.
+        UnavailableError: The node cannot provide one of the files right now.
     """
     names = {file.path: ids[0] for file in files if len(ids := ids_of(file)) == 1}
     chunks = await read_chunks(calls, names.values())

@@ -1,8 +1,8 @@
-"""Stores, deletes, moves and copies in a private folder; all through `PrivateServer.commit`.
+"""Writes, deletes, moves and copies in a private folder, using `PrivateServer.commit`.
 
-A seal names its path, so a move or a copy writes a new seal for each file, and no content travels.
-Many files take several commits. Each file is moved in one of them, so after an interruption it is
-at its old path or at its new one.
+An authenticated header includes its file's path. A move or copy therefore writes a new header for
+each file, but transfers no content. Large operations take several commits. Each file is moved
+within one commit, so after an interruption it is at either its old or its new path.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -43,15 +43,15 @@ Step: TypeAlias = Sequence[Change]
 """Changes that are made in the same commit."""
 
 MAX_CHANGES: Final = 4000
-"""Of one commit; a node takes 10 000, and the deletion of a long name is two."""
+"""Maximum changes per commit. A node accepts 10,000, and deleting a long name takes two."""
 _MAX_PIECES: Final = 200_000
 
 
 class PrivateWrites(PrivateReads):
-    """Change files and paths."""
+    """Calls that modify files and paths in a private folder."""
 
     def _target(self, path: str, fork: str | None = None) -> TreePath:
-        """Return the normal form of a path that is to be changed."""
+        """Normalize and validate a path that is about to be modified."""
         if fork is not None:
             raise BadRequestError(f"{self.root} is private: it cannot be changed in a fork")
         own = self._inside(path)
@@ -60,13 +60,13 @@ class PrivateWrites(PrivateReads):
         return own
 
     async def _stat_or_none(self, path: str) -> Entry | None:
-        """Return what is at a path, also if it is forged."""
+        """Return the entry at a path, even if it is forged, or None."""
         with suppress(NotFoundError):
             return (await self.store.look(path)).entry
         return None
 
     async def _base(self, path: str, base: str | None) -> str:
-        """Return the ETag that a write is made from: its mark has the history for the new seal."""
+        """Return the base ETag of a write. Its annotation holds the history for the new header."""
         if base is None:
             there = await self._stat_or_none(path)
             if there is not None and there.is_folder:
@@ -83,7 +83,7 @@ class PrivateWrites(PrivateReads):
         consistency: Consistency | None = None,
         chunks: Sequence[Chunk] = (),
     ) -> list[CommitReply]:
-        """Make changes in as few commits as it takes; in each, deletions come first."""
+        """Apply changes in as few commits as possible. Each commit applies deletions first."""
         replies = []
         for some in _batches(steps):
             request = CommitRequest(
@@ -96,7 +96,7 @@ class PrivateWrites(PrivateReads):
             replies.append(await self._server.commit(request, chunks, consistency=consistency))
         return replies
 
-    # The three ways of `put`
+    # The three upload methods of `put`
 
     async def _put_at_once(self, path: str, body: bytes, wish: WriteOptions) -> Written:
         own, cutter = self._storable(path, wish), ChunkBatcher(lambda _: b"", body, self.store.key)
@@ -125,7 +125,7 @@ class PrivateWrites(PrivateReads):
         if wish.content_type is not None:
             raise BadRequestError(f"{self.root} is private: it keeps no media types")
         own = self._target(path, wish.fork)
-        self._server.hide(own)  # it may be too deep
+        self._server.hide(own)  # raises if the path is too long
         return own
 
     async def _put(
@@ -156,7 +156,7 @@ class PrivateWrites(PrivateReads):
     async def mkdir(
         self, path: str, *, fork: str | None = None, consistency: Consistency | None = None
     ) -> bool:
-        """Make a folder and those above it; returns whether it was not there before."""
+        """Create a folder and its parents, and return whether the folder is new."""
         if fork is None and self._inside(path) == self.root:
             return False
         own = self._target(path, fork)
@@ -175,7 +175,7 @@ class PrivateWrites(PrivateReads):
         fork: str | None = None,
         consistency: Consistency | None = None,
     ) -> Written:
-        """Make a symbolic link, or point it elsewhere; it is followed only within the folder."""
+        """Create or retarget a symbolic link. It is followed only within the private folder."""
         own = self._target(path, fork)
         if not target.isprintable() or not 0 < len(target.encode()) <= MAX_TARGET:
             raise BadRequestError(f"a target is printable text of 1 to {MAX_TARGET} bytes")
@@ -196,7 +196,7 @@ class PrivateWrites(PrivateReads):
         consistency: Consistency | None = None,
         confirmed: bool = False,
     ) -> None:
-        """Delete a file, a link or a folder, and write the note that vouches for it."""
+        """Delete a file, link or folder, and write the record that authenticates the deletion."""
         own = self._target(path, fork)
         entry = (await self.store.look(own)).entry
         require_match(entry, if_match)
@@ -284,7 +284,7 @@ class PrivateWrites(PrivateReads):
         return {inner: self.store.judged(one) for inner, one in some.items()}
 
     async def _room(self, goal: str, *, replace: bool) -> dict[str, Told]:
-        """Return what is replaced at a path."""
+        """Return the entries that writing to a destination would replace."""
         there = await self._stat_or_none(goal)
         if there is not None and (there.is_folder or not replace):
             raise ConflictError(f"{goal} exists; nothing was changed")
@@ -293,11 +293,11 @@ class PrivateWrites(PrivateReads):
     async def _copies(
         self, some: dict[str, Told], path: str, goal: str, there: dict[str, Told]
     ) -> dict[str, Step]:
-        """Return what writes each of some entries at its new path, by its old one."""
+        """Return the changes that write each entry at its new path, keyed by its old path."""
         steps: dict[str, Step] = {}
         for old in reversed(deepest_first(some)):
             one, new = some[old], goal + old[len(path) :]
-            self._server.hide(paths.parse(new))  # before the first commit: it may be too deep
+            self._server.hide(paths.parse(new))  # raises early if the path is too long
             over = there.get(new)
             if isinstance(one, FolderAdded):
                 room = [] if over is None or isinstance(over, FolderAdded) else [deletion(over)]
@@ -311,14 +311,14 @@ class PrivateWrites(PrivateReads):
 
 
 def deletion(one: Told, *, confirmed: bool = False) -> CommitDelete:
-    """Return the change that deletes what was seen; a folder has to be empty by then."""
+    """Return the change that deletes a listed entry. A folder must be empty by then."""
     if isinstance(one, FolderAdded):
         return CommitDelete(path=one.path, folder=True)
     return CommitDelete(path=one.path, base=one.etag, confirmed=confirmed)
 
 
 def deepest_first(some: Iterable[str]) -> list[str]:
-    """Return paths in an order in which each folder stands behind what is in it."""
+    """Sort paths so that each folder comes after its contents."""
     return sorted(some, key=lambda path: path.split("/"), reverse=True)
 
 
