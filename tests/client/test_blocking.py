@@ -159,7 +159,7 @@ def test_a_pool_of_processes_may_be_given_the_client(client: Client, folder: str
 
 
 def test_the_root_cannot_be_deleted(client: Client) -> None:
-    with pytest.raises(BadRequestError, match="what is in it"):
+    with pytest.raises(BadRequestError, match="delete its contents"):
         client.delete("/", recursive=True)
 
 

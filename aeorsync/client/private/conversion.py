@@ -102,8 +102,8 @@ class Conversion:
             return (await vault.unlock(self._node, self._staging, passphrase))[0], None
         except PassphraseError as error:
             raise PassphraseError(
-                f"an interrupted conversion of {self._root} used another passphrase. Give that"
-                f" one, or discard its copy: aeorsync rm -r {shlex.quote(self._staging)}"
+                f"an interrupted conversion of {self._root} used another passphrase. Give "
+                f"that one, or discard its copy: aeorsync rm -r {shlex.quote(self._staging)}"
             ) from error
 
     async def stage(self, key: FolderKey) -> None:

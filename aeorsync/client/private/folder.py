@@ -42,8 +42,8 @@ class AsyncPrivateFolder(PrivatePast):
     async def undo_resolve(self, *_which: Any, **_how: Any) -> NoReturn:  # noqa: ANN401
         """Raise `BadRequestError`. Use `restore` to recover a discarded version."""
         raise BadRequestError(
-            f"{self.root} is private: a settled conflict cannot be brought back, but each of its"
-            " versions can, by restore. Nothing was changed"
+            f"{self.root} is private: a resolved conflict cannot be reopened, but each of its "
+            "versions can be recovered with restore. Nothing was changed"
         )
 
     async def timeline(
@@ -131,7 +131,7 @@ class AsyncPrivateFolder(PrivatePast):
     ) -> Resolved:
         """Resolve a conflict and save the other versions as copies in the same commit."""
         if "/" in name:
-            raise BadRequestError("the name of a copy has no slash; nothing was changed")
+            raise BadRequestError("the name of a copy cannot contain a slash; nothing was changed")
         return await self._resolve(path, pick, if_match, name, consistency)
 
     async def give_up(

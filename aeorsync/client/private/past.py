@@ -165,8 +165,8 @@ class PrivatePast(PrivateWrites):
         missing = sorted(one for one, what in found.items() if what is None)
         if own in missing:
             raise NotFoundError(
-                f"the bytes of {own} are no longer on any node that can be reached, or the node is"
-                " too old to give deleted files: then upgrade it"
+                f"the bytes of {own} are no longer on any node that can be reached, or the "
+                "node is too old to serve deleted files and must be upgraded"
             )
         wanted = {one: what for one, what in found.items() if what is not None}
         await self._make(wanted, {}, consistency)
@@ -196,12 +196,14 @@ class PrivatePast(PrivateWrites):
         """
         own, ways = self._inside(path), (snapshot, version, at)
         if ways.count(None) != len(ways) - 1:
-            raise BadRequestError("say a snapshot, a moment, or for a path a version; one of them")
+            raise BadRequestError(
+                "specify exactly one of a snapshot, a time, or (with a path) a version"
+            )
         if at is not None:
             preview = Preview(after, limit, check_content) if dry_run else None
             return await self._as_at(own, at, consistency, preview)
         if dry_run or after is not None:
-            raise BadRequestError("dry_run and after go with at; nothing was changed")
+            raise BadRequestError("dry_run and after require at; nothing was changed")
         state = State(version, snapshot)
         top = (await self.store.look(own, state)).entry
         then = await self._all(top, state) if version is None else {own: top}

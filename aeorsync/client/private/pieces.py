@@ -80,7 +80,7 @@ class PrivateDownload(Download):
         self, entry: Entry, key: FolderKey, pieces: Pieces, start: int, stop: int | None
     ) -> None:
         if start < 0 or (stop is not None and start > stop):
-            raise BadRequestError("the part of a file ends before it begins")
+            raise BadRequestError("the byte range ends before it starts")
         if start > entry.size:
             raise BadRequestError(f"{entry.path} has only {entry.size} bytes")
         self.entry = entry

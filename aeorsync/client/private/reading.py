@@ -256,5 +256,5 @@ def _fits(entry: Entry, asked: dict[str, Any]) -> bool:
     if kind in {"file", "folder", "symlink", None}:
         return kind in {None, "folder" if entry.is_folder else entry.kind}
     if "/" not in kind:
-        raise BadRequestError("type is file, folder, symlink, or a media type like text/*")
+        raise BadRequestError("type must be file, folder, symlink, or a media type like text/*")
     return entry.content_type is not None and Glob.parse(kind).matches(entry.content_type)

@@ -87,12 +87,12 @@ async def begin(node: AsyncClient, root: str, passphrase: str) -> Begun:
     except PassphraseError as error:
         if not is_aside:
             raise
-        text = f"a renewal of {root} was interrupted; to finish it, give the passphrase of before"
+        text = f"a renewal of {root} was interrupted; to finish it, give the previous passphrase"
         raise PassphraseError(text) from error
     if await has_rules(node, opened):
         raise DeniedError(
-            f"this API key or its user has rules, which may hide a part of {root}, and that part"
-            " would be lost. Nothing was changed. It takes an API key without rules"
+            f"this API key or its user has rules, which may hide a part of {root}, and that "
+            "part would be lost. Nothing was changed. Use an API key without rules"
         )
     return Begun(root, key, vault.owner(member.label(key)))
 
@@ -141,9 +141,9 @@ async def _require_successor(aside: Store, root: str) -> None:
         if successor == (await vault.read_kdf(aside.node, root)).key.encode():
             return
     raise ConflictError(
-        f"{aside.root} is left from an interrupted renewal, and {root} is not its copy. Nothing"
-        " was changed. The passphrase of before opens it. Give it a name of its own:"
-        f" aeorsync mv {shlex.join([aside.root, root + '.before'])}"
+        f"{aside.root} is left from an interrupted renewal, and {root} is not its copy. "
+        "Nothing was changed. The previous passphrase opens it. Give it a name of its own: "
+        f"aeorsync mv {shlex.join([aside.root, root + '.before'])}"
     )
 
 
@@ -326,5 +326,7 @@ def _versions(one: Told) -> list[Loser]:
     others = [loser for loser in one.losers if not loser.deleted]
     is_folder = isinstance(one, FolderAdded)
     if any((loser.kind == "directory") != is_folder for loser in others):
-        raise ConflictError(f"{one.path} is a file and a folder; settle that, then renew again")
+        raise ConflictError(
+            f"{one.path} is a file and a folder; resolve that conflict, then renew again"
+        )
     return [] if isinstance(one, FolderAdded) else [visible_of(one), *others]

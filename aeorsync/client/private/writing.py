@@ -73,7 +73,7 @@ class PrivateWrites(PrivateReads):
                 raise ConflictError(f"{path} is a folder; nothing was changed")
             return "" if there is None else there.etag or ""
         if base and bare(base) == base:
-            raise BadRequestError(f"base is no ETag of the private folder {self.root}")
+            raise BadRequestError(f"base is not an ETag from the private folder {self.root}")
         return base
 
     async def apply(
@@ -203,7 +203,9 @@ class PrivateWrites(PrivateReads):
         if entry.is_folder:
             inside = await self._server.below(own)
             if inside.keys() - {own} and not recursive:
-                raise BadRequestError(f"{own} is not empty; to delete all in it, say recursive")
+                raise BadRequestError(
+                    f"{own} is not empty; to delete its contents too, use recursive"
+                )
             gone = [deletion(inside[one], confirmed=confirmed) for one in deepest_first(inside)]
         else:
             seen = entry.etag if base is None else await self._base(own, base)
@@ -227,7 +229,9 @@ class PrivateWrites(PrivateReads):
         some = await self._sources(own, goal)
         for one in some.values():
             if one.losers:
-                raise ConflictError(f"{one.path} is in conflict; settle that, then move it")
+                raise ConflictError(
+                    f"{one.path} is in conflict; resolve the conflict, then move it"
+                )
         made = await self._copies(some, own, goal, await self._room(goal, replace=replace))
         folders = [one for one in deepest_first(some) if isinstance(some[one], FolderAdded)]
         steps: list[Step] = [

@@ -99,11 +99,11 @@ class Waiting(io.RawIOBase):
     ("source", "text"),
     [
         (io.StringIO("text"), "binary mode"),
-        (["text"], "gives text"),
+        (["text"], "yields text"),
         ([1, 2], "gives int, not bytes"),
         ([b"a", None, b"b"], "gives NoneType, not bytes"),
         (Waiting(), "gives NoneType, not bytes"),
-        ({"a": 1}, "gives text"),
+        ({"a": 1}, "yields text"),
         (5, "not int"),
         (None, "not NoneType"),
     ],
