@@ -76,16 +76,16 @@ class WriteOptions:
     fork: str | None = None
     consistency: Consistency | None = None
 
-    def completed(self, facts: os.stat_result | None) -> "WriteOptions":
+    def completed(self, stat_result: os.stat_result | None) -> "WriteOptions":
         """Return the options with defaults filled in from the file's stat result."""
-        if facts is None:
+        if stat_result is None:
             return self
-        is_executable = bool(facts.st_mode & stat.S_IXUSR)
+        is_executable = bool(stat_result.st_mode & stat.S_IXUSR)
         return replace(
             self,
-            mtime_ns=facts.st_mtime_ns if self.mtime_ns is None else self.mtime_ns,
+            mtime_ns=stat_result.st_mtime_ns if self.mtime_ns is None else self.mtime_ns,
             executable=is_executable if self.executable is None else self.executable,
-            closed=closed_by(facts.st_mode),
+            closed=closed_by(stat_result.st_mode),
         )
 
     def fields(self) -> dict[str, str]:
@@ -153,7 +153,7 @@ class WriteCalls(SyncCalls):
             >>> client.put("/notes/hello.txt", b"hello!", base=written.etag).conflict
             False
         """
-        wish = WriteOptions(
+        options = WriteOptions(
             content_type=content_type,
             mtime_ns=mtime_ns,
             executable=executable,
@@ -164,47 +164,47 @@ class WriteCalls(SyncCalls):
             consistency=consistency,
         )
         with open_source(source) as local:
-            wish = wish.completed(local.facts)
+            options = options.completed(local.facts)
             head = await bridge.run(local.read, SMALL + 1)
             if len(head) <= SMALL:
                 await bridge.run(local.check)
-                written = await self._put_at_once(path, head, wish)
+                written = await self._put_at_once(path, head, options)
             elif fork is not None:
-                written = await self._put_as_read(path, local, head, wish)
+                written = await self._put_as_read(path, local, head, options)
             else:
-                written = await self._put_chunks(path, local, head, wish, progress)
+                written = await self._put_chunks(path, local, head, options, progress)
             if progress is not None:
                 progress(written.size, written.size)
             return written
 
-    async def _put_at_once(self, path: str, body: bytes, wish: WriteOptions) -> Written:
-        if wish.mtime_ns is None and wish.base is not None:
+    async def _put_at_once(self, path: str, body: bytes, options: WriteOptions) -> Written:
+        if options.mtime_ns is None and options.base is not None:
             # An explicit mtime distinguishes our file from an identical one by another writer.
-            wish = replace(wish, mtime_ns=SystemClock().now_ns())
-        url = url_path("/files", path) + format_query({"fork": wish.fork})
-        request = Request("PUT", url, body, {**wish.fields(), **new_id()}, idle_s=LONG_TIMEOUT_S)
+            options = replace(options, mtime_ns=SystemClock().now_ns())
+        url = url_path("/files", path) + format_query({"fork": options.fork})
+        request = Request("PUT", url, body, {**options.fields(), **new_id()}, idle_s=LONG_TIMEOUT_S)
         try:
             return self._decode(await self._send(request, LONG_TIMEOUT_S), Written)
         except PreconditionError as error:
-            own = await self._own(path, body, wish) if error.is_doubtful else None
+            own = await self._own(path, body, options) if error.is_doubtful else None
             if own is None:
                 raise
             return own
 
-    async def _own(self, path: str, body: bytes, wish: WriteOptions) -> Written | None:
+    async def _own(self, path: str, body: bytes, options: WriteOptions) -> Written | None:
         """Return the file on the server if it is the one that this client uploaded.
 
         If a request succeeded but its response was lost, a server that does not deduplicate
         requests rejects the retry, because the file now exists.
         """
-        url, query = url_path("/files", path), {"fork": wish.fork}
+        url, query = url_path("/files", path), {"fork": options.fork}
         try:
             there = await self._request_headers(Call(method="HEAD", path=url, query=query))
         except NotFoundError:
             return None
         name = content_hash(body).hex()
         found = there.get("x-aeorsync-content-hash"), there.get(MTIME.lower())
-        if found != (name, wish.fields()[MTIME]):
+        if found != (name, options.fields()[MTIME]):
             return None
         return Written(
             path="/" + path.strip("/"),
@@ -215,7 +215,7 @@ class WriteCalls(SyncCalls):
         )
 
     async def _put_as_read(
-        self, path: str, local: LocalFile, head: bytes, wish: WriteOptions
+        self, path: str, local: LocalFile, head: bytes, options: WriteOptions
     ) -> Written:
         async def pieces() -> AsyncIterator[bytes]:
             piece = head
@@ -225,8 +225,8 @@ class WriteCalls(SyncCalls):
             # Checked before the end is sent, so that a mix of two states is never stored.
             await bridge.run(local.check)
 
-        fields = wish.fields()
-        url = url_path("/files", path) + format_query({"fork": wish.fork})
+        fields = options.fields()
+        url = url_path("/files", path) + format_query({"fork": options.fork})
         request = Request("PUT", url, pieces, fields, may_repeat=False, idle_s=LONG_TIMEOUT_S)
         return self._decode(await self._read_body(request, deadline_s=24 * 3600), Written)
 
@@ -235,40 +235,40 @@ class WriteCalls(SyncCalls):
         path: str,
         local: LocalFile,
         head: bytes,
-        wish: WriteOptions,
+        options: WriteOptions,
         progress: Progress | None,
     ) -> Written:
         upload = Upload(self, local.size, progress)
-        cutter = ChunkBatcher(local.read, head)
-        await upload.send(cutter)
+        batcher = ChunkBatcher(local.read, head)
+        await upload.send(batcher)
         await bridge.run(local.check)
         file = blobs.CommitFile(
             path=path,
-            chunks=[name.hex() for name in cutter.names],
-            content_type=wish.content_type,
-            content_hash=cutter.content_hash,
-            size=cutter.size,
-            base=_NOTHING if wish.base == "" else wish.base,
-            mtime_ns=None if wish.mtime_ns is None else nearest_time(wish.mtime_ns),
-            executable=wish.executable,
-            mode=print_mode(is_executable=False, closed=wish.closed),
+            chunks=[name.hex() for name in batcher.names],
+            content_type=options.content_type,
+            content_hash=batcher.content_hash,
+            size=batcher.size,
+            base=_NOTHING if options.base == "" else options.base,
+            mtime_ns=None if options.mtime_ns is None else nearest_time(options.mtime_ns),
+            executable=options.executable,
+            mode=print_mode(is_executable=False, closed=options.closed),
         )
-        request = blobs.CommitRequest(files=[file], on_conflict=wish.on_conflict)
+        request = blobs.CommitRequest(files=[file], on_conflict=options.on_conflict)
         try:
-            reply = await self.commit(request, consistency=wish.consistency)
+            reply = await self.commit(request, consistency=options.consistency)
         except BadRequestError as error:
             if "missing" not in error.details or not await bridge.run(local.rewind):
                 raise
             # Behind a load balancer, some chunks may have gone to other nodes. Send all of them
             # with the commit, so that they reach one node.
             along = partial(_all_chunks, local)
-            reply = await self.commit(request, along=along, consistency=wish.consistency)
+            reply = await self.commit(request, along=along, consistency=options.consistency)
         [done] = reply.files
         return Written(
             path=done.path,
-            size=cutter.size,
+            size=batcher.size,
             etag=done.etag or "",
-            content_hash=cutter.content_hash,
+            content_hash=batcher.content_hash,
             conflict=done.conflict,
         )
 
@@ -276,7 +276,7 @@ class WriteCalls(SyncCalls):
 async def _all_chunks(local: LocalFile) -> AsyncIterator[list[Chunk]]:
     """Yield all chunks of a file from its beginning, in batches."""
     await bridge.run(local.rewind)
-    cutter = ChunkBatcher(local.read)
-    while batch := await bridge.run(cutter.batch):
+    batcher = ChunkBatcher(local.read)
+    while batch := await bridge.run(batcher.batch):
         yield await bridge.run(pack_all, list(batch.items()))
     await bridge.run(local.check)

@@ -98,28 +98,28 @@ class PrivateWrites(PrivateReads):
 
     # The three upload methods of `put`
 
-    async def _put_at_once(self, path: str, body: bytes, wish: WriteOptions) -> Written:
-        own, cutter = self._storable(path, wish), ChunkBatcher(lambda _: b"", body, self.store.key)
+    async def _put_at_once(self, path: str, body: bytes, options: WriteOptions) -> Written:
+        own, cutter = self._storable(path, options), ChunkBatcher(lambda _: b"", body, self.store.key)
         chunks = await bridge.run(lambda: list(map(as_chunk, cutter.batch().values())))
-        return await self._put(own, cutter, wish, chunks)
+        return await self._put(own, cutter, options, chunks)
 
     async def _put_as_read(
-        self, path: str, local: LocalFile, head: bytes, wish: WriteOptions
+        self, path: str, local: LocalFile, head: bytes, options: WriteOptions
     ) -> Written:
-        return await self._put_chunks(path, local, head, wish, None)
+        return await self._put_chunks(path, local, head, options, None)
 
     async def _put_chunks(
         self,
         path: str,
         local: LocalFile,
         head: bytes,
-        wish: WriteOptions,
+        options: WriteOptions,
         progress: Progress | None,
     ) -> Written:
-        own, cutter = self._storable(path, wish), ChunkBatcher(local.read, head, self.store.key)
+        own, cutter = self._storable(path, options), ChunkBatcher(local.read, head, self.store.key)
         await Upload(self._server, local.size, progress).send(cutter)
         await bridge.run(local.check)
-        return await self._put(own, cutter, wish)
+        return await self._put(own, cutter, options)
 
     def _storable(self, path: str, wish: WriteOptions) -> TreePath:
         if wish.content_type is not None:
