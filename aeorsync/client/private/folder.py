@@ -144,13 +144,13 @@ class AsyncPrivateFolder(PrivatePast):
     ) -> Resolved:
         """Discard one losing version of a conflict."""
         conflict = await self._unchanged(path, if_match, consistency)
-        given_up = _picked(conflict, version)
-        if given_up.is_winner:
+        discarded = _picked(conflict, version)
+        if discarded.is_winner:
             raise ConflictError(f"that is the version of {conflict.path} that readers see")
         with self._server.plainly():
-            await self._server.give_up(conflict.path, given_up.id)
-        there = await self._stat_or_none(conflict.path)
-        return Resolved(conflict.path, (there and there.version) or "", _kept([given_up]))
+            await self._server.give_up(conflict.path, discarded.id)
+        current = await self._stat_or_none(conflict.path)
+        return Resolved(conflict.path, (current and current.version) or "", _kept([discarded]))
 
     async def _unchanged(
         self, path: str, etag: str | None, consistency: Consistency | None
@@ -159,8 +159,8 @@ class AsyncPrivateFolder(PrivatePast):
         if etag is not None and bare(etag) != conflict.etag:
             raise PreconditionError(f"{conflict.path} has changed; nothing was done")
         await self._server.notes.read()
-        told = (await self._server.look_up([conflict.path])).get(conflict.path)
-        if told is not None and self.store.is_back(conflict.path, told):
+        listed = (await self._server.look_up([conflict.path])).get(conflict.path)
+        if listed is not None and self.store.is_back(conflict.path, listed):
             raise forged(conflict.path, BACK)
         return conflict
 
@@ -178,21 +178,21 @@ class AsyncPrivateFolder(PrivatePast):
         folder = next(
             (one for one in versions if one.kind == "directory" and not one.deleted), None
         )
-        stays = folder if folder and name is not None else _picked(conflict, pick or "winner")
-        there = await self._stat_or_none(own)
-        if there is None or there.is_folder or (folder and stays is not folder):
+        chosen_version = folder if folder and name is not None else _picked(conflict, pick or "winner")
+        current = await self._stat_or_none(own)
+        if current is None or current.is_folder or (folder and chosen_version is not folder):
             raise ConflictError(
                 f"{own} is a file and a folder. Keep both, then delete one; nothing was changed"
             )
-        if bare(there.etag) != conflict.etag:
+        if bare(current.etag) != conflict.etag:
             raise PreconditionError(f"{own} was changed just now; try again")
-        others = [one for one in versions if one is not stays and not one.deleted]
+        others = [one for one in versions if one is not chosen_version and not one.deleted]
         copies = {} if name is None else await self._beside(own, name, others)
         changes = [await self._rewritten(own, one, to, "") for to, one in copies.items()]
-        if stays.deleted or stays is folder:
-            changes.append(CommitDelete(path=own, base=there.etag))
+        if chosen_version.deleted or chosen_version is folder:
+            changes.append(CommitDelete(path=own, base=current.etag))
         else:
-            changes.append(await self._rewritten(own, stays, own, there.etag or ""))
+            changes.append(await self._rewritten(own, chosen_version, own, current.etag or ""))
         [reply] = await self.apply([changes], consistency=consistency)
         ids = {one.path: bare(one.version) for one in (*reply.deletes, *reply.files, *reply.links)}
         saved = [BesideCopy(one, ids[one]) for one in copies]
@@ -209,8 +209,8 @@ class AsyncPrivateFolder(PrivatePast):
         folder, _, own = path.rpartition("/")
         taken: set[str] = set()
         with suppress(NotFoundError):
-            _, there = await self._listed(folder, State(), None, is_deep=False)
-            taken = {one.rpartition("/")[2] for one in there}
+            _, current = await self._listed(folder, State(), None, is_deep=False)
+            taken = {one.rpartition("/")[2] for one in current}
         if name in taken:
             raise ConflictError(f"{folder}/{name} exists; nothing was changed")
         found: dict[str, ConflictVersion] = {}
