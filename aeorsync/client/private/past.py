@@ -142,15 +142,15 @@ class PrivatePast(PrivateWrites):
     ) -> Undeleted:
         """Restore the most recently deleted entry at a path, writing new headers."""
         own = self._inside(path)
-        there = await self._stat_or_none(own)
+        current = await self._stat_or_none(own)
         deleted = await self._deleted(own, consistency)
-        some = deleted_together(own, deleted, there, recursive=recursive)
+        some = deleted_together(own, deleted, current, recursive=recursive)
         if not some:
-            if there is not None:
+            if current is not None:
                 raise ConflictError(f"{own} exists; rename or delete it first")
             raise NotFoundError(f"nothing was deleted at {own}")
         now = await self._below(own)
-        files = {one for one, told in now.items() if hasattr(told, "etag")}
+        files = {one for one, reported in now.items() if hasattr(reported, "etag")}
         taken = {one.path for one in some if files.intersection(ancestors(TreePath(one.path)))}
         some = [one for one in some if one.path not in taken]
 
@@ -194,8 +194,8 @@ class PrivatePast(PrivateWrites):
 
         A dry run lists all paths, regardless of ``limit``.
         """
-        own, ways = self._inside(path), (snapshot, version, at)
-        if ways.count(None) != len(ways) - 1:
+        own, selectors = self._inside(path), (snapshot, version, at)
+        if selectors.count(None) != len(selectors) - 1:
             raise BadRequestError(
                 "specify exactly one of a snapshot, a time, or (with a path) a version"
             )
@@ -207,26 +207,26 @@ class PrivatePast(PrivateWrites):
         state = State(version, snapshot)
         top = (await self.store.look(own, state)).entry
         then = await self._all(top, state) if version is None else {own: top}
-        there = await self._stat_or_none(own)
-        now = {} if there is None else await self._all(there, NOW)
-        if version is not None and there is not None and there.is_folder != top.is_folder:
-            raise ConflictError(f"{own} is a {there.kind} now; nothing was changed")
+        current = await self._stat_or_none(own)
+        now = {} if current is None else await self._all(current, NOW)
+        if version is not None and current is not None and current.is_folder != top.is_folder:
+            raise ConflictError(f"{own} is a {current.kind} now; nothing was changed")
         wanted: _Wanted = {
             **dict.fromkeys(now.keys() - then.keys() if version is None else ()),
             **{one: (was, state) for one, was in then.items() if not _is_same(was, now.get(one))},
         }
         before = await self._make(wanted, now, consistency)
         kept = []
-        if wanted and there is not None and not there.is_folder:
-            kept = await self._kept(own, [Kept(version=there.version or "", end="replaced")])
+        if wanted and current is not None and not current.is_folder:
+            kept = await self._kept(own, [Kept(version=current.version or "", end="replaced")])
         return Restored(changed=len(wanted), path=own, kept=kept, before=before)
 
     async def _all(self, top: Entry, state: State) -> dict[str, Entry]:
         """Return an entry and all its descendants."""
         if not top.is_folder:
             return {top.path: top}
-        _, there = await self._listed(top.path, state, None, is_deep=True)
-        return {one.path: one for one in (top, *await self._opened(there, state))}
+        _, current = await self._listed(top.path, state, None, is_deep=True)
+        return {one.path: one for one in (top, *await self._opened(current, state))}
 
     async def _restore_to_time(self, path: str, at: Moment, preview: Preview | None) -> Restored:
         return await self._as_at(self._inside(path), at, None, preview)
@@ -236,19 +236,19 @@ class PrivatePast(PrivateWrites):
     ) -> Restored:
         check = preview is None or preview.check_content
         reply = await self._different(path, at, check_content=check)
-        told, unknown, earliest = reply.changes, reply.unknown, reply.earliest
-        there = await self._stat_or_none(path)
-        now = {} if there is None or not told else await self._all(there, NOW)
-        is_new = told and not unknown and path != self.root and _came_later(told, now)
+        reported, unknown, earliest = reply.changes, reply.unknown, reply.earliest
+        current = await self._stat_or_none(path)
+        now = {} if current is None or not reported else await self._all(current, NOW)
+        is_new = reported and not unknown and path != self.root and _came_later(reported, now)
         if is_new and (moved := await self._before_move(path, at, now, check_content=check)):
-            (told, unknown), earliest = moved, None
+            (reported, unknown), earliest = moved, None
         conflicts = await self._server.look_up(
-            one.path for one in told if one.path in now and now[one.path].conflict
+            one.path for one in reported if one.path in now and now[one.path].conflict
         )
         wanted: dict[str, _Source | None] = {}
         others: dict[str, list[_Source]] = {}
         changes = []
-        for change, sides in zip(told, await each(self._sides, told), strict=True):
+        for change, sides in zip(reported, await each(self._sides, reported), strict=True):
             then, losers = next(iter(sides), None), sides[1:]
             if then is None and change.change != "gone":
                 unknown.append(change.path)
@@ -308,18 +308,18 @@ class PrivatePast(PrivateWrites):
         finder = MoveFinder(
             await self._deleted(self.root, None), to_epoch_ms(at), versions, last_deleted
         )
-        place, there = path, now
+        place, current = path, now
         for _ in range(MAX_MOVES):
-            files = [inner for inner, one in there.items() if not one.is_folder]
+            files = [inner for inner, one in current.items() if not one.is_folder]
             origin = await finder.origin(place, files)
             if origin is None or not origin.startswith(f"{self.root}/"):
                 return None
             top = await self._stat_or_none(origin)
-            place, there = origin, {} if top is None else await self._all(top, NOW)
+            place, current = origin, {} if top is None else await self._all(top, NOW)
             reply = await self._different(place, at, check_content=check_content)
-            told, unknown = reply.changes, reply.unknown
-            if unknown or not _came_later(told, there):
-                return _as_moved(place, told, unknown, path, now, is_gone=top is None)
+            reported, unknown = reply.changes, reply.unknown
+            if unknown or not _came_later(reported, current):
+                return _as_moved(place, reported, unknown, path, now, is_gone=top is None)
         return None
 
     async def _different(self, path: str, at: Moment, *, check_content: bool) -> Restored:
@@ -377,15 +377,15 @@ class PrivatePast(PrivateWrites):
         gone, made = [], []
         stays = _holding(now, wanted)
         for path in deepest_first(wanted):
-            then, there = wanted[path], now.get(path)
-            is_other = there is not None and (then is None or then[0].is_folder != there.is_folder)
-            if there is not None and is_other and not (there.is_folder and path in stays):
-                base = None if there.is_folder else there.etag
+            then, current = wanted[path], now.get(path)
+            is_other = current is not None and (then is None or then[0].is_folder != current.is_folder)
+            if current is not None and is_other and not (current.is_folder and path in stays):
+                base = None if current.is_folder else current.etag
                 gone.append(
-                    CommitDelete(path=path, base=base, folder=there.is_folder, confirmed=True)
+                    CommitDelete(path=path, base=base, folder=current.is_folder, confirmed=True)
                 )
             if then is not None:
-                made.append((path, then, "" if there is None or is_other else there.etag or ""))
+                made.append((path, then, "" if current is None or is_other else current.etag or ""))
 
         async def write(path: str, then: _Source, base: str) -> Step:
             # A version without a base replaces nothing, and the version written last wins.
