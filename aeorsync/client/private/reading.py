@@ -107,10 +107,10 @@ class PrivateReads(AsyncClient):
             found = await (looking(here, state, SHORT) if reads else looking(here, state))
             if found.entry.target is None:
                 return found
-            there = paths.resolve_link(here, found.entry.target)
-            if there is None or not paths.is_inside(there, TreePath(self.root)):
+            remote = paths.resolve_link(here, found.entry.target)
+            if remote is None or not paths.is_inside(remote, TreePath(self.root)):
                 raise NotFoundError(f"{here} leads out of the private folder {self.root}")
-            here, state = there, state._replace(version=None)
+            here, state = remote, state._replace(version=None)
         raise BadRequestError(f"{path}: too many symlinks, or they lead in a circle")
 
     @asynccontextmanager
@@ -148,16 +148,16 @@ class PrivateReads(AsyncClient):
     ) -> AsyncGenerator[Sequence[Entry], None]:
         state = State(None, _text(query.get("snapshot")), _text(query.get("fork")))
         name, depth = _text(query.get("name")), int(query.get("depth") or 0)
-        folder, there = await self._listed(path, state, consistency, is_deep=bool(depth or name))
-        names = {one: one[len(folder) + 1 :].split("/") for one in there}
+        folder, remote = await self._listed(path, state, consistency, is_deep=bool(depth or name))
+        names = {one: one[len(folder) + 1 :].split("/") for one in remote}
         behind = start.removeprefix(f"{folder}/").split("/")
-        wanted = [one for one in _globbed(there, query.get("glob")) if names[one] > behind]
+        wanted = [one for one in _globbed(remote, query.get("glob")) if names[one] > behind]
         if name is not None:
             wanted = [one for one in wanted if paths.fold(name) in paths.fold(names[one][-1])]
         elif depth:
-            wanted = [one for one in wanted if not there[one].is_folder]
+            wanted = [one for one in wanted if not remote[one].is_folder]
             wanted = [one for one in wanted if depth < 0 or len(names[one]) <= depth + 1]
-        yield await self._opened({one: there[one] for one in sorted(wanted, key=names.get)}, state)  # type: ignore[arg-type]  # all are there
+        yield await self._opened({one: remote[one] for one in sorted(wanted, key=names.get)}, state)  # type: ignore[arg-type]  # all are there
 
     async def _query_pages(
         self,
@@ -167,8 +167,8 @@ class PrivateReads(AsyncClient):
         consistency: Consistency | None,
     ) -> AsyncGenerator[list[Entry], None]:
         tree = State(**state)
-        _, there = await self._listed(body["path"], tree, consistency, is_deep=True)
-        named = {one: there[one] for one in _globbed(there, body.get("glob"))}
+        _, remote = await self._listed(body["path"], tree, consistency, is_deep=True)
+        named = {one: remote[one] for one in _globbed(remote, body.get("glob"))}
         found = [one for one in await self._opened(named, tree) if _fits(one, body)]
         found.sort(key=lambda one: one.path.split("/"))
         if body["sort"] != "name":
@@ -185,7 +185,7 @@ class PrivateReads(AsyncClient):
         if not folder.is_folder:
             raise BadRequestError(f"{own} is a file, not a folder")
         found: dict[str, Entry] = {}
-        waiting, is_strange = [self._server.hide(folder.path)], False
+        waiting, has_foreign_entries = [self._server.hide(folder.path)], False
 
         async def read(hidden: str) -> list[Entry]:
             with suppress(NotFoundError), self._server.plainly():  # it was deleted meanwhile
@@ -199,31 +199,31 @@ class PrivateReads(AsyncClient):
                 plain = self._server.show(one.path)
                 if plain is not None:
                     found[plain] = one
-                is_strange |= plain is None and not one.name.startswith(".")
+                has_foreign_entries |= plain is None and not one.name.startswith(".")
                 if one.is_folder and (one.path.endswith(GOES_ON) or (is_deep and plain)):
                     waiting.append(one.path)
-        if is_strange or not found:
+        if has_foreign_entries or not found:
             await self.store.require_key(state)
         return folder.path, found
 
-    async def _opened(self, there: dict[str, Entry], state: State) -> list[Entry]:
+    async def _opened(self, remote: dict[str, Entry], state: State) -> list[Entry]:
         """Return the authenticated form of the node's entries, omitting those deleted since."""
-        files = [path for path, one in there.items() if not one.is_folder]
+        files = [path for path, one in remote.items() if not one.is_folder]
         is_many = state == State() and len(files) > _MANY
-        told = {}
+        listed = {}
         if is_many:
             await self._server.notes.read(unless_within_s=FRESH_S)
-            told = await self._server.look_up(files)
+            listed = await self._server.look_up(files)
 
         async def opened(path: str) -> Entry | None:
-            one = told.get(path)
+            one = listed.get(path)
             if one is not None and not isinstance(one, FolderAdded):
-                return entry_of(self.store.judged(one), there[path])
+                return entry_of(self.store.judged(one), remote[path])
             with suppress(NotFoundError):
-                return (await self.store.open(path, there[path], state)).entry
+                return (await self.store.open(path, remote[path], state)).entry
             return None
 
-        return [one for one in await each(opened, there) if one is not None]
+        return [one for one in await each(opened, remote) if one is not None]
 
 
 def require_match(entry: Entry, etag: str | None) -> None:
@@ -244,15 +244,15 @@ def _globbed(some: dict[str, Entry], text: object) -> list[str]:
     return [one for one in some if glob.matches(one if is_whole else one.rpartition("/")[2])]
 
 
-def _fits(entry: Entry, asked: dict[str, Any]) -> bool:
+def _fits(entry: Entry, query: dict[str, Any]) -> bool:
     """Return whether an entry's type, size and times match a query."""
-    for fact in {"size", "mtime", "created_at", "updated_at"} & asked.keys():
-        least, most, value = asked[fact]["min"], asked[fact]["max"], getattr(entry, fact)
+    for fact in {"size", "mtime", "created_at", "updated_at"} & query.keys():
+        least, most, value = query[fact]["min"], query[fact]["max"], getattr(entry, fact)
         if (least is not None and value < least) or (most is not None and value > most):
             return False
-    if "size" in asked and entry.kind != "file":
+    if "size" in query and entry.kind != "file":
         return False
-    kind = asked.get("type")
+    kind = query.get("type")
     if kind in {"file", "folder", "symlink", None}:
         return kind in {None, "folder" if entry.is_folder else entry.kind}
     if "/" not in kind:
