@@ -102,7 +102,7 @@ async def renew(
     begun: Begun,
     passphrase: str,
     progress: Progress,
-    tell: Callable[[Renewed], None],
+    report: Callable[[Renewed], None],
 ) -> None:
     """Renew a folder's key and pass the result to the ``report`` callback.
 
@@ -130,7 +130,7 @@ async def renew(
     key, own = await vault.unlock(node, root, passphrase)
     await copier.take_late(old, aside, AsyncPrivateFolder(node, root, key))
     await vault.add_slot(node, root, key, passphrase, begun.label, [own])
-    tell(Renewed(copier.files, copier.size, await _passphrases(aside, root, key, begun.label)))
+    report(Renewed(copier.files, copier.size, await _passphrases(aside, root, key, begun.label)))
     await node.delete(vault.store_of(aside.root), recursive=True)
 
 
