@@ -43,20 +43,20 @@ class Roots:
             OtherFolderError: The path is in a private folder that was deleted or moved away.
         """
         own = [path] if is_folder and path != "/" else []
-        is_there = True
-        for way in (*reversed(ancestors(TreePath(path))), *own):
-            if is_there and await self.is_root(way):
-                return way
-            entry = self.seen[way] if is_there else None
-            if entry is None and await self.was_root(way):
+        exists = True
+        for ancestor in (*reversed(ancestors(TreePath(path))), *own):
+            if exists and await self.is_root(ancestor):
+                return ancestor
+            entry = self.seen[ancestor] if exists else None
+            if entry is None and await self.was_root(ancestor):
                 raise OtherFolderError(
-                    f"the private folder {way} was deleted or moved away. Nothing was changed."
-                    f" To bring it back: aeorsync restore {shlex.quote(way)}. To use its name"
-                    f" for plain files: aeorsync mkdir {shlex.quote(way)}"
+                    f"the private folder {ancestor} was deleted or moved away. Nothing was changed."
+                    f" To bring it back: aeorsync restore {shlex.quote(ancestor)}. To use its name"
+                    f" for plain files: aeorsync mkdir {shlex.quote(ancestor)}"
                 )
             if entry is not None and not entry.is_folder:
                 break
-            is_there = entry is not None  # a missing folder may have held a private folder
+            exists = entry is not None  # a missing folder may have held a private folder
         return None
 
     async def is_sign(self, path: str) -> bool:
@@ -129,12 +129,12 @@ async def find_root(calls: "SyncCalls", path: str) -> str | None:
     The lookup goes from the top down, so the node receives no name below the root.
     """
     # Avoid the change feed, which would list all contents of a folder.
-    way, roots = "", Roots(calls.beside(ReadCalls))
+    ancestor, roots = "", Roots(calls.beside(ReadCalls))
     for name in filter(None, path.split("/")):
-        way += f"/{name}"
+        ancestor += f"/{name}"
         # The key files identify the folder even if its marker file was overwritten.
-        if await roots.is_sign(way) or await roots.has_keys(way):
-            return way
+        if await roots.is_sign(ancestor) or await roots.has_keys(ancestor):
+            return ancestor
     return None
 
 
