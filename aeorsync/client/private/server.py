@@ -202,12 +202,12 @@ class PrivateServer:
         kdf = f"{self._store}/{layout.KDF}"
         globs = [_glob(part), _glob(part, "/**"), literal(kdf), literal(self.root)]
         page = await self._calls.diff(cursor, globs, packed=True)
-        told = {
+        reported = {
             one.path for name in Changes.__struct_fields__ for one in getattr(page.changes, name)
         }
-        if page.full or kdf in told:
+        if page.full or kdf in reported:
             await self.notes.read()  # also verifies the key
-        if page.full or self.root in told:
+        if page.full or self.root in reported:
             self._is_sign_sure = False
         return replace(page, changes=await self._translate(page.changes))
 
@@ -270,16 +270,16 @@ class PrivateServer:
         versions += [loser for file in files for loser in file.losers]
         versions += [loser for folder in folders for loser in folder.losers]
         first = (ids[0] for one in versions if (ids := ids_of(one)))
-        heads = await vault.read_chunks(self._calls, first)
+        headers = await vault.read_chunks(self._calls, first)
         # Our symlinks are stored as files, so a real symlink on the node has no header.
         files += [_without_chunks(link) for link in links]
-        entries = await bridge.run(lambda: [self._entry(file, heads) for file in files])
+        entries = await bridge.run(lambda: [self._entry(file, headers) for file in files])
         return Changes(
             files_added=[one for one in entries if isinstance(one, FileAdded)],
             symlinks_added=[one for one in entries if isinstance(one, LinkAdded)],
             files_deleted=self._shown([*changes.files_deleted, *changes.symlinks_deleted]),
             directories_added=[
-                replace(one, losers=[self._loser(one.path, x, heads) for x in one.losers])
+                replace(one, losers=[self._loser(one.path, x, headers) for x in one.losers])
                 for one in folders
             ],
             directories_deleted=self._shown(changes.directories_deleted),
@@ -296,20 +296,20 @@ class PrivateServer:
         return found
 
     def _open(
-        self, path: str, version: FileAdded | Loser, heads: Mapping[bytes, bytes]
+        self, path: str, version: FileAdded | Loser, headers: Mapping[bytes, bytes]
     ) -> _Opened:
         ids, inner = ids_of(version), self._inner(path)
         flaw = NO_SEAL if ids else "it was written without the key"
-        if ids and ids[0] in heads:
+        if ids and ids[0] in headers:
             try:
-                return _Opened(seals.open_seal(self.key, heads[ids[0]], inner, ids[1:]), ids[1:])
+                return _Opened(seals.open_seal(self.key, headers[ids[0]], inner, ids[1:]), ids[1:])
             except ForgedError as error:
                 flaw = error.message
         return _Opened(Seal("file", inner, [], 0, _EMPTY, b"", 0, modes.PLAIN, ""), [], flaw)
 
-    def _entry(self, file: FileAdded, heads: Mapping[bytes, bytes]) -> FileAdded | LinkAdded:
-        opened = self._open(file.path, file, heads)
-        seal, losers = opened.seal, [self._loser(file.path, one, heads) for one in file.losers]
+    def _entry(self, file: FileAdded, headers: Mapping[bytes, bytes]) -> FileAdded | LinkAdded:
+        opened = self._open(file.path, file, headers)
+        seal, losers = opened.seal, [self._loser(file.path, one, headers) for one in file.losers]
         histories = (seal.history, *(Marked.parse(one.version).history for one in losers))
         both: dict[str, Any] = {
             "path": file.path,
@@ -336,7 +336,7 @@ class PrivateServer:
             **both,
         )
 
-    def _loser(self, path: str, loser: Loser, heads: Mapping[bytes, bytes]) -> Loser:
+    def _loser(self, path: str, loser: Loser, headers: Mapping[bytes, bytes]) -> Loser:
         if loser.deleted or loser.kind == "directory":
             text = str(Marked(loser.version, {}))
             return Loser(
@@ -347,7 +347,7 @@ class PrivateServer:
                 node_id=loser.node_id,
                 updated_at=loser.updated_at,
             )
-        opened = self._open(path, loser, heads)
+        opened = self._open(path, loser, headers)
         seal = opened.seal
         return replace(
             loser,
@@ -366,8 +366,8 @@ class PrivateServer:
 
     async def seen(self, versions: Mapping[str, Held]) -> SeenReply:
         """Return the current status of some versions, as reported by the node."""
-        paths, asked = self._hide_versions(versions)
-        reply = await self._calls.seen(asked)
+        paths, request = self._hide_versions(versions)
+        reply = await self._calls.seen(request)
         lists = reply.stands, reply.past, reply.late, reply.hidden, reply.confirmed
         *plain, confirmed = ([paths[one] for one in some if one in paths] for some in lists)
         return replace(SeenReply(*plain), confirmed=confirmed)
@@ -376,8 +376,8 @@ class PrivateServer:
         self, versions: Mapping[str, Held], *, confirm: bool = False
     ) -> dict[str, int]:
         """Return the deletion times of versions. With ``confirm``, also confirm the deletions."""
-        paths, asked = self._hide_versions(versions)
-        times = await self._calls.deletions(asked, confirm=confirm)
+        paths, request = self._hide_versions(versions)
+        times = await self._calls.deletions(request, confirm=confirm)
         return {paths[one]: when for one, when in times.items() if one in paths}
 
     def _hide_versions(
@@ -405,9 +405,9 @@ class PrivateServer:
     ) -> AsyncGenerator[Any, None]:
         """Yield the events in ``part``, with each entry reduced to its path."""
         del prefix
-        heard = self._calls.beside(EventCalls).events(kinds, self.hide(self._part), last_id)
-        async with aclosing(heard):
-            async for event in heard:
+        stream = self._calls.beside(EventCalls).events(kinds, self.hide(self._part), last_id)
+        async with aclosing(stream):
+            async for event in stream:
                 entries = event.payload.get("entries")
                 if isinstance(entries, list):
                     paths = (self.show(one["path"]) for one in entries if "path" in one)
@@ -439,7 +439,7 @@ class PrivateServer:
         _, request = await asyncio.gather(self.notes.read(), self._with_bases(request))
         written: list[CommitFile | CommitLink] = [*request.files, *request.links]
         made = await bridge.run(lambda: [self._seal(one, is_edit=is_edit) for one in written])
-        heads = [as_chunk(seals.close_seal(self.key, one.seal)) for one in made]
+        headers = [as_chunk(seals.close_seal(self.key, one.seal)) for one in made]
         files = [
             CommitFile(
                 path=self.hide(one.path),
@@ -447,30 +447,30 @@ class PrivateServer:
                 content_type=layout.SEALED_TYPE,
                 base=bare(one.base),
             )
-            for one, opened, head in zip(written, made, heads, strict=True)
+            for one, opened, head in zip(written, made, headers, strict=True)
         ]
-        noting = self.notes.write(request.deletes)
+        record_changes = self.notes.write(request.deletes)
         hidden = replace(
             request,
-            deletes=[*self._deletes(request.deletes), *noting.deletes],
+            deletes=[*self._deletes(request.deletes), *record_changes.deletes],
             folders=[
                 replace(one, path=self.hide(one.path), mtime_ns=None) for one in request.folders
             ],
-            files=[*files, *noting.files],
+            files=[*files, *record_changes.files],
             links=[],
             origins=[],  # they have plaintext names
         )
         with self.plainly():
-            reply = await self._send(hidden, [*heads, *noting.chunks, *chunks], along, consistency)
+            reply = await self._send(hidden, [*headers, *record_changes.chunks, *chunks], along, consistency)
         done = [
             replace(
-                told,
+                reported,
                 path=one.path,
                 size=opened.seal.size,
-                etag=opened.mark(told.etag),
-                version=opened.mark(told.version),
+                etag=opened.mark(reported.etag),
+                version=opened.mark(reported.version),
             )
-            for one, opened, told in zip(written, made, reply.files, strict=False)
+            for one, opened, reported in zip(written, made, reply.files, strict=False)
         ]
         return replace(
             reply,
@@ -523,9 +523,9 @@ class PrivateServer:
             raise BadRequestError(f"{one.path}: a private file needs its size and its hash")
         # As on a node, restricted permissions persist, and the executable bit is optional.
         was = base.mode or modes.PLAIN
-        is_run = bool(was & 0o100) if one.executable is None else one.executable
+        is_executable = bool(was & 0o100) if one.executable is None else one.executable
         closed = parse_closed(one.mode) | (0 if one.exact_mode else modes.closed_by(was))
-        mode = modes.narrow(modes.RUN if is_run else modes.PLAIN, closed)
+        mode = modes.narrow(modes.RUN if is_executable else modes.PLAIN, closed)
         if not closed and (one.exact_mode or was & modes.REOPENED):
             mode |= modes.REOPENED
         ids = parse_ids(one.chunk_ids) or list(map(parse_hash, one.chunk_hashes or one.chunks))
