@@ -68,10 +68,10 @@ class PrivateWrites(PrivateReads):
     async def _base(self, path: str, base: str | None) -> str:
         """Return the base ETag of a write. Its annotation holds the history for the new header."""
         if base is None:
-            there = await self._stat_or_none(path)
-            if there is not None and there.is_folder:
+            existing = await self._stat_or_none(path)
+            if existing is not None and existing.is_folder:
                 raise ConflictError(f"{path} is a folder; nothing was changed")
-            return "" if there is None else there.etag or ""
+            return "" if existing is None else existing.etag or ""
         if base and bare(base) == base:
             raise BadRequestError(f"base is not an ETag from the private folder {self.root}")
         return base
@@ -99,9 +99,9 @@ class PrivateWrites(PrivateReads):
     # The three upload methods of `put`
 
     async def _put_at_once(self, path: str, body: bytes, options: WriteOptions) -> Written:
-        own, cutter = self._storable(path, options), ChunkBatcher(lambda _: b"", body, self.store.key)
-        chunks = await bridge.run(lambda: list(map(as_chunk, cutter.batch().values())))
-        return await self._put(own, cutter, options, chunks)
+        own, batcher = self._storable(path, options), ChunkBatcher(lambda _: b"", body, self.store.key)
+        chunks = await bridge.run(lambda: list(map(as_chunk, batcher.batch().values())))
+        return await self._put(own, batcher, options, chunks)
 
     async def _put_as_read(
         self, path: str, local: LocalFile, head: bytes, options: WriteOptions
@@ -116,38 +116,38 @@ class PrivateWrites(PrivateReads):
         options: WriteOptions,
         progress: Progress | None,
     ) -> Written:
-        own, cutter = self._storable(path, options), ChunkBatcher(local.read, head, self.store.key)
-        await Upload(self._server, local.size, progress).send(cutter)
+        own, batcher = self._storable(path, options), ChunkBatcher(local.read, head, self.store.key)
+        await Upload(self._server, local.size, progress).send(batcher)
         await bridge.run(local.check)
-        return await self._put(own, cutter, options)
+        return await self._put(own, batcher, options)
 
-    def _storable(self, path: str, wish: WriteOptions) -> TreePath:
-        if wish.content_type is not None:
+    def _storable(self, path: str, options: WriteOptions) -> TreePath:
+        if options.content_type is not None:
             raise BadRequestError(f"{self.root} is private: it keeps no media types")
-        own = self._target(path, wish.fork)
+        own = self._target(path, options.fork)
         self._server.hide(own)  # raises if the path is too long
         return own
 
     async def _put(
-        self, path: str, cutter: ChunkBatcher, wish: WriteOptions, chunks: Sequence[Chunk] = ()
+        self, path: str, batcher: ChunkBatcher, options: WriteOptions, chunks: Sequence[Chunk] = ()
     ) -> Written:
         file = CommitFile(
             path=path,
-            chunk_ids=b"".join(cutter.names),
-            content_hash=cutter.content_hash,
-            size=cutter.size,
-            base=await self._base(path, wish.base),
-            mtime_ns=None if wish.mtime_ns is None else nearest_time(wish.mtime_ns),
-            executable=wish.executable,
-            mode=print_mode(is_executable=False, closed=wish.closed),
+            chunk_ids=b"".join(batcher.names),
+            content_hash=batcher.content_hash,
+            size=batcher.size,
+            base=await self._base(path, options.base),
+            mtime_ns=None if options.mtime_ns is None else nearest_time(options.mtime_ns),
+            executable=options.executable,
+            mode=print_mode(is_executable=False, closed=options.closed),
         )
-        [reply] = await self.apply([[file]], wish.on_conflict, wish.consistency, chunks)
+        [reply] = await self.apply([[file]], options.on_conflict, options.consistency, chunks)
         [done] = reply.files
         return Written(
             path=path,
-            size=cutter.size,
+            size=batcher.size,
             etag=done.etag or "",
-            content_hash=cutter.content_hash,
+            content_hash=batcher.content_hash,
             conflict=done.conflict,
         )
 
@@ -160,11 +160,11 @@ class PrivateWrites(PrivateReads):
         if fork is None and self._inside(path) == self.root:
             return False
         own = self._target(path, fork)
-        there = await self._stat_or_none(own)
-        if there is not None and not there.is_folder:
-            raise ConflictError(f"{own} is a {there.kind}; nothing was changed")
+        existing = await self._stat_or_none(own)
+        if existing is not None and not existing.is_folder:
+            raise ConflictError(f"{own} is a {existing.kind}; nothing was changed")
         await self.apply([[CommitFolder(path=own)]], consistency=consistency)
-        return there is None
+        return existing is None
 
     async def link(
         self,
@@ -223,16 +223,16 @@ class PrivateWrites(PrivateReads):
         consistency: Consistency | None = None,
     ) -> int:
         """Move a file, a link or a folder within the private folder; returns 0."""
-        own, goal = self._target(path, fork), self._target(to)
+        own, destination = self._target(path, fork), self._target(to)
         if if_match is not None:
             require_match((await self.store.look(own)).entry, if_match)
-        some = await self._sources(own, goal)
+        some = await self._sources(own, destination)
         for one in some.values():
             if one.losers:
                 raise ConflictError(
                     f"{one.path} is in conflict; resolve the conflict, then move it"
                 )
-        made = await self._copies(some, own, goal, await self._room(goal, replace=replace))
+        made = await self._copies(some, own, destination, await self._room(destination, replace=replace))
         folders = [one for one in deepest_first(some) if isinstance(some[one], FolderAdded)]
         steps: list[Step] = [
             step if isinstance(some[old], FolderAdded) else [*step, deletion(some[old])]
@@ -261,25 +261,25 @@ class PrivateWrites(PrivateReads):
         into = self._target(folder) if exact else self._inside(folder)
         done = Copied([], [])
         for own in sources:
-            goal = into if exact else f"{into}/{own.rpartition('/')[2]}"
+            destination = into if exact else f"{into}/{own.rpartition('/')[2]}"
             try:
-                some = await self._sources(own, goal)
-                there = await (self._room(goal, replace=replace) if exact else self._below(goal))
-                made = await self._copies(some, own, goal, there)
+                some = await self._sources(own, destination)
+                existing = await (self._room(destination, replace=replace) if exact else self._below(destination))
+                made = await self._copies(some, own, destination, existing)
                 await self.apply(made.values(), consistency=consistency)
             except AeorError as error:
                 if exact or error.retry or not _is_about_a_path(error):
                     raise
                 done.errors.append(f"{own}: {error.message}")
             else:
-                done.copied.extend(goal + old[len(own) :] for old in made)
+                done.copied.extend(destination + old[len(own) :] for old in made)
         return done
 
     async def _below(self, path: str) -> dict[str, Told]:
         return {} if await self._stat_or_none(path) is None else await self._server.below(path)
 
-    async def _sources(self, path: TreePath, goal: str) -> dict[str, Told]:
-        if paths.is_inside(TreePath(goal), path):
+    async def _sources(self, path: TreePath, destination: str) -> dict[str, Told]:
+        if paths.is_inside(TreePath(destination), path):
             raise BadRequestError(f"{path} cannot go to itself, or into itself")
         await self._server.notes.read()
         some = await self._below(path)
@@ -287,22 +287,22 @@ class PrivateWrites(PrivateReads):
             raise NotFoundError(f"not found: {path}")
         return {inner: self.store.judged(one) for inner, one in some.items()}
 
-    async def _room(self, goal: str, *, replace: bool) -> dict[str, Told]:
+    async def _room(self, destination: str, *, replace: bool) -> dict[str, Told]:
         """Return the entries that writing to a destination would replace."""
-        there = await self._stat_or_none(goal)
-        if there is not None and (there.is_folder or not replace):
-            raise ConflictError(f"{goal} exists; nothing was changed")
-        return {} if there is None else await self._server.below(goal)
+        existing = await self._stat_or_none(destination)
+        if existing is not None and (existing.is_folder or not replace):
+            raise ConflictError(f"{destination} exists; nothing was changed")
+        return {} if existing is None else await self._server.below(destination)
 
     async def _copies(
-        self, some: dict[str, Told], path: str, goal: str, there: dict[str, Told]
+        self, some: dict[str, Told], path: str, destination: str, existing: dict[str, Told]
     ) -> dict[str, Step]:
         """Return the changes that write each entry at its new path, keyed by its old path."""
         steps: dict[str, Step] = {}
         for old in reversed(deepest_first(some)):
-            one, new = some[old], goal + old[len(path) :]
+            one, new = some[old], destination + old[len(path) :]
             self._server.hide(paths.parse(new))  # raises early if the path is too long
-            over = there.get(new)
+            over = existing.get(new)
             if isinstance(one, FolderAdded):
                 room = [] if over is None or isinstance(over, FolderAdded) else [deletion(over)]
                 steps[old] = [*room, CommitFolder(path=new, mode=one.mode)]
