@@ -88,7 +88,7 @@ class WriteOptions:
             closed=closed_by(stat_result.st_mode),
         )
 
-    def fields(self) -> dict[str, str]:
+    def headers(self) -> dict[str, str]:
         """Return the options as headers of a PUT request."""
         given = {
             "Content-Type": self.content_type,
@@ -182,7 +182,7 @@ class WriteCalls(SyncCalls):
             # An explicit mtime distinguishes our file from an identical one by another writer.
             options = replace(options, mtime_ns=SystemClock().now_ns())
         url = url_path("/files", path) + format_query({"fork": options.fork})
-        request = Request("PUT", url, body, {**options.fields(), **new_id()}, idle_s=LONG_TIMEOUT_S)
+        request = Request("PUT", url, body, {**options.headers(), **new_id()}, idle_s=LONG_TIMEOUT_S)
         try:
             return self._decode(await self._send(request, LONG_TIMEOUT_S), Written)
         except PreconditionError as error:
@@ -204,7 +204,7 @@ class WriteCalls(SyncCalls):
             return None
         name = content_hash(body).hex()
         found = there.get("x-aeorsync-content-hash"), there.get(MTIME.lower())
-        if found != (name, options.fields()[MTIME]):
+        if found != (name, options.headers()[MTIME]):
             return None
         return Written(
             path="/" + path.strip("/"),
@@ -225,7 +225,7 @@ class WriteCalls(SyncCalls):
             # Checked before the end is sent, so that a mix of two states is never stored.
             await bridge.run(local.check)
 
-        fields = options.fields()
+        fields = options.headers()
         url = url_path("/files", path) + format_query({"fork": options.fork})
         request = Request("PUT", url, pieces, fields, may_repeat=False, idle_s=LONG_TIMEOUT_S)
         return self._decode(await self._read_body(request, deadline_s=24 * 3600), Written)
