@@ -168,7 +168,7 @@ class WriteCalls(SyncCalls):
             head = await bridge.run(local.read, SMALL + 1)
             if len(head) <= SMALL:
                 await bridge.run(local.check)
-                written = await self._put_at_once(path, head, options)
+                written = await self._put_small(path, head, options)
             elif fork is not None:
                 written = await self._put_as_read(path, local, head, options)
             else:
@@ -177,7 +177,7 @@ class WriteCalls(SyncCalls):
                 progress(written.size, written.size)
             return written
 
-    async def _put_at_once(self, path: str, body: bytes, options: WriteOptions) -> Written:
+    async def _put_small(self, path: str, body: bytes, options: WriteOptions) -> Written:
         if options.mtime_ns is None and options.base is not None:
             # An explicit mtime distinguishes our file from an identical one by another writer.
             options = replace(options, mtime_ns=SystemClock().now_ns())

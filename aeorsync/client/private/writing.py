@@ -98,7 +98,7 @@ class PrivateWrites(PrivateReads):
 
     # The three upload methods of `put`
 
-    async def _put_at_once(self, path: str, body: bytes, options: WriteOptions) -> Written:
+    async def _put_small(self, path: str, body: bytes, options: WriteOptions) -> Written:
         own, batcher = self._storable(path, options), ChunkBatcher(lambda _: b"", body, self.store.key)
         chunks = await bridge.run(lambda: list(map(as_chunk, batcher.batch().values())))
         return await self._put(own, batcher, options, chunks)
