@@ -186,12 +186,12 @@ class WriteCalls(SyncCalls):
         try:
             return self._decode(await self._send(request, LONG_TIMEOUT_S), Written)
         except PreconditionError as error:
-            own = await self._own(path, body, options) if error.is_doubtful else None
+            own = await self._find_own_write(path, body, options) if error.is_doubtful else None
             if own is None:
                 raise
             return own
 
-    async def _own(self, path: str, body: bytes, options: WriteOptions) -> Written | None:
+    async def _find_own_write(self, path: str, body: bytes, options: WriteOptions) -> Written | None:
         """Return the file on the server if it is the one that this client uploaded.
 
         If a request succeeded but its response was lost, a server that does not deduplicate
