@@ -170,7 +170,7 @@ class WriteCalls(SyncCalls):
                 await bridge.run(local.check)
                 written = await self._put_small(path, head, options)
             elif fork is not None:
-                written = await self._put_as_read(path, local, head, options)
+                written = await self._put_streaming(path, local, head, options)
             else:
                 written = await self._put_chunks(path, local, head, options, progress)
             if progress is not None:
@@ -214,7 +214,7 @@ class WriteCalls(SyncCalls):
             conflict=there.get("x-aeorsync-conflict") == "true",
         )
 
-    async def _put_as_read(
+    async def _put_streaming(
         self, path: str, local: LocalFile, head: bytes, options: WriteOptions
     ) -> Written:
         async def pieces() -> AsyncIterator[bytes]:

@@ -103,7 +103,7 @@ class PrivateWrites(PrivateReads):
         chunks = await bridge.run(lambda: list(map(as_chunk, batcher.batch().values())))
         return await self._put(own, batcher, options, chunks)
 
-    async def _put_as_read(
+    async def _put_streaming(
         self, path: str, local: LocalFile, head: bytes, options: WriteOptions
     ) -> Written:
         return await self._put_chunks(path, local, head, options, None)
