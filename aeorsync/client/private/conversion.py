@@ -142,14 +142,14 @@ class Conversion:
                     " purged. Run the same command again"
                 )
             self.files = sum(not isinstance(one, FolderAdded) for one in there.values())
-            if (seen is None or await purge.run(seen)) and await self._put_sign():
+            if (seen is None or await purge.run(seen)) and await self._write_marker():
                 return
         raise ConflictError(
             f"{self._root} keeps changing, so it still has unencrypted files. Stop the programs"
             " that write to it, then run the same command again"
         )
 
-    async def _put_sign(self) -> bool:
+    async def _write_marker(self) -> bool:
         """Write the marker file; return False if something unencrypted has taken its path."""
         with suppress(PreconditionError, ConflictError):
             await self._node.put(
