@@ -88,7 +88,7 @@ class Conversion:
         if not has_store and await self._node.exists(vault.store_of(self._root)):
             store = vault.store_of(self._root)
             raise ConflictError(f"{store} is in the way; nothing was changed. Rename it first")
-        await self._plaintext()
+        await self._list_plaintext()
         return not (has_store or await roots.has_keys(self._staging))
 
     async def open(self, passphrase: str) -> tuple[FolderKey, str | None]:
@@ -113,7 +113,7 @@ class Conversion:
         target = AsyncPrivateFolder(self._node, self._staging, key)
         # The second round copies what changed during the first, which may take hours.
         for _ in range(2):
-            source, there = await self._plaintext(), await _encrypted(target)
+            source, there = await self._list_plaintext(), await _encrypted(target)
             stale = [path for path, one in there.items() if not _has(one, source.get(path))]
             await target.apply([deletion(there[path])] for path in deepest_first(stale))
             await self._copy(source, target)
@@ -133,7 +133,7 @@ class Conversion:
         for _ in range(_TRIES):
             # Preview before listing, because any write after the preview makes the purge fail.
             seen = await purge.preview()
-            source = await self._plaintext()
+            source = await self._list_plaintext()
             await self._copy(source, target)
             there = await _encrypted(target)
             if missing := [path for path, one in source.items() if not _has(there.get(path), one)]:
@@ -157,7 +157,7 @@ class Conversion:
             )
         return await Roots(self._node).is_sign(self._root)
 
-    async def _plaintext(self) -> Listing:
+    async def _list_plaintext(self) -> Listing:
         """List the unencrypted folder; refuse what a purge would destroy without a copy."""
         root = self._root
         if inner := [
