@@ -71,7 +71,7 @@ class AsyncPrivateFolder(PrivatePast):
         found = await self._node.conflicts(consistency=consistency)
         ours = {path: one for one in found if (path := self._server.show(one.path))}
         order = sorted(ours, key=lambda path: path.split("/"))
-        return await each(lambda path: self._shown(path, ours[path]), order)
+        return await each(lambda path: self._decrypt_conflict(path, ours[path]), order)
 
     async def conflict(self, path: str, *, consistency: Consistency | None = None) -> Conflict:
         """Return the conflict at a path.
@@ -81,9 +81,9 @@ class AsyncPrivateFolder(PrivatePast):
         own = self._inside(path)
         with self._server.plainly():
             found = await self._node.conflict(self._server.hide(own), consistency=consistency)
-        return await self._shown(own, found)
+        return await self._decrypt_conflict(own, found)
 
-    async def _shown(self, path: str, conflict: Conflict) -> Conflict:
+    async def _decrypt_conflict(self, path: str, conflict: Conflict) -> Conflict:
         async def opened(version: ConflictVersion) -> ConflictVersion:
             version = replace(version, href=None, size=0, content_hash="", content_type=None)
             if version.deleted or version.kind == "directory":
