@@ -143,7 +143,7 @@ class AsyncPrivateFolder(PrivatePast):
         consistency: Consistency | None = None,
     ) -> Resolved:
         """Discard one losing version of a conflict."""
-        conflict = await self._unchanged(path, if_match, consistency)
+        conflict = await self._require_unchanged_conflict(path, if_match, consistency)
         discarded = _picked(conflict, version)
         if discarded.is_winner:
             raise ConflictError(f"that is the version of {conflict.path} that readers see")
@@ -152,7 +152,7 @@ class AsyncPrivateFolder(PrivatePast):
         current = await self._stat_or_none(conflict.path)
         return Resolved(conflict.path, (current and current.version) or "", _kept([discarded]))
 
-    async def _unchanged(
+    async def _require_unchanged_conflict(
         self, path: str, etag: str | None, consistency: Consistency | None
     ) -> Conflict:
         conflict = await self.conflict(path, consistency=consistency)
@@ -173,7 +173,7 @@ class AsyncPrivateFolder(PrivatePast):
         consistency: Consistency | None,
     ) -> Resolved:
         """Keep one version. Unless ``name`` is None, also save the others as copies."""
-        conflict = await self._unchanged(path, if_match, consistency)
+        conflict = await self._require_unchanged_conflict(path, if_match, consistency)
         own, versions = conflict.path, conflict.versions
         folder = next(
             (one for one in versions if one.kind == "directory" and not one.deleted), None
