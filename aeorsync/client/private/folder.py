@@ -188,17 +188,17 @@ class AsyncPrivateFolder(PrivatePast):
             raise PreconditionError(f"{own} was changed just now; try again")
         others = [one for one in versions if one is not chosen_version and not one.deleted]
         copies = {} if name is None else await self._beside(own, name, others)
-        changes = [await self._rewritten(own, one, to, "") for to, one in copies.items()]
+        changes = [await self._rewrite_change(own, one, to, "") for to, one in copies.items()]
         if chosen_version.deleted or chosen_version is folder:
             changes.append(CommitDelete(path=own, base=current.etag))
         else:
-            changes.append(await self._rewritten(own, chosen_version, own, current.etag or ""))
+            changes.append(await self._rewrite_change(own, chosen_version, own, current.etag or ""))
         [reply] = await self.apply([changes], consistency=consistency)
         ids = {one.path: bare(one.version) for one in (*reply.deletes, *reply.files, *reply.links)}
         saved = [BesideCopy(one, ids[one]) for one in copies]
         return Resolved(own, ids.get(own, ""), _kept(others), saved)
 
-    async def _rewritten(self, path: str, version: ConflictVersion, to: str, base: str) -> Change:
+    async def _rewrite_change(self, path: str, version: ConflictVersion, to: str, base: str) -> Change:
         state = State(version.id)
         return await self._again(to, (await self.store.look(path, state)).entry, state, base)
 
