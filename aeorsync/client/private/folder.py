@@ -187,7 +187,7 @@ class AsyncPrivateFolder(PrivatePast):
         if bare(current.etag) != conflict.etag:
             raise PreconditionError(f"{own} was changed just now; try again")
         others = [one for one in versions if one is not chosen_version and not one.deleted]
-        copies = {} if name is None else await self._beside(own, name, others)
+        copies = {} if name is None else await self._choose_copy_paths(own, name, others)
         changes = [await self._rewrite_change(own, one, to, "") for to, one in copies.items()]
         if chosen_version.deleted or chosen_version is folder:
             changes.append(CommitDelete(path=own, base=current.etag))
@@ -202,7 +202,7 @@ class AsyncPrivateFolder(PrivatePast):
         state = State(version.id)
         return await self._again(to, (await self.store.look(path, state)).entry, state, base)
 
-    async def _beside(
+    async def _choose_copy_paths(
         self, path: str, name: str, versions: list[ConflictVersion]
     ) -> dict[str, ConflictVersion]:
         """Return an unused path in the same folder for each version."""
