@@ -79,7 +79,7 @@ class DeletionNotes:
             for path, file in files.items():
                 self._small.pop(path, None)
                 if file is not None and path != self._kdf:
-                    self._take(file, data.get(path, b""))
+                    self._add_record(file, data.get(path, b""))
             self._cursor, self._read_at = cursor, SystemClock().monotonic()
 
     async def _changes(self) -> tuple[dict[str, FileAdded | None], str, bool]:
@@ -97,7 +97,7 @@ class DeletionNotes:
             cursor = page.root_hash
         return files, cursor, is_full
 
-    def _take(self, file: FileAdded, piece: bytes) -> None:
+    def _add_record(self, file: FileAdded, piece: bytes) -> None:
         with suppress(ForgedError):  # a forged record authenticates nothing, so ignore it
             deletions = seals.open_note(self._key, piece)
             seals.add_deletions(self._known, deletions)
