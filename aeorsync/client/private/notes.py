@@ -48,7 +48,7 @@ class DeletionNotes:
         self._small: dict[str, tuple[str, Deletions]] = {}  # with their ETags, by path
         self._cursor: str | None = None
         self._read_at = float("-inf")
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     def deleted(self, path: str) -> History:
         """Return the deleted history of a path according to the records read so far."""
@@ -66,7 +66,7 @@ class DeletionNotes:
         Raises:
             OtherFolderError: The folder has a different key or no key.
         """
-        async with self._turn:
+        async with self._lock:
             if SystemClock().monotonic() < self._read_at + unless_within_s:
                 return
             files, cursor, is_full = await self._changes()
