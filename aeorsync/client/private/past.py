@@ -119,9 +119,9 @@ class PrivatePast(PrivateWrites):
                 return replace(one, size=0)
             return replace(one, entry_type=last[0].entry_type, size=last[0].size)
 
-        return await each(sized, (await self._deleted(self._inside(path), consistency))[:limit])
+        return await each(sized, (await self._list_trash(self._inside(path), consistency))[:limit])
 
-    async def _deleted(self, path: str, consistency: Consistency | None) -> list[Trashed]:
+    async def _list_trash(self, path: str, consistency: Consistency | None) -> list[Trashed]:
         with self._server.plainly():
             some = await self._node.trash(self._server.hide(path), None, consistency=consistency)
         shown = ((self._server.show(one.path), one) for one in some)
@@ -143,7 +143,7 @@ class PrivatePast(PrivateWrites):
         """Restore the most recently deleted entry at a path, writing new headers."""
         own = self._inside(path)
         current = await self._stat_or_none(own)
-        deleted = await self._deleted(own, consistency)
+        deleted = await self._list_trash(own, consistency)
         some = deleted_together(own, deleted, current, recursive=recursive)
         if not some:
             if current is not None:
@@ -306,7 +306,7 @@ class PrivatePast(PrivateWrites):
             return None if last is None else last[0]
 
         finder = MoveFinder(
-            await self._deleted(self.root, None), to_epoch_ms(at), versions, last_deleted
+            await self._list_trash(self.root, None), to_epoch_ms(at), versions, last_deleted
         )
         place, current = path, now
         for _ in range(MAX_MOVES):
