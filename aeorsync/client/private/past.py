@@ -114,7 +114,7 @@ class PrivatePast(PrivateWrites):
         """Return the deleted entries at and below a path, most recently deleted first."""
 
         async def sized(one: Trashed) -> Trashed:
-            last = None if one.entry_type == DIRECTORY else await self._last(one.path)
+            last = None if one.entry_type == DIRECTORY else await self._last_deleted(one.path)
             if last is None:
                 return replace(one, size=0)
             return replace(one, entry_type=last[0].entry_type, size=last[0].size)
@@ -127,7 +127,7 @@ class PrivatePast(PrivateWrites):
         shown = ((self._server.show(one.path), one) for one in some)
         return [replace(one, path=own, name=own.rpartition("/")[2]) for own, one in shown if own]
 
-    async def _last(self, path: str) -> tuple[Entry, State] | None:
+    async def _last_deleted(self, path: str) -> tuple[Entry, State] | None:
         """Return the most recently deleted version of a path, or None if its content is gone."""
         with suppress(NotFoundError), self._server.plainly():
             kept = (await self._node.history(self._server.hide(path))).kept
@@ -156,7 +156,7 @@ class PrivatePast(PrivateWrites):
 
         async def last(one: Trashed) -> tuple[Entry, State] | None:
             is_folder = one.entry_type == DIRECTORY
-            return (_folder(one.path), NOW) if is_folder else await self._last(one.path)
+            return (_folder(one.path), NOW) if is_folder else await self._last_deleted(one.path)
 
         found = dict(zip((one.path for one in some), await each(last, some), strict=True))
         for inner, what in found.items():
@@ -302,7 +302,7 @@ class PrivatePast(PrivateWrites):
             return (await self.history(file)).versions
 
         async def last_deleted(file: str) -> Entry | None:
-            last = await self._last(file)
+            last = await self._last_deleted(file)
             return None if last is None else last[0]
 
         finder = MoveFinder(
