@@ -206,9 +206,9 @@ class PrivatePast(PrivateWrites):
             raise BadRequestError("dry_run and after require at; nothing was changed")
         state = State(version, snapshot)
         top = (await self.store.look(own, state)).entry
-        then = await self._all(top, state) if version is None else {own: top}
+        then = await self._subtree(top, state) if version is None else {own: top}
         current = await self._stat_or_none(own)
-        now = {} if current is None else await self._all(current, NOW)
+        now = {} if current is None else await self._subtree(current, NOW)
         if version is not None and current is not None and current.is_folder != top.is_folder:
             raise ConflictError(f"{own} is a {current.kind} now; nothing was changed")
         wanted: _Wanted = {
@@ -221,7 +221,7 @@ class PrivatePast(PrivateWrites):
             kept = await self._kept(own, [Kept(version=current.version or "", end="replaced")])
         return Restored(changed=len(wanted), path=own, kept=kept, before=before)
 
-    async def _all(self, top: Entry, state: State) -> dict[str, Entry]:
+    async def _subtree(self, top: Entry, state: State) -> dict[str, Entry]:
         """Return an entry and all its descendants."""
         if not top.is_folder:
             return {top.path: top}
@@ -238,7 +238,7 @@ class PrivatePast(PrivateWrites):
         reply = await self._different(path, at, check_content=check)
         reported, unknown, earliest = reply.changes, reply.unknown, reply.earliest
         current = await self._stat_or_none(path)
-        now = {} if current is None or not reported else await self._all(current, NOW)
+        now = {} if current is None or not reported else await self._subtree(current, NOW)
         is_new = reported and not unknown and path != self.root and _came_later(reported, now)
         if is_new and (moved := await self._before_move(path, at, now, check_content=check)):
             (reported, unknown), earliest = moved, None
@@ -315,7 +315,7 @@ class PrivatePast(PrivateWrites):
             if origin is None or not origin.startswith(f"{self.root}/"):
                 return None
             top = await self._stat_or_none(origin)
-            place, current = origin, {} if top is None else await self._all(top, NOW)
+            place, current = origin, {} if top is None else await self._subtree(top, NOW)
             reply = await self._different(place, at, check_content=check_content)
             reported, unknown = reply.changes, reply.unknown
             if unknown or not _came_later(reported, current):
