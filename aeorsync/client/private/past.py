@@ -201,7 +201,7 @@ class PrivatePast(PrivateWrites):
             )
         if at is not None:
             preview = Preview(after, limit, check_content) if dry_run else None
-            return await self._as_at(own, at, consistency, preview)
+            return await self._restore_point_in_time(own, at, consistency, preview)
         if dry_run or after is not None:
             raise BadRequestError("dry_run and after require at; nothing was changed")
         state = State(version, snapshot)
@@ -229,9 +229,9 @@ class PrivatePast(PrivateWrites):
         return {one.path: one for one in (top, *await self._opened(current, state))}
 
     async def _restore_to_time(self, path: str, at: Moment, preview: Preview | None) -> Restored:
-        return await self._as_at(self._inside(path), at, None, preview)
+        return await self._restore_point_in_time(self._inside(path), at, None, preview)
 
-    async def _as_at(
+    async def _restore_point_in_time(
         self, path: str, at: Moment, consistency: Consistency | None, preview: Preview | None
     ) -> Restored:
         check = preview is None or preview.check_content
