@@ -248,7 +248,7 @@ class PrivatePast(PrivateWrites):
         wanted: dict[str, _Source | None] = {}
         others: dict[str, list[_Source]] = {}
         changes = []
-        for change, sides in zip(reported, await each(self._sides, reported), strict=True):
+        for change, sides in zip(reported, await each(self._past_versions, reported), strict=True):
             then, losers = next(iter(sides), None), sides[1:]
             if then is None and change.change != "gone":
                 unknown.append(change.path)
@@ -279,7 +279,7 @@ class PrivatePast(PrivateWrites):
             unversioned=[path] if reply.unversioned else [],
         )
 
-    async def _sides(self, change: MomentChange) -> list[_Source]:
+    async def _past_versions(self, change: MomentChange) -> list[_Source]:
         """Return a path's past versions, winner first, or an empty list if any is unreadable."""
         if change.kind == "directory":
             return [(_folder(change.path), NOW)]
