@@ -235,7 +235,7 @@ class PrivatePast(PrivateWrites):
         self, path: str, at: Moment, consistency: Consistency | None, preview: Preview | None
     ) -> Restored:
         check = preview is None or preview.check_content
-        reply = await self._different(path, at, check_content=check)
+        reply = await self._differences_since(path, at, check_content=check)
         reported, unknown, earliest = reply.changes, reply.unknown, reply.earliest
         current = await self._stat_or_none(path)
         now = {} if current is None or not reported else await self._subtree(current, NOW)
@@ -316,13 +316,13 @@ class PrivatePast(PrivateWrites):
                 return None
             top = await self._stat_or_none(origin)
             place, current = origin, {} if top is None else await self._subtree(top, NOW)
-            reply = await self._different(place, at, check_content=check_content)
+            reply = await self._differences_since(place, at, check_content=check_content)
             reported, unknown = reply.changes, reply.unknown
             if unknown or not _came_later(reported, current):
                 return _as_moved(place, reported, unknown, path, now, is_gone=top is None)
         return None
 
-    async def _different(self, path: str, at: Moment, *, check_content: bool) -> Restored:
+    async def _differences_since(self, path: str, at: Moment, *, check_content: bool) -> Restored:
         """Return the node's list of paths that differ from a past time, and of unknown paths."""
         try:
             kdf = await self._node.version_at(self.store.kdf, at)
