@@ -332,7 +332,7 @@ class PrivatePast(PrivateWrites):
         except (NotFoundError, OtherFolderError) as error:
             # The node would treat all current files as newer and delete them.
             text = f"{self.root} was not there then, or had another key. Nothing was changed"
-            raise NotFoundError(text + await self._beginning(at)) from error
+            raise NotFoundError(text + await self._history_start_hint(at)) from error
         changes, unknown, after = [], list[str](), None
         while True:
             with self._server.plainly():
@@ -355,7 +355,7 @@ class PrivatePast(PrivateWrites):
                 changes.sort(key=lambda one: one.path.split("/"))
                 return replace(page, changes=changes, unknown=unknown)
 
-    async def _beginning(self, at: Moment) -> str:
+    async def _history_start_hint(self, at: Moment) -> str:
         """Return a sentence that says when the folder's history begins, if after ``at``."""
         store = self._server.hide(self.root)
         found = await self._node.restore(store, at=at, dry_run=True, check_content=False)
