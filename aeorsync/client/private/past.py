@@ -169,7 +169,7 @@ class PrivatePast(PrivateWrites):
                 "node is too old to serve deleted files and must be upgraded"
             )
         wanted = {one: what for one, what in found.items() if what is not None}
-        await self._make(wanted, {}, consistency)
+        await self._apply_restore(wanted, {}, consistency)
         back = deepest_first(wanted)[::-1]
         return Undeleted(
             path=own, changed=len(back), paths=back, missing=missing, taken=sorted(taken)
@@ -215,7 +215,7 @@ class PrivatePast(PrivateWrites):
             **dict.fromkeys(now.keys() - then.keys() if version is None else ()),
             **{one: (was, state) for one, was in then.items() if not _is_same(was, now.get(one))},
         }
-        before = await self._make(wanted, now, consistency)
+        before = await self._apply_restore(wanted, now, consistency)
         kept = []
         if wanted and current is not None and not current.is_folder:
             kept = await self._kept(own, [Kept(version=current.version or "", end="replaced")])
@@ -265,7 +265,7 @@ class PrivatePast(PrivateWrites):
             if wanted[one] is None and now[one].is_folder:
                 del wanted[one]
         changes = [one for one in changes if one.path in wanted]
-        before = None if preview else await self._make(wanted, now, consistency, others)
+        before = None if preview else await self._apply_restore(wanted, now, consistency, others)
         behind = ((preview and preview.after) or "").split("/")
         return Restored(
             changed=len(changes),
@@ -363,7 +363,7 @@ class PrivatePast(PrivateWrites):
             return ""
         return f". Its history begins at {shlex.quote(exact_time(found.earliest))}"
 
-    async def _make(
+    async def _apply_restore(
         self,
         wanted: _Wanted,
         now: Mapping[str, Entry],
