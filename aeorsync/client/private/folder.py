@@ -200,7 +200,7 @@ class AsyncPrivateFolder(PrivatePast):
 
     async def _rewrite_change(self, path: str, version: ConflictVersion, to: str, base: str) -> Change:
         state = State(version.id)
-        return await self._again(to, (await self.store.look(path, state)).entry, state, base)
+        return await self._prepare_rewrite(to, (await self.store.look(path, state)).entry, state, base)
 
     async def _choose_copy_paths(
         self, path: str, name: str, versions: list[ConflictVersion]

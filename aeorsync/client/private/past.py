@@ -390,8 +390,8 @@ class PrivatePast(PrivateWrites):
         async def write(path: str, then: _Source, base: str) -> Step:
             # A version without a base replaces nothing, and the version written last wins.
             losers = reversed((others or {}).get(path, ()))
-            sides = [await self._again(path, *loser, "") for loser in losers]
-            return [*sides, await self._again(path, *then, base)]
+            sides = [await self._prepare_rewrite(path, *loser, "") for loser in losers]
+            return [*sides, await self._prepare_rewrite(path, *then, base)]
 
         written = await each(lambda one: write(*one), reversed(made))
         steps: list[Step] = [*([one] for one in gone), *(one for one in written if len(one) == 1)]
@@ -404,7 +404,7 @@ class PrivatePast(PrivateWrites):
                 return max((max(one.written_at, one.ended_at) - 1 for one in latest), default=None)
         return None
 
-    async def _again(self, path: str, entry: Entry, state: State, base: str) -> Change:
+    async def _prepare_rewrite(self, path: str, entry: Entry, state: State, base: str) -> Change:
         """Upload any missing pieces of a past version and return the change that writes it."""
         if entry.is_folder:
             return CommitFolder(path=path, mode=entry.mode or "755")
