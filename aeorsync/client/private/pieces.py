@@ -113,7 +113,7 @@ class PrivateDownload(Download):
             return bytes(rest)
         while self.at < self.stop:
             if not self._ready:
-                await self._read_on()
+                await self._read_more()
             elif part := self._ready.popleft()[: self.stop - self.at]:
                 self.at += len(part)
                 return part
@@ -121,7 +121,7 @@ class PrivateDownload(Download):
             raise forged(self.entry.path, "its content is not the one that its seal names")
         raise StopAsyncIteration
 
-    async def _read_on(self) -> None:
+    async def _read_more(self) -> None:
         self._coming = self._coming or self._parts(self.at)
         try:
             parts = await anext(self._coming, None)
