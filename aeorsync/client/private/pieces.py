@@ -136,7 +136,7 @@ class PrivateDownload(Download):
         """Yield the decrypted content, starting at an offset."""
         number = await self._number_before(at)
         offset = self._starts[number]
-        async with aclosing(prepared(self._fetched(number))) as batches:
+        async with aclosing(prepared(self._fetch_batches(number))) as batches:
             async for batch in batches:
                 parts = []
                 for part in await bridge.run(self._decrypt, batch):
@@ -149,7 +149,7 @@ class PrivateDownload(Download):
                         self._hasher.update(part)
                 yield parts
 
-    async def _fetched(self, number: int) -> AsyncGenerator[Sequence[bytes], None]:
+    async def _fetch_batches(self, number: int) -> AsyncGenerator[Sequence[bytes], None]:
         """Yield pieces from an index on.
 
         Batches start small after a seek, as another may follow.
