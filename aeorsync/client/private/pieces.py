@@ -134,7 +134,7 @@ class PrivateDownload(Download):
 
     async def _parts(self, at: int) -> AsyncGenerator[list[bytes], None]:
         """Yield the decrypted content, starting at an offset."""
-        number = await self._number_before(at)
+        number = await self._piece_index_before(at)
         offset = self._starts[number]
         async with aclosing(prepared(self._fetch_batches(number))) as batches:
             async for batch in batches:
@@ -159,7 +159,7 @@ class PrivateDownload(Download):
             yield await self._sealed.fetch(range(number, min(number + some, end)))
             number, some = number + some, min(2 * some, BATCH)
 
-    async def _number_before(self, at: int) -> int:
+    async def _piece_index_before(self, at: int) -> int:
         """Return a piece from which to read on to an offset; walks back to it if that is near."""
         starts, some = self._starts, 1
         while True:
