@@ -55,7 +55,7 @@ class AsyncPrivateFolder(PrivatePast):
         consistency: Consistency | None = None,
     ) -> Timeline:
         """Return the changes in a directory, which the node derives from the encrypted files."""
-        own, server = self._inside(path), self._server
+        own, server = self._require_inside(path), self._server
         with server.plainly():
             page = await self._node.timeline(
                 server.hide(own), limit, before=before, consistency=consistency
@@ -78,7 +78,7 @@ class AsyncPrivateFolder(PrivatePast):
 
         Versions that fail authentication have kind ``forged``.
         """
-        own = self._inside(path)
+        own = self._require_inside(path)
         with self._server.plainly():
             found = await self._node.conflict(self._server.hide(own), consistency=consistency)
         return await self._decrypt_conflict(own, found)

@@ -61,7 +61,7 @@ class PrivatePast(PrivateWrites):
         self, path: str, limit: int = 200, *, consistency: Consistency | None = None
     ) -> History:
         """Return a path's history. Versions that fail authentication have kind ``forged``."""
-        own = self._inside(path)
+        own = self._require_inside(path)
         with self._server.plainly():
             found = await self._node.history(
                 self._server.hide(own), limit, consistency=consistency
@@ -119,7 +119,7 @@ class PrivatePast(PrivateWrites):
                 return replace(one, size=0)
             return replace(one, entry_type=last[0].entry_type, size=last[0].size)
 
-        return await each(sized, (await self._list_trash(self._inside(path), consistency))[:limit])
+        return await each(sized, (await self._list_trash(self._require_inside(path), consistency))[:limit])
 
     async def _list_trash(self, path: str, consistency: Consistency | None) -> list[Trashed]:
         with self._server.plainly():
@@ -141,7 +141,7 @@ class PrivatePast(PrivateWrites):
         self, path: str, *, recursive: bool = False, consistency: Consistency | None = None
     ) -> Undeleted:
         """Restore the most recently deleted entry at a path, writing new headers."""
-        own = self._inside(path)
+        own = self._require_inside(path)
         current = await self._stat_or_none(own)
         deleted = await self._list_trash(own, consistency)
         some = deleted_together(own, deleted, current, recursive=recursive)
@@ -194,7 +194,7 @@ class PrivatePast(PrivateWrites):
 
         A dry run lists all paths, regardless of ``limit``.
         """
-        own, selectors = self._inside(path), (snapshot, version, at)
+        own, selectors = self._require_inside(path), (snapshot, version, at)
         if selectors.count(None) != len(selectors) - 1:
             raise BadRequestError(
                 "specify exactly one of a snapshot, a time, or (with a path) a version"
@@ -229,7 +229,7 @@ class PrivatePast(PrivateWrites):
         return {one.path: one for one in (top, *await self._opened(current, state))}
 
     async def _restore_to_time(self, path: str, at: Moment, preview: Preview | None) -> Restored:
-        return await self._restore_point_in_time(self._inside(path), at, None, preview)
+        return await self._restore_point_in_time(self._require_inside(path), at, None, preview)
 
     async def _restore_point_in_time(
         self, path: str, at: Moment, consistency: Consistency | None, preview: Preview | None

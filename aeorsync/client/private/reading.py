@@ -64,7 +64,7 @@ class PrivateReads(AsyncClient):
         self._node = node
         self._server = self.store.server
 
-    def _inside(self, path: str | None) -> TreePath:
+    def _require_inside(self, path: str | None) -> TreePath:
         """Normalize a path inside this folder. ``/`` and None mean the folder's root."""
         own = paths.parse(path or "/")
         if own == paths.ROOT:
@@ -91,14 +91,14 @@ class PrivateReads(AsyncClient):
         consistency: Consistency | None = None,
     ) -> Entry:
         """Return the metadata of a path. Raises `ForgedError` if authentication fails."""
-        own, state = self._inside(path), State(version, snapshot, fork)
+        own, state = self._require_inside(path), State(version, snapshot, fork)
         await self._catch_up(own, consistency)
         found = await (self._follow(own, state) if follow else self.store.look(own, state))
         return replace(found.genuine().entry, path=own, name=paths.name(own))
 
     async def real_path(self, path: str, snapshot: str | None, fork: str | None) -> str:
         """Return the path with symbolic links resolved."""
-        return (await self._follow(self._inside(path), State(None, snapshot, fork))).entry.path
+        return (await self._follow(self._require_inside(path), State(None, snapshot, fork))).entry.path
 
     async def _follow(self, path: TreePath, state: State, *, reads: bool = False) -> Sealed:
         here = path
@@ -127,7 +127,7 @@ class PrivateReads(AsyncClient):
         consistency: Consistency | None = None,
     ) -> AsyncGenerator[Download, None]:
         """Open a file or byte range for reading. A seek decrypts from the nearer end."""
-        own = self._inside(path)
+        own = self._require_inside(path)
         await self._catch_up(own, consistency)
         found = (await self._follow(own, State(version, snapshot, fork), reads=True)).genuine()
         if found.entry.is_folder:
@@ -179,7 +179,7 @@ class PrivateReads(AsyncClient):
         self, path: str, state: State, consistency: Consistency | None, *, is_deep: bool
     ) -> tuple[str, dict[str, Entry]]:
         """Return the resolved folder path and the node's entries in it, by plaintext path."""
-        own = self._inside(path)
+        own = self._require_inside(path)
         await self._catch_up(own, consistency)
         folder = (await self._follow(own, state)).entry
         if not folder.is_folder:

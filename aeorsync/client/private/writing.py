@@ -54,7 +54,7 @@ class PrivateWrites(PrivateReads):
         """Normalize and validate a path that is about to be modified."""
         if fork is not None:
             raise BadRequestError(f"{self.root} is private: it cannot be changed in a fork")
-        own = self._inside(path)
+        own = self._require_inside(path)
         if own == self.root:
             raise ConflictError(f"{own} is the private folder itself; name a path in it")
         return own
@@ -157,7 +157,7 @@ class PrivateWrites(PrivateReads):
         self, path: str, *, fork: str | None = None, consistency: Consistency | None = None
     ) -> bool:
         """Create a folder and its parents, and return whether the folder is new."""
-        if fork is None and self._inside(path) == self.root:
+        if fork is None and self._require_inside(path) == self.root:
             return False
         own = self._target(path, fork)
         existing = await self._stat_or_none(own)
@@ -258,7 +258,7 @@ class PrivateWrites(PrivateReads):
         ]
         if exact and len(sources) != 1:
             raise BadRequestError("exact copies one path; nothing was copied")
-        into = self._target(folder) if exact else self._inside(folder)
+        into = self._target(folder) if exact else self._require_inside(folder)
         done = Copied([], [])
         for own in sources:
             destination = into if exact else f"{into}/{own.rpartition('/')[2]}"
