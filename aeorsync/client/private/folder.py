@@ -209,7 +209,7 @@ class AsyncPrivateFolder(PrivatePast):
         folder, _, own = path.rpartition("/")
         taken: set[str] = set()
         with suppress(NotFoundError):
-            _, current = await self._listed(folder, State(), None, is_deep=False)
+            _, current = await self._list_encrypted(folder, State(), None, is_deep=False)
             taken = {one.rpartition("/")[2] for one in current}
         if name in taken:
             raise ConflictError(f"{folder}/{name} exists; nothing was changed")

@@ -225,7 +225,7 @@ class PrivatePast(PrivateWrites):
         """Return an entry and all its descendants."""
         if not top.is_folder:
             return {top.path: top}
-        _, current = await self._listed(top.path, state, None, is_deep=True)
+        _, current = await self._list_encrypted(top.path, state, None, is_deep=True)
         return {one.path: one for one in (top, *await self._opened(current, state))}
 
     async def _restore_to_time(self, path: str, at: Moment, preview: Preview | None) -> Restored:

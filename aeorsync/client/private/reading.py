@@ -148,7 +148,7 @@ class PrivateReads(AsyncClient):
     ) -> AsyncGenerator[Sequence[Entry], None]:
         state = State(None, _text(query.get("snapshot")), _text(query.get("fork")))
         name, depth = _text(query.get("name")), int(query.get("depth") or 0)
-        folder, remote = await self._listed(path, state, consistency, is_deep=bool(depth or name))
+        folder, remote = await self._list_encrypted(path, state, consistency, is_deep=bool(depth or name))
         names = {one: one[len(folder) + 1 :].split("/") for one in remote}
         behind = start.removeprefix(f"{folder}/").split("/")
         wanted = [one for one in _globbed(remote, query.get("glob")) if names[one] > behind]
@@ -167,7 +167,7 @@ class PrivateReads(AsyncClient):
         consistency: Consistency | None,
     ) -> AsyncGenerator[list[Entry], None]:
         tree = State(**state)
-        _, remote = await self._listed(body["path"], tree, consistency, is_deep=True)
+        _, remote = await self._list_encrypted(body["path"], tree, consistency, is_deep=True)
         named = {one: remote[one] for one in _globbed(remote, body.get("glob"))}
         found = [one for one in await self._opened(named, tree) if _fits(one, body)]
         found.sort(key=lambda one: one.path.split("/"))
@@ -175,7 +175,7 @@ class PrivateReads(AsyncClient):
             found.sort(key=lambda one: getattr(one, body["sort"]))
         yield (found[::-1] if body["order"] == "desc" else found)[:limit]
 
-    async def _listed(
+    async def _list_encrypted(
         self, path: str, state: State, consistency: Consistency | None, *, is_deep: bool
     ) -> tuple[str, dict[str, Entry]]:
         """Return the resolved folder path and the node's entries in it, by plaintext path."""
