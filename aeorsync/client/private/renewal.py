@@ -128,7 +128,7 @@ async def renew(
         await _swap(old, aside, new, copier)
     await _require_successor(aside, root)
     key, own = await vault.unlock(node, root, passphrase)
-    await copier.take_late(old, aside, AsyncPrivateFolder(node, root, key))
+    await copier.move_late_writes(old, aside, AsyncPrivateFolder(node, root, key))
     await vault.add_slot(node, root, key, passphrase, begun.label, [own])
     report(Renewed(copier.files, copier.size, await _passphrases(aside, root, key, begun.label)))
     await node.delete(vault.store_of(aside.root), recursive=True)
@@ -169,7 +169,7 @@ async def _swap(old: Store, aside: Store, new: AsyncPrivateFolder, copier: "_Cop
             return
         if await Roots(node).has_keys(old.root):
             break
-        await copier.take_late(old, aside, new)
+        await copier.move_late_writes(old, aside, new)
         there = await vault.list_changes(node, [f"{paths.literal(store)}/**"])
         # Delete the deletion records. Their files are kept, so nothing is lost. Files written just
         # now are handled in the next attempt.
@@ -235,7 +235,7 @@ class _Copier:
         )
         self._copied = states
 
-    async def take_late(self, source: Store, aside: Store, target: AsyncPrivateFolder) -> None:
+    async def move_late_writes(self, source: Store, aside: Store, target: AsyncPrivateFolder) -> None:
         """Move the files that were written with the old key after the old store was moved."""
         late = await _all(source)
         await aside.server.notes.read()
