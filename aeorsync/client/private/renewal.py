@@ -263,11 +263,11 @@ class _Copier:
         # A version written with an empty base creates a conflict, and the last one written wins.
         for rank in reversed(range(max(map(len, versions.values()), default=0))):
             chosen = [(path, all_[rank]) for path, all_ in versions.items() if rank < len(all_)]
-            made = await each(lambda one: self._version(source, target, *one), chosen)
+            made = await each(lambda one: self._copy_version(source, target, *one), chosen)
             await target.apply(([one] for one in made), "keep")
         self._sizes |= {path: all_[0].size for path, all_ in versions.items() if all_}
 
-    async def _version(
+    async def _copy_version(
         self, source: Store, target: AsyncPrivateFolder, path: str, one: Loser
     ) -> Change:
         old = source.root + path
