@@ -189,7 +189,7 @@ class _Run:
             found = await roots_in(client, absolute(""))
         else:
             paths = [absolute(one.path) for one in load.gives]
-            found = [path for path in paths if await roots.is_sign(path)]
+            found = [path for path in paths if await roots.is_marker(path)]
         for root in found:
             load.leave_out(load.scope.relative(root) or "", _PRIVATE)
         if has_folders:

@@ -224,7 +224,7 @@ async def _without_marker_files(client: AsyncClient, paths: Iterable[str]) -> li
     """Leave out other private folders: a repeated run purges a marker file, and all are equal."""
     roots = Roots(client)
     return [
-        path for path in paths if not (await roots.is_sign(path) or await roots.was_root(path))
+        path for path in paths if not (await roots.is_marker(path) or await roots.was_root(path))
     ]
 
 

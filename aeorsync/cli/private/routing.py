@@ -73,7 +73,7 @@ async def route(
     from aeorsync.client.private.folder import AsyncPrivateFolder  # noqa: PLC0415  # the ciphers
 
     folder = AsyncPrivateFolder(client, root, await _key(client, root, wanted[0]))
-    if not await roots.is_sign(root):
+    if not await roots.is_marker(root):
         for remark in await folder.store.server.remarks(mends=True):
             say(Text(f"note: {printable(remark)}", "yellow"), err=True)
     return folder
@@ -99,7 +99,7 @@ async def root_of(roots: Roots, where: ServerPath, look: Look) -> str | None:
     root = await roots.above(path, is_folder=is_folder)
     if root is not None or look is Look.ABOVE or path == "/":
         return root
-    return path if await (roots.is_root if look is Look.KEYS else roots.is_sign)(path) else None
+    return path if await (roots.is_root if look is Look.KEYS else roots.is_marker)(path) else None
 
 
 async def unshown_roots(client: AsyncClient, folder: str) -> set[str]:

@@ -31,7 +31,7 @@ async def is_whole(client: AsyncClient, path: str) -> bool:
 
 async def refuse_sign(client: AsyncClient, path: str) -> None:
     """Raise `ConflictError` if what is written to a path would replace a sign."""
-    if not as_private(client) and await Roots(client).is_sign(path):
+    if not as_private(client) and await Roots(client).is_marker(path):
         raise ConflictError(f"{path} is a private folder; nothing was changed")
 
 
@@ -43,7 +43,7 @@ async def move(client: AsyncClient, root: str, goal: str) -> int:
     await _require_all_of_it(client, root, "moved", *steps)
     links = await client.move(root + SUFFIX, goal + SUFFIX)
     await put_sign(client, goal)
-    if await Roots(client).is_sign(root):
+    if await Roots(client).is_marker(root):
         await client.delete(root)
     return links
 

@@ -117,7 +117,7 @@ class Conversion:
             stale = [path for path, one in there.items() if not _has(one, source.get(path))]
             await target.apply([deletion(there[path])] for path in deepest_first(stale))
             await self._copy(source, target)
-        if await Roots(self._node).is_sign(self._staging):
+        if await Roots(self._node).is_marker(self._staging):
             await self._node.delete(self._staging)
         await self._node.move(vault.store_of(self._staging), vault.store_of(self._root))
 
@@ -155,7 +155,7 @@ class Conversion:
             await self._node.put(
                 self._root, layout.SIGN, content_type=layout.SIGN_TYPE, on_conflict="refuse"
             )
-        return await Roots(self._node).is_sign(self._root)
+        return await Roots(self._node).is_marker(self._root)
 
     async def _list_plaintext(self) -> Listing:
         """List the unencrypted folder; refuse what a purge would destroy without a copy."""

@@ -59,7 +59,7 @@ class Roots:
             exists = entry is not None  # a missing folder may have held a private folder
         return None
 
-    async def is_sign(self, path: str) -> bool:
+    async def is_marker(self, path: str) -> bool:
         """Return whether a path in an unencrypted folder is a private folder's marker file."""
         entry = await self._entry(path)
         return entry is not None and layout.is_sign(entry.content_type)
@@ -71,7 +71,7 @@ class Roots:
 
     async def is_root(self, path: str) -> bool:
         """Return whether a path is a private root, even if its marker was deleted or replaced."""
-        if await self.is_sign(path):
+        if await self.is_marker(path):
             return True
         return not await self.is_folder(path) and await self.has_keys(path)
 
@@ -133,7 +133,7 @@ async def find_root(calls: "SyncCalls", path: str) -> str | None:
     for name in filter(None, path.split("/")):
         ancestor += f"/{name}"
         # The key files identify the folder even if its marker file was overwritten.
-        if await roots.is_sign(ancestor) or await roots.has_keys(ancestor):
+        if await roots.is_marker(ancestor) or await roots.has_keys(ancestor):
             return ancestor
     return None
 
