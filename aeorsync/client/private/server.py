@@ -263,9 +263,9 @@ class PrivateServer:
         return [text for text in found if text]
 
     async def _translate(self, changes: Changes) -> Changes:
-        files = self._shown([*changes.files_added, *changes.files_modified], is_there=True)
-        links = self._shown([*changes.symlinks_added, *changes.symlinks_modified], is_there=True)
-        folders = self._shown(changes.directories_added, is_there=True)
+        files = self._decrypt_paths([*changes.files_added, *changes.files_modified], is_there=True)
+        links = self._decrypt_paths([*changes.symlinks_added, *changes.symlinks_modified], is_there=True)
+        folders = self._decrypt_paths(changes.directories_added, is_there=True)
         versions: list[FileAdded | Loser] = [*files]
         versions += [loser for file in files for loser in file.losers]
         versions += [loser for folder in folders for loser in folder.losers]
@@ -277,15 +277,15 @@ class PrivateServer:
         return Changes(
             files_added=[one for one in entries if isinstance(one, FileAdded)],
             symlinks_added=[one for one in entries if isinstance(one, LinkAdded)],
-            files_deleted=self._shown([*changes.files_deleted, *changes.symlinks_deleted]),
+            files_deleted=self._decrypt_paths([*changes.files_deleted, *changes.symlinks_deleted]),
             directories_added=[
                 replace(one, losers=[self._loser(one.path, x, headers) for x in one.losers])
                 for one in folders
             ],
-            directories_deleted=self._shown(changes.directories_deleted),
+            directories_deleted=self._decrypt_paths(changes.directories_deleted),
         )
 
-    def _shown(self, entries: Iterable[_Path], *, is_there: bool = False) -> list[_Path]:
+    def _decrypt_paths(self, entries: Iterable[_Path], *, is_there: bool = False) -> list[_Path]:
         """Return entries with plaintext paths, omitting those that cannot be decrypted."""
         found = []
         for one in entries:
