@@ -476,8 +476,8 @@ class PrivateServer:
             reply,
             files=done[: len(request.files)],
             links=done[len(request.files) :],
-            deletes=self._told(reply.deletes),
-            folders=self._told(reply.folders),
+            deletes=self._decrypt_committed(reply.deletes),
+            folders=self._decrypt_committed(reply.folders),
             above=tuple(path for path in map(self.show, reply.above) if path),
         )
 
@@ -564,7 +564,7 @@ class PrivateServer:
                 # An unseen version remains under this long name.
                 request = replace(request, deletes=rest, op="")
 
-    def _told(self, some: Iterable[Committed]) -> list[Committed]:
+    def _decrypt_committed(self, some: Iterable[Committed]) -> list[Committed]:
         return [replace(one, path=path) for one in some if (path := self.show(one.path))]
 
     async def committed(self, op: str) -> CommitReply:
