@@ -219,15 +219,15 @@ class PrivateServer:
         globs = sorted(map(_glob, hidden))
         if len(globs) > _GLOBS:
             globs = [literal(self._store), f"{literal(self._store)}/**"]
-        return await self._listed(globs, hidden.__contains__)
+        return await self._list_matching(globs, hidden.__contains__)
 
     async def below(self, path: str) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
         """Return the current entry at a path and all its descendants."""
         top = self.hide(path)
         globs = [_glob(top), _glob(top, "/**")]
-        return await self._listed(globs, lambda one: f"{one}/".startswith(f"{top}/"))
+        return await self._list_matching(globs, lambda one: f"{one}/".startswith(f"{top}/"))
 
-    async def _listed(
+    async def _list_matching(
         self, globs: Sequence[str], wants: Callable[[str], bool]
     ) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
         there = await vault.list_changes(self._calls, globs) if globs else Changes()
