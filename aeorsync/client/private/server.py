@@ -438,7 +438,7 @@ class PrivateServer:
     ) -> CommitReply:
         _, request = await asyncio.gather(self.notes.read(), self._with_bases(request))
         written: list[CommitFile | CommitLink] = [*request.files, *request.links]
-        made = await bridge.run(lambda: [self._seal(one, is_edit=is_edit) for one in written])
+        made = await bridge.run(lambda: [self._build_header(one, is_edit=is_edit) for one in written])
         headers = [as_chunk(seals.close_seal(self.key, one.seal)) for one in made]
         files = [
             CommitFile(
@@ -499,7 +499,7 @@ class PrivateServer:
             deletes=list(map(based, request.deletes)),
         )
 
-    def _seal(self, one: CommitFile | CommitLink, *, is_edit: bool) -> _Opened:
+    def _build_header(self, one: CommitFile | CommitLink, *, is_edit: bool) -> _Opened:
         try:
             inner = self._inner(parse_path(one.path))  # the node cannot check the names
         except AeorError as error:
