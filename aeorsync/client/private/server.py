@@ -130,7 +130,7 @@ class PrivateServer:
         self._last_edit = 0
         self.notes = DeletionNotes(calls, root, key)
         self._foreign: set[str] = set()
-        self._is_sign_sure = False
+        self._is_marker_verified = False
 
     # Paths
 
@@ -208,7 +208,7 @@ class PrivateServer:
         if page.full or kdf in reported:
             await self.notes.read()  # also verifies the key
         if page.full or self.root in reported:
-            self._is_sign_sure = False
+            self._is_marker_verified = False
         return replace(page, changes=await self._translate(page.changes))
 
     async def look_up(
@@ -252,14 +252,14 @@ class PrivateServer:
                 " so not a part of the private folder; left alone"
             )
             self._foreign.clear()
-        if mends and not self._is_sign_sure:
+        if mends and not self._is_marker_verified:
             try:
                 found.append(await vault.mend_sign(self._calls, self.root))
             except (DeniedError, NotFoundError):
                 found.append(
                     f"the sign {self.root} is not there, and this key may not put it back"
                 )
-            self._is_sign_sure = True
+            self._is_marker_verified = True
         return [text for text in found if text]
 
     async def _translate(self, changes: Changes) -> Changes:
