@@ -138,13 +138,13 @@ class Store:
         """Return the version at a path. Versions of at most ``most`` bytes are read in full."""
         try:
             with self.server.plainly():
-                there = await self.node.stat(self._place(path, state), **state._asdict())
+                there = await self.node.stat(self._encrypted_path(path, state), **state._asdict())
         except NotFoundError:
             await self.require_key()
             raise
         return await self.open(path, there, state, most)
 
-    def _place(self, path: str, state: State) -> str:
+    def _encrypted_path(self, path: str, state: State) -> str:
         return self.moved.get(state.version or "") or self.server.hide(path)
 
     async def open(self, path: str, there: Entry, state: State, most: int = _HEAD) -> Sealed:
@@ -169,7 +169,7 @@ class Store:
 
     async def read_seal(self, path: str, state: State, most: int = _HEAD) -> Sealed:
         """Read and verify the header of a version that is a file on the node."""
-        hidden = self._place(path, state)
+        hidden = self._encrypted_path(path, state)
         with self.server.plainly():
             async with self.node.open(hidden, stop=most, **state._asdict()) as download:
                 there, data = download.entry, await download.read()
