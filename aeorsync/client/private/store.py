@@ -212,7 +212,7 @@ class Store:
                 raise PreconditionError(f"{path} was changed just now; try again")
             return self.pieces_of(path, visible_of(told))
         try:
-            found = await (self._twice(sealed) if sealed.whole is None else _held(sealed.whole))
+            found = await (self._pieces_by_rereading(sealed) if sealed.whole is None else _held(sealed.whole))
         except ForgedError as error:
             raise forged(path, error.message) from error
         if seals.pieces_hash(found.ids) != sealed.pieces:
@@ -243,7 +243,7 @@ class Store:
                 await self.node.rest(pauses)
         return await vault.read_chunks(self.node, ids)
 
-    async def _twice(self, sealed: Sealed) -> Pieces:
+    async def _pieces_by_rereading(self, sealed: Sealed) -> Pieces:
         reading = partial(self.node.open, sealed.hidden, **sealed.state._asdict())
         splitter, ids, sizes = Splitter(), [], []
         with self.server.plainly():
