@@ -99,7 +99,7 @@ class PrivateWrites(PrivateReads):
     # The three upload methods of `put`
 
     async def _put_small(self, path: str, body: bytes, options: WriteOptions) -> Written:
-        own, batcher = self._storable(path, options), ChunkBatcher(lambda _: b"", body, self.store.key)
+        own, batcher = self._upload_target(path, options), ChunkBatcher(lambda _: b"", body, self.store.key)
         chunks = await bridge.run(lambda: list(map(as_chunk, batcher.batch().values())))
         return await self._put(own, batcher, options, chunks)
 
@@ -116,12 +116,12 @@ class PrivateWrites(PrivateReads):
         options: WriteOptions,
         progress: Progress | None,
     ) -> Written:
-        own, batcher = self._storable(path, options), ChunkBatcher(local.read, head, self.store.key)
+        own, batcher = self._upload_target(path, options), ChunkBatcher(local.read, head, self.store.key)
         await Upload(self._server, local.size, progress).send(batcher)
         await bridge.run(local.check)
         return await self._put(own, batcher, options)
 
-    def _storable(self, path: str, options: WriteOptions) -> TreePath:
+    def _upload_target(self, path: str, options: WriteOptions) -> TreePath:
         if options.content_type is not None:
             raise BadRequestError(f"{self.root} is private: it keeps no media types")
         own = self._target(path, options.fork)
