@@ -232,7 +232,7 @@ class PrivateWrites(PrivateReads):
                 raise ConflictError(
                     f"{one.path} is in conflict; resolve the conflict, then move it"
                 )
-        made = await self._copies(some, own, destination, await self._room(destination, replace=replace))
+        made = await self._copies(some, own, destination, await self._check_destination(destination, replace=replace))
         folders = [one for one in deepest_first(some) if isinstance(some[one], FolderAdded)]
         steps: list[Step] = [
             step if isinstance(some[old], FolderAdded) else [*step, deletion(some[old])]
@@ -264,7 +264,7 @@ class PrivateWrites(PrivateReads):
             destination = into if exact else f"{into}/{own.rpartition('/')[2]}"
             try:
                 some = await self._sources(own, destination)
-                existing = await (self._room(destination, replace=replace) if exact else self._below(destination))
+                existing = await (self._check_destination(destination, replace=replace) if exact else self._below(destination))
                 made = await self._copies(some, own, destination, existing)
                 await self.apply(made.values(), consistency=consistency)
             except AeorError as error:
@@ -287,7 +287,7 @@ class PrivateWrites(PrivateReads):
             raise NotFoundError(f"not found: {path}")
         return {inner: self.store.judged(one) for inner, one in some.items()}
 
-    async def _room(self, destination: str, *, replace: bool) -> dict[str, Told]:
+    async def _check_destination(self, destination: str, *, replace: bool) -> dict[str, Told]:
         """Return the entries that writing to a destination would replace."""
         existing = await self._stat_or_none(destination)
         if existing is not None and (existing.is_folder or not replace):
