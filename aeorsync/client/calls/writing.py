@@ -44,7 +44,7 @@ from aeorsync.wire.limits import MIB
 SMALL: Final = MIB
 """Maximum size of a file that is uploaded in one request."""
 PIECE: Final = MIB
-_NOTHING: Final = '""'
+_EMPTY_BASE: Final = '""'
 """The base ETag that means the writer saw no file at the path."""
 OnConflict = Literal["keep", "refuse"]
 Progress = Callable[[int, int | None], None]
@@ -103,7 +103,7 @@ class WriteOptions:
         if self.base is None:
             return {}
         if self.on_conflict == "keep":
-            return {"X-AeorSync-Base": self.base or _NOTHING}
+            return {"X-AeorSync-Base": self.base or _EMPTY_BASE}
         return {"If-Match": self.base} if self.base else {"If-None-Match": "*"}
 
 
@@ -248,7 +248,7 @@ class WriteCalls(SyncCalls):
             content_type=options.content_type,
             content_hash=batcher.content_hash,
             size=batcher.size,
-            base=_NOTHING if options.base == "" else options.base,
+            base=_EMPTY_BASE if options.base == "" else options.base,
             mtime_ns=None if options.mtime_ns is None else nearest_time(options.mtime_ns),
             executable=options.executable,
             mode=print_mode(is_executable=False, closed=options.closed),
