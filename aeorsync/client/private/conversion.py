@@ -113,7 +113,7 @@ class Conversion:
         target = AsyncPrivateFolder(self._node, self._staging, key)
         # The second round copies what changed during the first, which may take hours.
         for _ in range(2):
-            source, there = await self._list_plaintext(), await _encrypted(target)
+            source, there = await self._list_plaintext(), await _list_encrypted(target)
             stale = [path for path, one in there.items() if not _has(one, source.get(path))]
             await target.apply([deletion(there[path])] for path in deepest_first(stale))
             await self._copy(source, target)
@@ -135,7 +135,7 @@ class Conversion:
             seen = await purge.preview()
             source = await self._list_plaintext()
             await self._copy(source, target)
-            there = await _encrypted(target)
+            there = await _list_encrypted(target)
             if missing := [path for path, one in source.items() if not _has(there.get(path), one)]:
                 raise CorruptError(
                     f"{self._root}{missing[0]} is missing in the encrypted copy, so nothing was"
@@ -202,7 +202,7 @@ class Conversion:
 
     async def _copy(self, source: Listing, target: AsyncPrivateFolder) -> None:
         """Encrypt the entries that the target does not have."""
-        there = await _encrypted(target)
+        there = await _list_encrypted(target)
         missing = [at for at in deepest_first(source) if not _has(there.get(at), source[at])][::-1]
         for path in missing:
             target.store.server.hide(target.root + path)  # raises if the path is too long
@@ -227,7 +227,7 @@ class Conversion:
         self._progress(self._sent, None)
 
 
-async def _encrypted(folder: AsyncPrivateFolder) -> Listing:
+async def _list_encrypted(folder: AsyncPrivateFolder) -> Listing:
     await folder.store.server.notes.read()
     found = await folder.store.server.below(folder.root)
     return {path[len(folder.root) :]: one for path, one in found.items() if path != folder.root}
