@@ -177,7 +177,7 @@ class Conversion:
             losers = [loser for loser in one.losers if not loser.deleted]
             if one.path == root:
                 visible = [] if isinstance(one, FolderAdded) else [visible_of(one)]
-                if not all(map(_is_folder_or_sign, [*visible, *losers])):
+                if not all(map(_is_folder_or_marker, [*visible, *losers])):
                     raise ConflictError(
                         f"{root} is an unencrypted file or a symlink; move it away, then try again"
                     )
@@ -233,7 +233,7 @@ async def _list_encrypted(folder: AsyncPrivateFolder) -> Listing:
     return {path[len(folder.root) :]: one for path, one in found.items() if path != folder.root}
 
 
-def _is_folder_or_sign(version: Loser) -> bool:
+def _is_folder_or_marker(version: Loser) -> bool:
     return version.kind == "directory" or version.content_hash == content_hash(layout.SIGN).hex()
 
 
