@@ -114,7 +114,7 @@ class Conversion:
         # The second round copies what changed during the first, which may take hours.
         for _ in range(2):
             source, there = await self._list_plaintext(), await _list_encrypted(target)
-            stale = [path for path, one in there.items() if not _has(one, source.get(path))]
+            stale = [path for path, one in there.items() if not _has_equal_version(one, source.get(path))]
             await target.apply([deletion(there[path])] for path in deepest_first(stale))
             await self._copy(source, target)
         if await Roots(self._node).is_marker(self._staging):
@@ -136,7 +136,7 @@ class Conversion:
             source = await self._list_plaintext()
             await self._copy(source, target)
             there = await _list_encrypted(target)
-            if missing := [path for path, one in source.items() if not _has(there.get(path), one)]:
+            if missing := [path for path, one in source.items() if not _has_equal_version(there.get(path), one)]:
                 raise CorruptError(
                     f"{self._root}{missing[0]} is missing in the encrypted copy, so nothing was"
                     " purged. Run the same command again"
@@ -203,7 +203,7 @@ class Conversion:
     async def _copy(self, source: Listing, target: AsyncPrivateFolder) -> None:
         """Encrypt the entries that the target does not have."""
         there = await _list_encrypted(target)
-        missing = [at for at in deepest_first(source) if not _has(there.get(at), source[at])][::-1]
+        missing = [at for at in deepest_first(source) if not _has_equal_version(there.get(at), source[at])][::-1]
         for path in missing:
             target.store.server.hide(target.root + path)  # raises if the path is too long
 
@@ -237,7 +237,7 @@ def _is_folder_or_marker(version: Loser) -> bool:
     return version.kind == "directory" or version.content_hash == content_hash(layout.SIGN).hex()
 
 
-def _has(encrypted: Told | None, plain: Told | None) -> bool:
+def _has_equal_version(encrypted: Told | None, plain: Told | None) -> bool:
     """Return whether an encrypted entry has an authentic version equal to a plaintext entry."""
     if encrypted is None or plain is None:
         return False
