@@ -45,7 +45,7 @@ from aeorsync.wire.blobs import CommitFolder, CommitLink
 from aeorsync.wire.sync import FolderAdded, Loser
 
 STAGING: Final = ".aeorsync-converting"
-_TRIES: Final = 5
+_MAX_ATTEMPTS: Final = 5
 _BATCH: Final = 500
 """Maximum files per commit, so that an interrupted copy keeps most of its progress."""
 
@@ -130,7 +130,7 @@ class Conversion:
         """
         target = AsyncPrivateFolder(self._node, self._root, key)
         await target.store.require_key()
-        for _ in range(_TRIES):
+        for _ in range(_MAX_ATTEMPTS):
             # Preview before listing, because any write after the preview makes the purge fail.
             seen = await purge.preview()
             source = await self._list_plaintext()
