@@ -144,7 +144,7 @@ class AsyncPrivateFolder(PrivatePast):
     ) -> Resolved:
         """Discard one losing version of a conflict."""
         conflict = await self._require_unchanged_conflict(path, if_match, consistency)
-        discarded = _picked(conflict, version)
+        discarded = _pick_version(conflict, version)
         if discarded.is_winner:
             raise ConflictError(f"that is the version of {conflict.path} that readers see")
         with self._server.plainly():
@@ -178,7 +178,7 @@ class AsyncPrivateFolder(PrivatePast):
         folder = next(
             (one for one in versions if one.kind == "directory" and not one.deleted), None
         )
-        chosen_version = folder if folder and name is not None else _picked(conflict, pick or "winner")
+        chosen_version = folder if folder and name is not None else _pick_version(conflict, pick or "winner")
         current = await self._stat_or_none(own)
         if current is None or current.is_folder or (folder and chosen_version is not folder):
             raise ConflictError(
@@ -222,7 +222,7 @@ class AsyncPrivateFolder(PrivatePast):
         return found
 
 
-def _picked(conflict: Conflict, pick: str) -> ConflictVersion:
+def _pick_version(conflict: Conflict, pick: str) -> ConflictVersion:
     named = {one.id: one for one in conflict.versions}
     named.update(zip(("winner", "loser"), conflict.versions, strict=False))
     if pick not in named:
