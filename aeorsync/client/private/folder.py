@@ -150,7 +150,7 @@ class AsyncPrivateFolder(PrivatePast):
         with self._server.plainly():
             await self._server.give_up(conflict.path, discarded.id)
         current = await self._stat_or_none(conflict.path)
-        return Resolved(conflict.path, (current and current.version) or "", _kept([discarded]))
+        return Resolved(conflict.path, (current and current.version) or "", _as_retained([discarded]))
 
     async def _require_unchanged_conflict(
         self, path: str, etag: str | None, consistency: Consistency | None
@@ -196,7 +196,7 @@ class AsyncPrivateFolder(PrivatePast):
         [reply] = await self.apply([changes], consistency=consistency)
         ids = {one.path: bare(one.version) for one in (*reply.deletes, *reply.files, *reply.links)}
         saved = [BesideCopy(one, ids[one]) for one in copies]
-        return Resolved(own, ids.get(own, ""), _kept(others), saved)
+        return Resolved(own, ids.get(own, ""), _as_retained(others), saved)
 
     async def _rewrite_change(self, path: str, version: ConflictVersion, to: str, base: str) -> Change:
         state = State(version.id)
@@ -230,7 +230,7 @@ def _pick_version(conflict: Conflict, pick: str) -> ConflictVersion:
     return named[pick]
 
 
-def _kept(versions: list[ConflictVersion]) -> list[Kept]:
+def _as_retained(versions: list[ConflictVersion]) -> list[Kept]:
     return [
         Kept(
             version=one.id,
