@@ -210,7 +210,7 @@ def test_a_note_that_comes_a_moment_after_its_deletion_raises_no_alarm(diary, mo
 
 
 def test_notes_that_were_joined_still_vouch_for_a_home_that_was_away(diary, monkeypatch):
-    monkeypatch.setattr(notes, "_MANY", 3)
+    monkeypatch.setattr(notes, "_COMPACT_THRESHOLD", 3)
     a, away = diary.home(), diary.home()
     for number in range(6):
         a.write(f"f{number}", f"{number}")

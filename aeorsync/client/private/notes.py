@@ -23,7 +23,7 @@ from aeorsync.wire.blobs import CommitDelete, CommitFile
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.sync import FileAdded
 
-_MANY: Final = 100
+_COMPACT_THRESHOLD: Final = 100
 _SMALL: Final = MAX_PLAIN // 4
 
 
@@ -110,7 +110,7 @@ class DeletionNotes:
         for one in deletes:
             if history := Marked.parse(one.base or "").history:
                 seals.add_deletions(deletions, {self._name(one.path): history})
-        joins = self._small if deletions and len(self._small) >= _MANY else {}
+        joins = self._small if deletions and len(self._small) >= _COMPACT_THRESHOLD else {}
         for _, more in joins.values():
             seals.add_deletions(deletions, more)
         chunks = list(map(vault.as_chunk, seals.close_notes(self._key, deletions)))
