@@ -27,7 +27,7 @@ _COMPACT_THRESHOLD: Final = 100
 _SMALL: Final = MAX_PLAIN // 4
 
 
-class Noting(NamedTuple):
+class RecordChanges(NamedTuple):
     """The record changes that a commit must include with its deletions."""
 
     files: list[CommitFile]
@@ -104,7 +104,7 @@ class DeletionNotes:
             if len(piece) < _SMALL:
                 self._small[file.path] = file.etag or "", deletions
 
-    def write(self, deletes: Iterable[CommitDelete]) -> Noting:
+    def write(self, deletes: Iterable[CommitDelete]) -> RecordChanges:
         """Return the record changes for some deletions, taking each history from its base."""
         deletions: Deletions = {}
         for one in deletes:
@@ -123,4 +123,4 @@ class DeletionNotes:
             for chunk in chunks
         ]
         joined = [CommitDelete(path=path, base=etag) for path, (etag, _) in joins.items()]
-        return Noting(files, chunks, joined)
+        return RecordChanges(files, chunks, joined)
