@@ -198,13 +198,13 @@ def test_a_note_that_comes_a_moment_after_its_deletion_raises_no_alarm(diary, mo
     in_step(a, b)
     (a.path / "old").unlink()
     a.sync()
-    deleted, asked = notes.DeletionNotes.deleted, []
+    deleted, asked = notes.DeletionRecords.deleted, []
 
     def late(self, path):
         asked.append(path)
         return deleted(self, path) if asked.count(path) > 1 else {}
 
-    monkeypatch.setattr(notes.DeletionNotes, "deleted", late)
+    monkeypatch.setattr(notes.DeletionRecords, "deleted", late)
     assert not b.sync().problems
     assert (b.names, len(asked) > 1) == ([], True)
 

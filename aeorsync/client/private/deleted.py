@@ -11,7 +11,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from aeorsync.client.calls.syncing import SyncCalls
-from aeorsync.client.private.notes import DeletionNotes
+from aeorsync.client.private.notes import DeletionRecords
 from aeorsync.client.private.pieces import Splitter
 from aeorsync.core.private import seals
 from aeorsync.core.private.keys import FolderKey
@@ -28,7 +28,7 @@ class PrivateDeletions:
         calls: SyncCalls,
         root: str,
         key: FolderKey,
-        notes: DeletionNotes,
+        notes: DeletionRecords,
         hide: Callable[[str], str],
     ) -> None:
         self._calls = calls

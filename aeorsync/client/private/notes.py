@@ -35,7 +35,7 @@ class RecordChanges(NamedTuple):
     deletes: list[CommitDelete]
 
 
-class DeletionNotes:
+class DeletionRecords:
     """The deletion records of one folder that were read so far, bound to one event loop."""
 
     def __init__(self, calls: SyncCalls, root: str, key: FolderKey) -> None:

@@ -36,7 +36,7 @@ from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.private import vault
 from aeorsync.client.private.deleted import PrivateDeletions
-from aeorsync.client.private.notes import DeletionNotes
+from aeorsync.client.private.notes import DeletionRecords
 from aeorsync.client.private.rewriting import commit_again, pick_version, visible_of
 from aeorsync.client.private.vault import as_chunk, ids_of
 from aeorsync.core import modes
@@ -128,7 +128,7 @@ class PrivateServer:
         self._part = part or root
         self._clock = SystemClock() if clock is None else clock
         self._last_edit = 0
-        self.notes = DeletionNotes(calls, root, key)
+        self.notes = DeletionRecords(calls, root, key)
         self._foreign: set[str] = set()
         self._is_marker_verified = False
 

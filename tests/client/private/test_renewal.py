@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync import AsyncClient, ConflictError, ForgedError, OtherFolderError, PassphraseError
 from aeorsync.client.private import renewal
-from aeorsync.client.private.notes import DeletionNotes
+from aeorsync.client.private.notes import DeletionRecords
 from tests.client.conftest import client_of
 from tests.client.private.conftest import chunks_of, contents, plant
 from tests.support.loops import run
@@ -112,7 +112,7 @@ def test_writes_that_come_meanwhile_go_along(node, client, diary, folder, monkey
                 await old.delete(f"{folder}/deleted")
             elif number == 1:  # these have made sure of the key before the old store went
                 with monkeypatch.context() as patch:
-                    patch.setattr(DeletionNotes, "read", unchecked)
+                    patch.setattr(DeletionRecords, "read", unchecked)
                     await old.put(f"{folder}/late", b"later", base="")
                     await old.put(f"{folder}/d/{'n' * 255}", b"n", base="")
 
