@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from aeorsync.client.call import Consistency
 from aeorsync.client.calls.moments import Moment
 from aeorsync.client.model import Ancestor, BesideCopy, Conflict, ConflictVersion, Kept, Resolved
-from aeorsync.client.private.past import FORGED, PrivatePast
+from aeorsync.client.private.past import FORGED, PrivateHistoryCalls
 from aeorsync.client.private.pieces import forged
 from aeorsync.client.private.server import BACK
 from aeorsync.client.private.store import ForgedEntry, State, each
@@ -22,7 +22,7 @@ from aeorsync.wire.blobs import CommitDelete
 from aeorsync.wire.timeline import Timeline
 
 
-class AsyncPrivateFolder(PrivatePast):
+class AsyncPrivateFolder(PrivateHistoryCalls):
     """An asynchronous client for a private folder, returned by `AsyncClient.private`.
 
     The object is usable until the parent client is closed. It has the client's methods, which take

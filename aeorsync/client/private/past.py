@@ -54,7 +54,7 @@ _Wanted = Mapping[str, _Source | None]
 """The desired version at each path, or None to delete the path."""
 
 
-class PrivatePast(PrivateWrites):
+class PrivateHistoryCalls(PrivateWrites):
     """History, trash and restore calls for a private folder."""
 
     async def history(
