@@ -261,7 +261,7 @@ class PrivateHistoryCalls(PrivateWrites):
                 facts = {"size": then[0].size, "kind": then[0].kind} if then else {}
                 changes.append(replace(change, **facts))
         # Nodes keep no history of folders, so a recreated folder appears to be newer than it is.
-        for one in _holding(now, wanted) & wanted.keys() & now.keys():
+        for one in _non_empty_folders(now, wanted) & wanted.keys() & now.keys():
             if wanted[one] is None and now[one].is_folder:
                 del wanted[one]
         changes = [one for one in changes if one.path in wanted]
@@ -375,7 +375,7 @@ class PrivateHistoryCalls(PrivateWrites):
         ``others`` holds the versions to restore as conflicts with the wanted versions.
         """
         gone, made = [], []
-        stays = _holding(now, wanted)
+        stays = _non_empty_folders(now, wanted)
         for path in deepest_first(wanted):
             then, current = wanted[path], now.get(path)
             is_other = current is not None and (then is None or then[0].is_folder != current.is_folder)
@@ -460,7 +460,7 @@ def _as_moved(
     return [found[one] for one in deepest_first(found)[::-1]], unsure
 
 
-def _holding(now: Mapping[str, Entry], wanted: _Wanted) -> set[str]:
+def _non_empty_folders(now: Mapping[str, Entry], wanted: _Wanted) -> set[str]:
     """Return the folders that will still contain something after the restore."""
     left = (path for path in {*now, *wanted} if wanted.get(path, True))
     return {one for path in left for one in ancestors(TreePath(path))}
