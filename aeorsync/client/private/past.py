@@ -239,7 +239,7 @@ class PrivateHistoryCalls(PrivateWrites):
         reported, unknown, earliest = reply.changes, reply.unknown, reply.earliest
         current = await self._stat_or_none(path)
         now = {} if current is None or not reported else await self._subtree(current, NOW)
-        is_new = reported and not unknown and path != self.root and _came_later(reported, now)
+        is_new = reported and not unknown and path != self.root and _was_created_later(reported, now)
         if is_new and (moved := await self._before_move(path, at, now, check_content=check)):
             (reported, unknown), earliest = moved, None
         conflicts = await self._server.look_up(
@@ -318,7 +318,7 @@ class PrivateHistoryCalls(PrivateWrites):
             place, current = origin, {} if top is None else await self._subtree(top, NOW)
             reply = await self._differences_since(place, at, check_content=check_content)
             reported, unknown = reply.changes, reply.unknown
-            if unknown or not _came_later(reported, current):
+            if unknown or not _was_created_later(reported, current):
                 return _as_moved(place, reported, unknown, path, now, is_gone=top is None)
         return None
 
@@ -430,7 +430,7 @@ class PrivateHistoryCalls(PrivateWrites):
         )
 
 
-def _came_later(changes: Sequence[MomentChange], now: Mapping[str, Entry]) -> bool:
+def _was_created_later(changes: Sequence[MomentChange], now: Mapping[str, Entry]) -> bool:
     """Return whether no file existed at or below a path at the requested time."""
     new = {one.path for one in changes if one.change == "gone"}
     had_files = any(one.kind not in {None, "directory"} for one in changes)
