@@ -21,7 +21,7 @@ from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.client.calls.downloading import PartialDownload
 from aeorsync.client.model import Entry
 from aeorsync.client.private import vault
-from aeorsync.client.private.pieces import Splitter
+from aeorsync.client.private.pieces import PieceSplitter
 from aeorsync.config.settings import Exit
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import GOES_ON, FolderKey
@@ -193,7 +193,7 @@ class _Run:
 
 
 def _pieces(file: BinaryIO) -> Iterator[bytes]:
-    splitter = Splitter()
+    splitter = PieceSplitter()
     while data := file.read(MIB):
         yield from splitter.feed(data)
     splitter.finish()

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.private.notes import DeletionRecords
-from aeorsync.client.private.pieces import Splitter
+from aeorsync.client.private.pieces import PieceSplitter
 from aeorsync.core.private import seals
 from aeorsync.core.private.keys import FolderKey
 from aeorsync.errors import ForgedError, TooDeepError
@@ -64,7 +64,7 @@ class PrivateDeletions:
         deleted, inner = self._notes.deleted(path), path[len(self._root) + 1 :]
         for one in item.versions:
             try:
-                piece = b"".join(Splitter().feed(one.seal)[:1])
+                piece = b"".join(PieceSplitter().feed(one.seal)[:1])
                 seal = seals.open_seal(self._key, piece, inner, None)
             except ForgedError:
                 continue

@@ -40,7 +40,7 @@ class Pieces(NamedTuple):
     fetch: Callable[[range], Awaitable[Sequence[bytes]]]
 
 
-class Splitter:
+class PieceSplitter:
     """Splits a file's stored bytes into its authenticated header and its pieces."""
 
     def __init__(self) -> None:

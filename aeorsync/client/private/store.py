@@ -16,7 +16,7 @@ from aeorsync.client.asynchronous import AsyncClient
 from aeorsync.client.call import Backoff
 from aeorsync.client.model import FILE, SYMLINK, Entry
 from aeorsync.client.private import vault
-from aeorsync.client.private.pieces import Pieces, Splitter, forged
+from aeorsync.client.private.pieces import Pieces, PieceSplitter, forged
 from aeorsync.client.private.rewriting import visible_of
 from aeorsync.client.private.server import BACK, NO_SEAL, PrivateServer
 from aeorsync.core.chunks.chunking import MAX_CHUNK
@@ -174,7 +174,7 @@ class Store:
             async with self.node.open(hidden, stop=most, **state._asdict()) as download:
                 there, data = download.entry, await download.read()
         try:
-            first = Splitter().feed(data[:MAX_CHUNK])[:1]
+            first = PieceSplitter().feed(data[:MAX_CHUNK])[:1]
             if not first and len(data) < there.size and most < MAX_CHUNK:
                 return await self.read_seal(path, state, MAX_CHUNK)
             inner = path[len(self.root) + 1 :]
@@ -245,7 +245,7 @@ class Store:
 
     async def _pieces_by_rereading(self, sealed: Sealed) -> Pieces:
         reading = partial(self.node.open, sealed.hidden, **sealed.state._asdict())
-        splitter, ids, sizes = Splitter(), [], []
+        splitter, ids, sizes = PieceSplitter(), [], []
         with self.server.plainly():
             async with reading() as download:
                 async for data in download:
@@ -258,7 +258,7 @@ class Store:
         async def fetch(some: range) -> list[bytes]:
             with self.server.plainly():
                 async with reading(start=starts[some.start], stop=starts[some.stop]) as download:
-                    found = Splitter().feed(await download.read())
+                    found = PieceSplitter().feed(await download.read())
             if list(map(chunk_id, found)) != ids[some.start : some.stop]:
                 raise forged(sealed.entry.path, "its pieces are not those that were written")
             return found
@@ -267,7 +267,7 @@ class Store:
 
 
 async def _held(whole: bytes) -> Pieces:
-    splitter = Splitter()
+    splitter = PieceSplitter()
     pieces = splitter.feed(whole)[1:]
     splitter.finish()
 

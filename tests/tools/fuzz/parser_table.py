@@ -1641,7 +1641,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "pieces of a private file",
-        lambda data: list(map(FOLDER_KEY.from_chunk, pieces.Splitter().feed(data))),
+        lambda data: list(map(FOLDER_KEY.from_chunk, pieces.PieceSplitter().feed(data))),
         [FOLDER_KEY.to_chunk(b"a") + FOLDER_KEY.to_chunk(b"b")],
         ("client.private.pieces:Splitter.feed",),
     ),
