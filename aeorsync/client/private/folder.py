@@ -10,7 +10,7 @@ from aeorsync.client.call import Consistency
 from aeorsync.client.calls.moments import Moment
 from aeorsync.client.model import Ancestor, BesideCopy, Conflict, ConflictVersion, Kept, Resolved
 from aeorsync.client.private.past import FORGED, PrivateHistoryCalls
-from aeorsync.client.private.pieces import forged
+from aeorsync.client.private.pieces import forged_error
 from aeorsync.client.private.server import BACK
 from aeorsync.client.private.store import ForgedEntry, State, each
 from aeorsync.client.private.writing import Change
@@ -76,7 +76,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
     async def conflict(self, path: str, *, consistency: Consistency | None = None) -> Conflict:
         """Return the conflict at a path.
 
-        Versions that fail authentication have kind ``forged``.
+        Versions that fail authentication have kind ``forged_error``.
         """
         own = self._require_inside(path)
         with self._server.plainly():
@@ -161,7 +161,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         await self._server.notes.read()
         listed = (await self._server.look_up([conflict.path])).get(conflict.path)
         if listed is not None and self.store.is_back(conflict.path, listed):
-            raise forged(conflict.path, BACK)
+            raise forged_error(conflict.path, BACK)
         return conflict
 
     async def _resolve(

@@ -66,7 +66,7 @@ class PieceSplitter:
             raise ForgedError("it ends within a piece")
 
 
-def forged(path: str, flaw: str) -> ForgedError:
+def forged_error(path: str, flaw: str) -> ForgedError:
     """Return the error for a version that fails authentication."""
     error = ForgedError(f"{path} is forged: {flaw}")
     error.path = path
@@ -118,7 +118,7 @@ class PrivateDownload(Download):
                 self.at += len(part)
                 return part
         if self._is_whole and self._hasher.hexdigest() != self.entry.content_hash:
-            raise forged(self.entry.path, "its content is not the one that its seal names")
+            raise forged_error(self.entry.path, "its content is not the one that its seal names")
         raise StopAsyncIteration
 
     async def _read_more(self) -> None:
@@ -129,7 +129,7 @@ class PrivateDownload(Download):
             self._coming = None  # so that a retry restarts from this offset
             raise
         if parts is None:
-            raise forged(self.entry.path, "it is shorter than its seal says")
+            raise forged_error(self.entry.path, "it is shorter than its seal says")
         self._ready.extend(parts)
 
     async def _parts(self, at: int) -> AsyncGenerator[list[bytes], None]:
@@ -177,4 +177,4 @@ class PrivateDownload(Download):
         try:
             return list(map(self._key.from_chunk, pieces))
         except ForgedError as error:
-            raise forged(self.entry.path, error.message) from error
+            raise forged_error(self.entry.path, error.message) from error

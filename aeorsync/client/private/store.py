@@ -16,7 +16,7 @@ from aeorsync.client.asynchronous import AsyncClient
 from aeorsync.client.call import Backoff
 from aeorsync.client.model import FILE, SYMLINK, Entry
 from aeorsync.client.private import vault
-from aeorsync.client.private.pieces import Pieces, PieceSplitter, forged
+from aeorsync.client.private.pieces import Pieces, PieceSplitter, forged_error
 from aeorsync.client.private.rewriting import visible_of
 from aeorsync.client.private.server import BACK, NO_SEAL, PrivateServer
 from aeorsync.core.chunks.chunking import MAX_CHUNK
@@ -214,9 +214,9 @@ class Store:
         try:
             found = await (self._pieces_by_rereading(sealed) if sealed.whole is None else _held(sealed.whole))
         except ForgedError as error:
-            raise forged(path, error.message) from error
+            raise forged_error(path, error.message) from error
         if seals.pieces_hash(found.ids) != sealed.pieces:
-            raise forged(path, "its pieces are not those that were written")
+            raise forged_error(path, "its pieces are not those that were written")
         return found
 
     def pieces_of(self, path: str, version: Loser) -> Pieces:
@@ -260,7 +260,7 @@ class Store:
                 async with reading(start=starts[some.start], stop=starts[some.stop]) as download:
                     found = PieceSplitter().feed(await download.read())
             if list(map(chunk_id, found)) != ids[some.start : some.stop]:
-                raise forged(sealed.entry.path, "its pieces are not those that were written")
+                raise forged_error(sealed.entry.path, "its pieces are not those that were written")
             return found
 
         return Pieces(ids, fetch)
@@ -279,7 +279,7 @@ async def _held(whole: bytes) -> Pieces:
 
 def flawed(path: str, flaw: str) -> AeorError:
     """Return the error for a version without a valid header."""
-    return UnavailableError(f"{path}: {flaw} just now") if flaw == NO_SEAL else forged(path, flaw)
+    return UnavailableError(f"{path}: {flaw} just now") if flaw == NO_SEAL else forged_error(path, flaw)
 
 
 def genuine(path: str, version: Loser) -> Loser:
