@@ -26,7 +26,7 @@ from aeorsync.remote.connection import Connection
 from aeorsync.wire.limits import MAX_LINK_HOPS
 from aeorsync.wire.sync import FolderAdded
 
-_MANY: Final = 100
+_BULK_THRESHOLD: Final = 100
 """Above this many files, their headers are read in bulk."""
 
 
@@ -209,7 +209,7 @@ class PrivateReads(AsyncClient):
     async def _opened(self, remote: dict[str, Entry], state: State) -> list[Entry]:
         """Return the authenticated form of the node's entries, omitting those deleted since."""
         files = [path for path, one in remote.items() if not one.is_folder]
-        is_many = state == State() and len(files) > _MANY
+        is_many = state == State() and len(files) > _BULK_THRESHOLD
         listed = {}
         if is_many:
             await self._server.notes.read(unless_within_s=FRESH_S)

@@ -114,7 +114,7 @@ def test_the_end_of_a_long_file_is_read_without_the_rest(node, diary, folder):
 
 @pytest.mark.parametrize("many", [0, 100])
 def test_listings_tell_what_the_seals_say(diary, folder, monkeypatch, many):
-    monkeypatch.setattr(reading, "_MANY", many)
+    monkeypatch.setattr(reading, "_BULK_THRESHOLD", many)
     long = "é" * 127 + "x"
     diary.put(f"{folder}/{long}/{long}", b"12345", mtime_ns=7_000_000)
     diary.put(f"{folder}/b *.txt", b"")
@@ -357,7 +357,7 @@ def test_a_folder_that_was_deleted_does_not_take_the_name_from_a_file(diary, fol
 def test_a_deleted_file_that_a_node_puts_back_is_forged(
     client, diary, folder, monkeypatch, sides, many
 ):
-    monkeypatch.setattr(reading, "_MANY", many)
+    monkeypatch.setattr(reading, "_BULK_THRESHOLD", many)
     path, versions = f"{folder}/d/a", []
     for side in range(sides):
         diary.put(path, b"%d" % side)
