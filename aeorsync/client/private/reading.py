@@ -30,7 +30,7 @@ _BULK_THRESHOLD: Final = 100
 """Above this many files, their headers are read in bulk."""
 
 
-class _Nowhere(Connection):
+class _RejectingConnection(Connection):
     """A connection that rejects all requests."""
 
     def __init__(self, address: str, root: str) -> None:
@@ -58,7 +58,7 @@ class PrivateReads(AsyncClient):
     """
 
     def __init__(self, node: AsyncClient, root: str, key: FolderKey) -> None:
-        super().__init__(node.address, connection=_Nowhere(node.address, root))
+        super().__init__(node.address, connection=_RejectingConnection(node.address, root))
         self.root = root
         self.store = Store(node, root, key)
         self._node = node
