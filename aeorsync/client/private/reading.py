@@ -151,7 +151,7 @@ class PrivateReads(AsyncClient):
         folder, remote = await self._list_encrypted(path, state, consistency, is_deep=bool(depth or name))
         names = {one: one[len(folder) + 1 :].split("/") for one in remote}
         behind = start.removeprefix(f"{folder}/").split("/")
-        wanted = [one for one in _globbed(remote, query.get("glob")) if names[one] > behind]
+        wanted = [one for one in _match_glob(remote, query.get("glob")) if names[one] > behind]
         if name is not None:
             wanted = [one for one in wanted if paths.fold(name) in paths.fold(names[one][-1])]
         elif depth:
@@ -168,7 +168,7 @@ class PrivateReads(AsyncClient):
     ) -> AsyncGenerator[list[Entry], None]:
         tree = State(**state)
         _, remote = await self._list_encrypted(body["path"], tree, consistency, is_deep=True)
-        named = {one: remote[one] for one in _globbed(remote, body.get("glob"))}
+        named = {one: remote[one] for one in _match_glob(remote, body.get("glob"))}
         found = [one for one in await self._opened(named, tree) if _fits(one, body)]
         found.sort(key=lambda one: one.path.split("/"))
         if body["sort"] != "name":
@@ -236,7 +236,7 @@ def _text(value: object) -> str | None:
     return None if value is None else str(value)
 
 
-def _globbed(some: dict[str, Entry], text: object) -> list[str]:
+def _match_glob(some: dict[str, Entry], text: object) -> list[str]:
     """Return the paths matching a glob, by full path if it has a slash and else by name."""
     if text is None:
         return list(some)
