@@ -169,7 +169,7 @@ class PrivateReads(AsyncClient):
         tree = State(**state)
         _, remote = await self._list_encrypted(body["path"], tree, consistency, is_deep=True)
         named = {one: remote[one] for one in _match_glob(remote, body.get("glob"))}
-        found = [one for one in await self._opened(named, tree) if _fits(one, body)]
+        found = [one for one in await self._opened(named, tree) if _matches_query(one, body)]
         found.sort(key=lambda one: one.path.split("/"))
         if body["sort"] != "name":
             found.sort(key=lambda one: getattr(one, body["sort"]))
@@ -244,7 +244,7 @@ def _match_glob(some: dict[str, Entry], text: object) -> list[str]:
     return [one for one in some if glob.matches(one if is_whole else one.rpartition("/")[2])]
 
 
-def _fits(entry: Entry, query: dict[str, Any]) -> bool:
+def _matches_query(entry: Entry, query: dict[str, Any]) -> bool:
     """Return whether an entry's type, size and times match a query."""
     for fact in {"size", "mtime", "created_at", "updated_at"} & query.keys():
         least, most, value = query[fact]["min"], query[fact]["max"], getattr(entry, fact)
