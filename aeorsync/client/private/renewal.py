@@ -58,7 +58,7 @@ _SENT: Final = 2 * MIB
 _TRIES: Final = 20
 
 
-class Begun(NamedTuple):
+class UnlockedFolder(NamedTuple):
     """A folder that was unlocked for key renewal."""
 
     root: str
@@ -74,7 +74,7 @@ class Renewed(NamedTuple):
     passphrases: dict[str, str]
 
 
-async def begin(node: AsyncClient, root: str, passphrase: str) -> Begun:
+async def begin(node: AsyncClient, root: str, passphrase: str) -> UnlockedFolder:
     """Unlock a folder with its old passphrase, even after an interrupted renewal.
 
     Raises:
@@ -94,12 +94,12 @@ async def begin(node: AsyncClient, root: str, passphrase: str) -> Begun:
             f"this API key or its user has rules, which may hide a part of {root}, and that "
             "part would be lost. Nothing was changed. Use an API key without rules"
         )
-    return Begun(root, key, vault.owner(member.label(key)))
+    return UnlockedFolder(root, key, vault.owner(member.label(key)))
 
 
 async def renew(
     node: AsyncClient,
-    begun: Begun,
+    begun: UnlockedFolder,
     passphrase: str,
     progress: Progress,
     report: Callable[[Renewed], None],
