@@ -156,7 +156,7 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
     )
     new = ask_new_passphrase(root)
 
-    def tell(done: renewal.Renewed) -> None:
+    def tell(done: renewal.RenewalResult) -> None:
         if as_json:
             facts = {"files": done.files, "bytes": done.size, "passphrases": done.passphrases}
             say_json({"path": root, **facts})
@@ -165,7 +165,7 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
 
     with bar(is_quiet=as_json, again="the same command does it again") as shown:
 
-        def finish(done: renewal.Renewed) -> None:
+        def finish(done: renewal.RenewalResult) -> None:
             shown.end()
             tell(done)
 
@@ -174,7 +174,7 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
         )
 
 
-def _tell_renewed(where: ServerPath, done: renewal.Renewed) -> None:
+def _tell_renewed(where: ServerPath, done: renewal.RenewalResult) -> None:
     say_wrapped(
         f"{where.path} has a new key; {count(done.files, 'file')} went along, {size(done.size)}."
         " Your new passphrase opens it, and so do these. They are shown only now:"

@@ -66,7 +66,7 @@ class UnlockedFolder(NamedTuple):
     label: str  # label of the passphrase that unlocked it
 
 
-class Renewed(NamedTuple):
+class RenewalResult(NamedTuple):
     """The number and size of the copied files, and the generated passphrases by label."""
 
     files: int
@@ -102,7 +102,7 @@ async def renew(
     begun: UnlockedFolder,
     passphrase: str,
     progress: Progress,
-    report: Callable[[Renewed], None],
+    report: Callable[[RenewalResult], None],
 ) -> None:
     """Renew a folder's key and pass the result to the ``report`` callback.
 
@@ -130,7 +130,7 @@ async def renew(
     key, own = await vault.unlock(node, root, passphrase)
     await copier.move_late_writes(old, aside, AsyncPrivateFolder(node, root, key))
     await vault.add_slot(node, root, key, passphrase, begun.label, [own])
-    report(Renewed(copier.files, copier.size, await _passphrases(aside, root, key, begun.label)))
+    report(RenewalResult(copier.files, copier.size, await _passphrases(aside, root, key, begun.label)))
     await node.delete(vault.store_of(aside.root), recursive=True)
 
 
