@@ -55,7 +55,7 @@ _NEW: Final = ".aeorsync-new-"
 _SUCCESSOR: Final = f"{layout.RECORDS}/renewed"
 """A file in the old store with the key ID of the new store, which has a complete copy."""
 _SENT: Final = 2 * MIB
-_TRIES: Final = 20
+_MAX_ATTEMPTS: Final = 20
 
 
 class UnlockedFolder(NamedTuple):
@@ -163,7 +163,7 @@ async def _make_new(node: AsyncClient, root: str, passphrase: str) -> AsyncPriva
 async def _swap(old: Store, aside: Store, new: AsyncPrivateFolder, copier: "_Copier") -> None:
     """Move the new store into place, after copying any late writes from that location."""
     node, store = old.node, vault.store_of(old.root)
-    for _ in range(_TRIES):
+    for _ in range(_MAX_ATTEMPTS):
         with suppress(ConflictError):
             await node.move(vault.store_of(new.root), store)
             return
