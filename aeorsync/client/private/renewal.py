@@ -54,7 +54,7 @@ _OLD: Final = ".aeorsync-old"
 _NEW: Final = ".aeorsync-new-"
 _SUCCESSOR: Final = f"{layout.RECORDS}/renewed"
 """A file in the old store with the key ID of the new store, which has a complete copy."""
-_SENT: Final = 2 * MIB
+_READ_SIZE: Final = 2 * MIB
 _MAX_ATTEMPTS: Final = 20
 
 
@@ -301,7 +301,7 @@ async def send_pieces(
         return [vault.as_chunk(target.key.to_chunk(part)) for part in parts if part]
 
     while True:
-        data = await read(_SENT)
+        data = await read(_READ_SIZE)
         chunks = await bridge.run(cut, data)
         await target.server.send_chunks(chunks)
         names += (chunk.id for chunk in chunks)
