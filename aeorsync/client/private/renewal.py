@@ -118,7 +118,7 @@ async def renew(
     is_aside = await roots.has_keys(aside.root)
     copier = _Copier(progress)
     if not (is_aside and await roots.has_keys(root)):
-        new = await _make_new(node, root, passphrase)
+        new = await _create_new_store(node, root, passphrase)
         if not is_aside:
             await copier.mirror(old, new)
             await old.require_key()
@@ -147,7 +147,7 @@ async def _require_successor(aside: Store, root: str) -> None:
     )
 
 
-async def _make_new(node: AsyncClient, root: str, passphrase: str) -> AsyncPrivateFolder:
+async def _create_new_store(node: AsyncClient, root: str, passphrase: str) -> AsyncPrivateFolder:
     """Create an empty private folder next to ``root``, with a name unique to this renewal."""
     above, _, name = root.rpartition("/")
     left = paths.literal(name + _NEW) + "?" * 8
