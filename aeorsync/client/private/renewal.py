@@ -130,7 +130,7 @@ async def renew(
     key, own = await vault.unlock(node, root, passphrase)
     await copier.move_late_writes(old, aside, AsyncPrivateFolder(node, root, key))
     await vault.add_slot(node, root, key, passphrase, begun.label, [own])
-    report(RenewalResult(copier.files, copier.size, await _passphrases(aside, root, key, begun.label)))
+    report(RenewalResult(copier.files, copier.size, await _create_passphrases(aside, root, key, begun.label)))
     await node.delete(vault.store_of(aside.root), recursive=True)
 
 
@@ -185,7 +185,7 @@ async def _swap(old: Store, aside: Store, new: AsyncPrivateFolder, copier: "_Cop
     )
 
 
-async def _passphrases(aside: Store, root: str, key: FolderKey, own: str) -> dict[str, str]:
+async def _create_passphrases(aside: Store, root: str, key: FolderKey, own: str) -> dict[str, str]:
     """Create a key slot for recovery and for each of the old folder's labels except ours."""
     node = aside.node
     _, before = await vault.read_keys(node, aside.root)
