@@ -221,11 +221,11 @@ class _Copier:
         """Make the target match the source, without sending already copied files again."""
         await source.require_key()
         await source.server.notes.read()
-        now = {path: source.judged(one) for path, one in (await _all(source)).items()}
+        now = {path: source.judged(one) for path, one in (await _list_all(source)).items()}
         states = {path: _state(one) for path, one in now.items()}
         stale = [path for path, was in self._copied.items() if states.get(path) != was]
         if stale:
-            there = await _all(target.store)
+            there = await _list_all(target.store)
             await target.apply([deletion(there[path])] for path in deepest_first(stale))
         for path in stale:
             del self._copied[path]
@@ -237,7 +237,7 @@ class _Copier:
 
     async def move_late_writes(self, source: Store, aside: Store, target: AsyncPrivateFolder) -> None:
         """Move the files that were written with the old key after the old store was moved."""
-        late = await _all(source)
+        late = await _list_all(source)
         await aside.server.notes.read()
         new = {
             path: one for path, one in late.items() if not aside.is_back(aside.root + path, one)
@@ -310,7 +310,7 @@ async def send_pieces(
             return names
 
 
-async def _all(store: Store) -> dict[str, Told]:
+async def _list_all(store: Store) -> dict[str, Told]:
     """Return all entries of a folder, keyed by relative paths like ``/a/b``."""
     found = await store.server.below(store.root)
     return {path[len(store.root) :]: one for path, one in found.items() if path != store.root}
