@@ -222,7 +222,7 @@ class _Copier:
         await source.require_key()
         await source.server.notes.read()
         now = {path: source.judged(one) for path, one in (await _list_all(source)).items()}
-        states = {path: _state(one) for path, one in now.items()}
+        states = {path: _change_signature(one) for path, one in now.items()}
         stale = [path for path, was in self._copied.items() if states.get(path) != was]
         if stale:
             there = await _list_all(target.store)
@@ -316,7 +316,7 @@ async def _list_all(store: Store) -> dict[str, Told]:
     return {path[len(store.root) :]: one for path, one in found.items() if path != store.root}
 
 
-def _state(one: Told) -> tuple[object, ...]:
+def _change_signature(one: Told) -> tuple[object, ...]:
     """Return a value for detecting changes to an entry. Version IDs would change on a move."""
     return tuple((x.kind, x.chunk_ids, x.target, x.mtime_ns, x.mode) for x in _versions(one))
 
