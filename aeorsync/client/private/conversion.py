@@ -25,7 +25,7 @@ from aeorsync.client.calls.downloading import Progress
 from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.renewal import send_pieces
-from aeorsync.client.private.rewriting import visible_of, written_again
+from aeorsync.client.private.rewriting import winning_version, written_again
 from aeorsync.client.private.roots import Roots, roots_in
 from aeorsync.client.private.store import each, genuine
 from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
@@ -176,7 +176,7 @@ class Conversion:
             # A deletion that lost a conflict is only history, which the conversion does not keep.
             losers = [loser for loser in one.losers if not loser.deleted]
             if one.path == root:
-                visible = [] if isinstance(one, FolderAdded) else [visible_of(one)]
+                visible = [] if isinstance(one, FolderAdded) else [winning_version(one)]
                 if not all(map(_is_folder_or_marker, [*visible, *losers])):
                     raise ConflictError(
                         f"{root} is an unencrypted file or a symlink; move it away, then try again"
@@ -211,7 +211,7 @@ class Conversion:
             one, new = source[path], target.root + path
             if isinstance(one, FolderAdded):
                 return CommitFolder(path=new, mode=one.mode)
-            change = written_again(visible_of(one), new, base="")
+            change = written_again(winning_version(one), new, base="")
             if isinstance(change, CommitLink):
                 return change
             async with self._node.open(one.path, version=one.version) as download:
@@ -243,8 +243,8 @@ def _has_equal_version(encrypted: Told | None, plain: Told | None) -> bool:
         return False
     if isinstance(encrypted, FolderAdded) or isinstance(plain, FolderAdded):
         return isinstance(encrypted, FolderAdded) and isinstance(plain, FolderAdded)
-    versions = [visible_of(encrypted), *(one for one in encrypted.losers if not one.deleted)]
-    wanted = _content(visible_of(plain))
+    versions = [winning_version(encrypted), *(one for one in encrypted.losers if not one.deleted)]
+    wanted = _content(winning_version(plain))
     return any(_content(genuine(encrypted.path, one)) == wanted for one in versions)
 
 

@@ -28,7 +28,7 @@ from aeorsync.client.model import Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.pieces import PrivateDownload
-from aeorsync.client.private.rewriting import visible_of, written_again
+from aeorsync.client.private.rewriting import winning_version, written_again
 from aeorsync.client.private.roots import Roots, has_rules
 from aeorsync.client.private.store import Store, each, genuine
 from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
@@ -329,4 +329,4 @@ def _versions(one: Told) -> list[Loser]:
         raise ConflictError(
             f"{one.path} is a file and a folder; resolve that conflict, then renew again"
         )
-    return [] if isinstance(one, FolderAdded) else [visible_of(one), *others]
+    return [] if isinstance(one, FolderAdded) else [winning_version(one), *others]

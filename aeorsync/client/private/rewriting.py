@@ -10,7 +10,7 @@ from aeorsync.wire.blobs import CommitFile, CommitLink, CommitRequest
 from aeorsync.wire.sync import FileAdded, LinkAdded, Loser
 
 
-def visible_of(entry: FileAdded | LinkAdded) -> Loser:
+def winning_version(entry: FileAdded | LinkAdded) -> Loser:
     """Return the winning version in the same form as the losing versions."""
     visible = Loser(
         version=entry.version or "",

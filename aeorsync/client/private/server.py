@@ -37,7 +37,7 @@ from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.private import vault
 from aeorsync.client.private.deleted import PrivateDeletions
 from aeorsync.client.private.notes import DeletionRecords
-from aeorsync.client.private.rewriting import commit_again, pick_version, visible_of
+from aeorsync.client.private.rewriting import commit_again, pick_version, winning_version
 from aeorsync.client.private.vault import as_chunk, ids_of
 from aeorsync.core import modes
 from aeorsync.core.globs import MAX_GLOB
@@ -600,7 +600,7 @@ class PrivateServer:
         entry = (await self.look_up([path])).get(path)
         if entry is None or isinstance(entry, FolderAdded) or not entry.losers:
             raise NotFoundError(f"{path} is not in conflict")
-        return entry, [visible_of(entry), *entry.losers]
+        return entry, [winning_version(entry), *entry.losers]
 
     # Pieces pass through unchanged
 

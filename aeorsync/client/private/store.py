@@ -17,7 +17,7 @@ from aeorsync.client.call import Backoff
 from aeorsync.client.model import FILE, SYMLINK, Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.pieces import Pieces, PieceSplitter, forged_error
-from aeorsync.client.private.rewriting import visible_of
+from aeorsync.client.private.rewriting import winning_version
 from aeorsync.client.private.server import BACK, NO_SEAL, PrivateServer
 from aeorsync.core.chunks.chunking import MAX_CHUNK
 from aeorsync.core.hashing import chunk_id, parse_ids
@@ -210,7 +210,7 @@ class Store:
             told = (await self.server.look_up([path])).get(path)
             if not isinstance(told, FileAdded) or bare(told.etag) != bare(sealed.entry.etag):
                 raise PreconditionError(f"{path} was changed just now; try again")
-            return self.pieces_of(path, visible_of(told))
+            return self.pieces_of(path, winning_version(told))
         try:
             found = await (self._pieces_by_rereading(sealed) if sealed.whole is None else _held(sealed.whole))
         except ForgedError as error:

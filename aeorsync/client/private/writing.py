@@ -15,7 +15,7 @@ from aeorsync.client.calls.uploading import ChunkBatcher, Upload
 from aeorsync.client.calls.writing import OnConflict, Progress, WriteOptions
 from aeorsync.client.model import Copied, Entry, Written
 from aeorsync.client.private.reading import PrivateReads, require_match
-from aeorsync.client.private.rewriting import visible_of, written_again
+from aeorsync.client.private.rewriting import winning_version, written_again
 from aeorsync.client.private.store import genuine
 from aeorsync.client.private.vault import as_chunk
 from aeorsync.core import paths
@@ -309,7 +309,7 @@ class PrivateWrites(PrivateReads):
             elif isinstance(over, FolderAdded):
                 raise ConflictError(f"{new} is a folder; nothing was changed")
             else:
-                version = genuine(old, visible_of(one))
+                version = genuine(old, winning_version(one))
                 steps[old] = [written_again(version, new, "" if over is None else over.etag or "")]
         return steps
 
