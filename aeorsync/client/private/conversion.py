@@ -25,7 +25,7 @@ from aeorsync.client.calls.downloading import Progress
 from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.renewal import send_pieces
-from aeorsync.client.private.rewriting import winning_version, written_again
+from aeorsync.client.private.rewriting import winning_version, rewrite_change
 from aeorsync.client.private.roots import Roots, roots_in
 from aeorsync.client.private.store import each, genuine
 from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
@@ -211,7 +211,7 @@ class Conversion:
             one, new = source[path], target.root + path
             if isinstance(one, FolderAdded):
                 return CommitFolder(path=new, mode=one.mode)
-            change = written_again(winning_version(one), new, base="")
+            change = rewrite_change(winning_version(one), new, base="")
             if isinstance(change, CommitLink):
                 return change
             async with self._node.open(one.path, version=one.version) as download:

@@ -28,7 +28,7 @@ from aeorsync.client.model import Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.pieces import PrivateDownload
-from aeorsync.client.private.rewriting import winning_version, written_again
+from aeorsync.client.private.rewriting import winning_version, rewrite_change
 from aeorsync.client.private.roots import Roots, has_rules
 from aeorsync.client.private.store import Store, each, genuine
 from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
@@ -271,7 +271,7 @@ class _Copier:
         self, source: Store, target: AsyncPrivateFolder, path: str, one: Loser
     ) -> Change:
         old = source.root + path
-        change = written_again(genuine(old, one), target.root + path, base="")
+        change = rewrite_change(genuine(old, one), target.root + path, base="")
         if isinstance(change, CommitLink):
             return change
         entry = Entry(path=old, size=one.size, content_hash=one.content_hash)

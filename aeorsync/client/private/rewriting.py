@@ -30,7 +30,7 @@ def winning_version(entry: FileAdded | LinkAdded) -> Loser:
     )
 
 
-def written_again(version: Loser, path: str, base: str | None) -> CommitFile | CommitLink:
+def rewrite_change(version: Loser, path: str, base: str | None) -> CommitFile | CommitLink:
     """Return the change that writes a file or symlink at a path, reusing its pieces."""
     if version.kind == "symlink":
         return CommitLink(path=path, target=version.target, base=base, mtime_ns=version.mtime_ns)
@@ -60,7 +60,7 @@ def commit_again(path: str, version: Loser, base: str | None) -> CommitRequest:
         raise ForgedError(f"{path} is forged: {flaw}. Nothing was changed")
     if version.kind == "directory":
         raise BadRequestError(f"{path}: delete the file, and the folder of that name is back")
-    change = written_again(version, path, base)
+    change = rewrite_change(version, path, base)
     if isinstance(change, CommitLink):
         return CommitRequest(links=[change])
     return CommitRequest(files=[change])

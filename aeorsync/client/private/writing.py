@@ -15,7 +15,7 @@ from aeorsync.client.calls.uploading import ChunkBatcher, Upload
 from aeorsync.client.calls.writing import OnConflict, Progress, WriteOptions
 from aeorsync.client.model import Copied, Entry, Written
 from aeorsync.client.private.reading import PrivateReads, require_match
-from aeorsync.client.private.rewriting import winning_version, written_again
+from aeorsync.client.private.rewriting import winning_version, rewrite_change
 from aeorsync.client.private.store import genuine
 from aeorsync.client.private.vault import as_chunk
 from aeorsync.core import paths
@@ -310,7 +310,7 @@ class PrivateWrites(PrivateReads):
                 raise ConflictError(f"{new} is a folder; nothing was changed")
             else:
                 version = genuine(old, winning_version(one))
-                steps[old] = [written_again(version, new, "" if over is None else over.etag or "")]
+                steps[old] = [rewrite_change(version, new, "" if over is None else over.etag or "")]
         return steps
 
 
