@@ -54,7 +54,7 @@ def pick_version(path: str, versions: Iterable[Loser], version: str) -> Loser:
     raise NotFoundError(f"{path} has no such version in conflict")
 
 
-def commit_again(path: str, version: Loser, base: str | None) -> CommitRequest:
+def rewrite_commit(path: str, version: Loser, base: str | None) -> CommitRequest:
     """Return the commit that writes a version once more."""
     if flaw := Marked.parse(version.version).flaw:
         raise ForgedError(f"{path} is forged: {flaw}. Nothing was changed")

@@ -37,7 +37,7 @@ from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.private import vault
 from aeorsync.client.private.deleted import PrivateDeletions
 from aeorsync.client.private.notes import DeletionRecords
-from aeorsync.client.private.rewriting import commit_again, pick_version, winning_version
+from aeorsync.client.private.rewriting import rewrite_commit, pick_version, winning_version
 from aeorsync.client.private.vault import as_chunk, ids_of
 from aeorsync.core import modes
 from aeorsync.core.globs import MAX_GLOB
@@ -583,7 +583,7 @@ class PrivateServer:
         # Devices that concurrently resolve equal contents write the same header, which avoids a
         # new conflict.
         contents = {(one.deleted, one.content_hash, one.target) for one in versions}
-        await self._commit(commit_again(path, chosen, entry.etag), is_edit=len(contents) > 1)
+        await self._commit(rewrite_commit(path, chosen, entry.etag), is_edit=len(contents) > 1)
 
     async def give_up(self, path: str, version: str) -> None:
         """Discard one losing version, after rewriting the winner as its successor."""
@@ -591,7 +591,7 @@ class PrivateServer:
         loser = pick_version(path, losers, version)
         base = Marked.parse(visible.etag)
         history = seals.joined((base.history, Marked.parse(loser.version).history))
-        await self.commit(commit_again(path, visible, str(base._replace(history=history))))
+        await self.commit(rewrite_commit(path, visible, str(base._replace(history=history))))
         where = url_path("/sync/conflicts", self.hide(path))
         await self._calls.call("POST", where, {"give_up": bare(version)})
 
