@@ -19,7 +19,7 @@ from aeorsync.cli.private.opening import as_private, on_paths
 from aeorsync.cli.undo_commands import node_command, undo_command, undo_resolving_command
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import Conflict, ConflictVersion, Kept, Resolved, to_json
-from aeorsync.client.private.roots import Roots
+from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.config.settings import Exit, Target
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath, is_inside
@@ -58,7 +58,7 @@ def print_conflicts(where: ServerPath, *, as_json: bool) -> None:
 
 async def _conflicts(client: AsyncClient, where: ServerPath) -> tuple[list[Conflict], bool]:
     """Return the conflicts outside locked private folders, and whether any were omitted."""
-    found, roots, shut = [], Roots(client), Counter[str]()
+    found, roots, shut = [], PrivateRootFinder(client), Counter[str]()
     for one in await client.conflicts():
         root, mark, _ = one.path.partition(f"{SUFFIX}/")
         if mark and not as_private(client) and await roots.has_keys(root):

@@ -55,12 +55,12 @@ async def _names(context: typer.Context, folder: str, start: str) -> list[str]:
     from aeorsync.client.call import connect  # noqa: PLC0415
     from aeorsync.client.calls.reading import ReadCalls  # noqa: PLC0415
     from aeorsync.client.calls.trees import TreeCalls  # noqa: PLC0415
-    from aeorsync.client.private.roots import Roots  # noqa: PLC0415
+    from aeorsync.client.private.roots import PrivateRootFinder  # noqa: PLC0415
 
     node = server_of(context)
     async with TreeCalls(connect(node.url, node.key, node.cluster_ca), _DEADLINE_S) as client:
         found: list[str] = []
-        if await Roots(client.beside(ReadCalls)).above(folder, is_folder=True):
+        if await PrivateRootFinder(client.beside(ReadCalls)).above(folder, is_folder=True):
             return found  # what was typed is a private name
         # Names that begin with `start` stand together, after `start` without its last letter.
         async with aclosing(client.list(folder, after=start[:-1])) as entries:

@@ -24,7 +24,7 @@ from aeorsync.cli.private.opening import Look, as_private, on_paths
 from aeorsync.cli.private.routing import unshown_roots
 from aeorsync.client import AsyncClient
 from aeorsync.client.calls.writing import WriteOptions
-from aeorsync.client.private.roots import Roots, roots_in
+from aeorsync.client.private.roots import PrivateRootFinder, roots_in
 from aeorsync.config.settings import Exit
 from aeorsync.core.paths import TreePath, join, parse
 from aeorsync.core.versions import Kind
@@ -101,7 +101,7 @@ class _Run:
         else:
             is_into = to.is_folder or kind == "directory"
             goal = _in(to.path, sources[0]) if is_into else to.path
-            if is_into and not private and await Roots(client).is_root(goal):
+            if is_into and not private and await PrivateRootFinder(client).is_root(goal):
                 raise ConflictError(f"{goal}: {_PRIVATE}")
             await each([self._job(client, sources[0], goal)], self._report, alone=True)
 
@@ -129,7 +129,7 @@ class _Run:
             is_plain = source.name not in {"", "..", "-"} and not source.is_symlink()
             if is_plain and (source.is_dir() or source.is_file()):
                 beside[source.parent].append(source.name)
-            elif not as_private(client) and await Roots(client).is_root(_in(path, source)):
+            elif not as_private(client) and await PrivateRootFinder(client).is_root(_in(path, source)):
                 self._report.problems.append((_in(path, source), _PRIVATE))
             elif source != _STDIN and source.is_dir():
                 goal = _in(path, source)
@@ -183,7 +183,7 @@ class _Run:
 
     async def _leave_private(self, client: AsyncClient, load: SourceFolder) -> None:
         """Leave out what would go to a private folder below the plain one, or over its sign."""
-        absolute, roots = load.scope.absolute, Roots(client)
+        absolute, roots = load.scope.absolute, PrivateRootFinder(client)
         has_folders = any(one.here.kind is Kind.DIRECTORY for one in load.gives)
         if len(load.gives) > _FEW or has_folders:
             found = await roots_in(client, absolute(""))

@@ -25,7 +25,7 @@ from aeorsync.cli.sync.private import show_recovery, store_key
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.client import AsyncClient
 from aeorsync.client.private.conversion import STAGING, Conversion, Purge
-from aeorsync.client.private.roots import Roots
+from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import home
 from aeorsync.core.private.keys import FolderKey
@@ -222,7 +222,7 @@ def _remaining_plaintext(where: ServerPath, purges: list[Reply]) -> Iterator[str
 
 async def _without_marker_files(client: AsyncClient, paths: Iterable[str]) -> list[str]:
     """Leave out other private folders: a repeated run purges a marker file, and all are equal."""
-    roots = Roots(client)
+    roots = PrivateRootFinder(client)
     return [
         path for path in paths if not (await roots.is_marker(path) or await roots.was_root(path))
     ]

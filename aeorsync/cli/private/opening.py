@@ -75,9 +75,9 @@ def on_plain(where: ServerPath, work: "Callable[[AsyncClient], Awaitable[T]]", w
 
     async def checked(client: "AsyncClient") -> T:
         from aeorsync.cli.private.routing import root_of  # noqa: PLC0415  # loads HTTP
-        from aeorsync.client.private.roots import Roots  # noqa: PLC0415
+        from aeorsync.client.private.roots import PrivateRootFinder  # noqa: PLC0415
 
-        if root := await root_of(Roots(client), where, Look.SIGN):
+        if root := await root_of(PrivateRootFinder(client), where, Look.SIGN):
             raise CommandError(f"{root} is private: {why}")
         return await work(client)
 

@@ -13,7 +13,7 @@ from aeorsync.cli.private.opening import LockedOutError, Look
 from aeorsync.client import AsyncClient
 from aeorsync.client.call import Caller
 from aeorsync.client.model import Entry
-from aeorsync.client.private.roots import Roots
+from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import home
 from aeorsync.core.private.layout import KDF, SUFFIX
@@ -58,7 +58,7 @@ async def route(
     Raises:
         LockedOutError: That takes a passphrase.
     """
-    roots = Roots(client)
+    roots = PrivateRootFinder(client)
     found = {await root_of(roots, one, look) for one in wanted}
     if goal is not None:
         found.add(await root_of(roots, goal, Look.KEYS))
@@ -79,7 +79,7 @@ async def route(
     return folder
 
 
-async def root_of(roots: Roots, where: ServerPath, look: Look) -> str | None:
+async def root_of(roots: PrivateRootFinder, where: ServerPath, look: Look) -> str | None:
     """Return the root of the private folder that a path is in, or as ``look`` says, is."""
     path, is_folder = where.path, where.is_folder and look is not Look.ABOVE
     for note, kept in _homes():

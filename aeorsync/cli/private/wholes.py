@@ -12,7 +12,7 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import Copied, Undeleted
-from aeorsync.client.private.roots import Roots, has_rules, roots_in
+from aeorsync.client.private.roots import PrivateRootFinder, has_rules, roots_in
 from aeorsync.config.settings import Exit
 from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import TreePath, ancestors, is_inside
@@ -25,13 +25,13 @@ async def is_whole(client: AsyncClient, path: str) -> bool:
     """Whether a path is the root of a private folder that has its keys."""
     if path == "/" or as_private(client):
         return False
-    roots = Roots(client)
+    roots = PrivateRootFinder(client)
     return await roots.has_keys(path) and await roots.is_root(path)
 
 
 async def refuse_sign(client: AsyncClient, path: str) -> None:
     """Raise `ConflictError` if what is written to a path would replace a sign."""
-    if not as_private(client) and await Roots(client).is_marker(path):
+    if not as_private(client) and await PrivateRootFinder(client).is_marker(path):
         raise ConflictError(f"{path} is a private folder; nothing was changed")
 
 
@@ -43,7 +43,7 @@ async def move(client: AsyncClient, root: str, goal: str) -> int:
     await _require_all_of_it(client, root, "moved", *steps)
     links = await client.move(root + SUFFIX, goal + SUFFIX)
     await put_sign(client, goal)
-    if await Roots(client).is_marker(root):
+    if await PrivateRootFinder(client).is_marker(root):
         await client.delete(root)
     return links
 
@@ -101,7 +101,7 @@ async def delete(client: AsyncClient, root: str, *, recursive: bool) -> None:
 
 async def undelete(client: AsyncClient, root: str) -> Undeleted | None:
     """Bring back a private folder that was deleted; None if none was, at that path."""
-    if root == "/" or as_private(client) or not await Roots(client).was_root(root):
+    if root == "/" or as_private(client) or not await PrivateRootFinder(client).was_root(root):
         return None
     if await client.exists(root):
         return None

@@ -19,7 +19,7 @@ from aeorsync.cli.private.routing import root_of
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.client import AsyncClient
 from aeorsync.client.private import renewal, vault
-from aeorsync.client.private.roots import Roots
+from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.client.private.store import Store
 from aeorsync.client.private.vault import Member
 from aeorsync.config.settings import Exit
@@ -233,7 +233,7 @@ def _opened(where: ServerPath, act: Callable[[Store], Awaitable[T]], *, is_root:
 
 
 def _require_root(where: ServerPath) -> None:
-    root = run_with_client(where.node, lambda client: root_of(Roots(client), where, Look.KEYS))
+    root = run_with_client(where.node, lambda client: root_of(PrivateRootFinder(client), where, Look.KEYS))
     if root != where.path:
         raise _no_root(where, root)
 

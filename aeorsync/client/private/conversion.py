@@ -26,7 +26,7 @@ from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.renewal import send_pieces
 from aeorsync.client.private.rewriting import winning_version, rewrite_change
-from aeorsync.client.private.roots import Roots, roots_in
+from aeorsync.client.private.roots import PrivateRootFinder, roots_in
 from aeorsync.client.private.store import each, genuine
 from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
 from aeorsync.core import paths
@@ -79,7 +79,7 @@ class Conversion:
         """Refuse a folder that cannot be converted; return whether it needs a new passphrase."""
         if self._root == "/":
             raise BadRequestError("the top folder cannot be private; name a folder in it")
-        roots = Roots(self._node)
+        roots = PrivateRootFinder(self._node)
         if outer := await roots.above(self._root):
             raise BadRequestError(f"{outer} is private already; nothing was changed")
         has_store = await roots.has_keys(self._root)
@@ -93,7 +93,7 @@ class Conversion:
 
     async def open(self, passphrase: str) -> tuple[FolderKey, str | None]:
         """Return the key of the private folder, and its recovery passphrase if it is new."""
-        roots = Roots(self._node)
+        roots = PrivateRootFinder(self._node)
         if await roots.has_keys(self._root):
             return (await vault.unlock(self._node, self._root, passphrase))[0], None
         if not await roots.has_keys(self._staging):
@@ -108,7 +108,7 @@ class Conversion:
 
     async def stage(self, key: FolderKey) -> None:
         """Do steps 1 and 2, unless they were done before."""
-        if await Roots(self._node).has_keys(self._root):
+        if await PrivateRootFinder(self._node).has_keys(self._root):
             return
         target = AsyncPrivateFolder(self._node, self._staging, key)
         # The second round copies what changed during the first, which may take hours.
@@ -117,7 +117,7 @@ class Conversion:
             stale = [path for path, one in there.items() if not _has_equal_version(one, source.get(path))]
             await target.apply([deletion(there[path])] for path in deepest_first(stale))
             await self._copy(source, target)
-        if await Roots(self._node).is_marker(self._staging):
+        if await PrivateRootFinder(self._node).is_marker(self._staging):
             await self._node.delete(self._staging)
         await self._node.move(vault.store_of(self._staging), vault.store_of(self._root))
 
@@ -155,7 +155,7 @@ class Conversion:
             await self._node.put(
                 self._root, layout.SIGN, content_type=layout.SIGN_TYPE, on_conflict="refuse"
             )
-        return await Roots(self._node).is_marker(self._root)
+        return await PrivateRootFinder(self._node).is_marker(self._root)
 
     async def _list_plaintext(self) -> Listing:
         """List the unencrypted folder; refuse what a purge would destroy without a copy."""

@@ -29,7 +29,7 @@ from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.pieces import PrivateDownload
 from aeorsync.client.private.rewriting import winning_version, rewrite_change
-from aeorsync.client.private.roots import Roots, has_rules
+from aeorsync.client.private.roots import PrivateRootFinder, has_rules
 from aeorsync.client.private.store import Store, each, genuine
 from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
 from aeorsync.core import paths
@@ -80,7 +80,7 @@ async def begin(node: AsyncClient, root: str, passphrase: str) -> UnlockedFolder
     Raises:
         DeniedError: The API key is restricted by access rules.
     """
-    is_aside = await Roots(node).has_keys(root + _OLD)
+    is_aside = await PrivateRootFinder(node).has_keys(root + _OLD)
     opened = root + _OLD if is_aside else root
     try:
         key, member = await vault.unlock(node, opened, passphrase)
@@ -113,7 +113,7 @@ async def renew(
         PassphraseError: An interrupted renewal used a different new passphrase.
         ConflictError: Another private folder has since been created at the path.
     """
-    root, roots = begun.root, Roots(node)
+    root, roots = begun.root, PrivateRootFinder(node)
     old, aside = Store(node, root, begun.key), Store(node, root + _OLD, begun.key)
     is_aside = await roots.has_keys(aside.root)
     copier = _Copier(progress)
@@ -167,7 +167,7 @@ async def _swap(old: Store, aside: Store, new: AsyncPrivateFolder, copier: "_Cop
         with suppress(ConflictError):
             await node.move(vault.store_of(new.root), store)
             return
-        if await Roots(node).has_keys(old.root):
+        if await PrivateRootFinder(node).has_keys(old.root):
             break
         await copier.move_late_writes(old, aside, new)
         there = await vault.list_changes(node, [f"{paths.literal(store)}/**"])

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 _NOT_FOR_US: Final = (NotFoundError, DeniedError, BadRequestError)
 
 
-class Roots:
+class PrivateRootFinder:
     """Finds the roots of private folders on one node, looking up each path only once.
 
     Attributes:
@@ -129,7 +129,7 @@ async def find_root(calls: "SyncCalls", path: str) -> str | None:
     The lookup goes from the top down, so the node receives no name below the root.
     """
     # Avoid the change feed, which would list all contents of a folder.
-    ancestor, roots = "", Roots(calls.beside(ReadCalls))
+    ancestor, roots = "", PrivateRootFinder(calls.beside(ReadCalls))
     for name in filter(None, path.split("/")):
         ancestor += f"/{name}"
         # The key files identify the folder even if its marker file was overwritten.
