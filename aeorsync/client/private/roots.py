@@ -19,7 +19,7 @@ from aeorsync.errors import BadRequestError, DeniedError, NotFoundError, OtherFo
 if TYPE_CHECKING:
     from aeorsync.client.calls.syncing import SyncCalls
 
-_NOT_FOR_US: Final = (NotFoundError, DeniedError, BadRequestError)
+_INACCESSIBLE: Final = (NotFoundError, DeniedError, BadRequestError)
 
 
 class PrivateRootFinder:
@@ -81,7 +81,7 @@ class PrivateRootFinder:
 
     async def was_root(self, path: str) -> bool:
         """Return whether the trash has a private folder that was deleted or moved from a path."""
-        with suppress(*_NOT_FOR_US):
+        with suppress(*_INACCESSIBLE):
             query = {"path": _kdf(path), "limit": "1"}
             return bool((await self._calls.call("GET", "/files/deleted", query=query))["items"])
         return False
@@ -89,7 +89,7 @@ class PrivateRootFinder:
     async def _entry(self, path: str) -> Entry | None:
         if path not in self.seen:
             found = None
-            with suppress(*_NOT_FOR_US):
+            with suppress(*_INACCESSIBLE):
                 found = await self._calls.stat(path)
             self.seen[path] = found
         return self.seen[path]
@@ -98,7 +98,7 @@ class PrivateRootFinder:
 async def roots_in(calls: QueryCalls, folder: str) -> list[str]:
     """Return the roots of all private folders below an unencrypted folder."""
     tail = _kdf("")
-    with suppress(*_NOT_FOR_US):
+    with suppress(*_INACCESSIBLE):
         found = calls.query(folder, glob=f"/**/*{literal(tail)}")
         return [one.path.removesuffix(tail) async for one in found]
     return []
