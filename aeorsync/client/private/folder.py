@@ -11,7 +11,7 @@ from aeorsync.client.calls.moments import Moment
 from aeorsync.client.model import Ancestor, BesideCopy, Conflict, ConflictVersion, Kept, Resolved
 from aeorsync.client.private.past import FORGED, PrivateHistoryCalls
 from aeorsync.client.private.pieces import forged_error
-from aeorsync.client.private.server import BACK
+from aeorsync.client.private.server import REPLAYED
 from aeorsync.client.private.store import ForgedEntry, State, each
 from aeorsync.client.private.writing import Change
 from aeorsync.core import paths
@@ -161,7 +161,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         await self._server.notes.read()
         listed = (await self._server.look_up([conflict.path])).get(conflict.path)
         if listed is not None and self.store.is_back(conflict.path, listed):
-            raise forged_error(conflict.path, BACK)
+            raise forged_error(conflict.path, REPLAYED)
         return conflict
 
     async def _resolve(

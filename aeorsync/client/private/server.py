@@ -86,7 +86,7 @@ from aeorsync.wire.sync import (
 
 NO_SEAL: Final = "the node cannot give its seal"
 """The only failure reason that may be temporary, as the chunk may be on an offline node."""
-BACK: Final = "it was deleted, and is back on the node without the key"
+REPLAYED: Final = "it was deleted, and is back on the node without the key"
 """The failure reason that callers detect from the deletion records."""
 _GLOBS: Final = 20
 """Maximum paths per lookup request. For more paths, the whole folder is listed."""

@@ -18,7 +18,7 @@ from aeorsync.client.model import FILE, SYMLINK, Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.pieces import Pieces, PieceSplitter, forged_error
 from aeorsync.client.private.rewriting import winning_version
-from aeorsync.client.private.server import BACK, NO_SEAL, PrivateServer
+from aeorsync.client.private.server import REPLAYED, NO_SEAL, PrivateServer
 from aeorsync.core.chunks.chunking import MAX_CHUNK
 from aeorsync.core.hashing import chunk_id, parse_ids
 from aeorsync.core.private import layout, seals
@@ -132,7 +132,7 @@ class Store:
         """Return a current entry from `PrivateServer`, marked as forged if it `is_back`."""
         if isinstance(told, FolderAdded) or not self.is_back(told.path, told):
             return told
-        return replace(told, version=str(Marked(bare(told.version), {}, flaw=BACK)))
+        return replace(told, version=str(Marked(bare(told.version), {}, flaw=REPLAYED)))
 
     async def look(self, path: str, state: State = NOW, most: int = _HEAD) -> Sealed:
         """Return the version at a path. Versions of at most ``most`` bytes are read in full."""

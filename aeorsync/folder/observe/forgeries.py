@@ -21,7 +21,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from aeorsync.client.private.server import BACK, NO_SEAL, PrivateServer
+from aeorsync.client.private.server import REPLAYED, NO_SEAL, PrivateServer
 from aeorsync.core.private.seals import History, Marked, bare, covers, joined
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
@@ -130,7 +130,7 @@ def _judge(
             if has_tombstones and (tombstone := tombstones.get(path)):
                 gone = joined((gone, Marked.parse(tombstone.version).history))
             if covers(gone, there):
-                forged[path] = BACK
+                forged[path] = REPLAYED
     return forged
 
 
