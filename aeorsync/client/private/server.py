@@ -88,7 +88,7 @@ NO_SEAL: Final = "the node cannot give its seal"
 """The only failure reason that may be temporary, as the chunk may be on an offline node."""
 REPLAYED: Final = "it was deleted, and is back on the node without the key"
 """The failure reason that callers detect from the deletion records."""
-_GLOBS: Final = 20
+_MAX_GLOBS: Final = 20
 """Maximum paths per lookup request. For more paths, the whole folder is listed."""
 _EMPTY: Final = content_hash(b"")
 _Path = TypeVar("_Path", PathOnly, FolderAdded, FileAdded, LinkAdded)
@@ -217,7 +217,7 @@ class PrivateServer:
         """Return the current entries at some paths, omitting paths that do not exist."""
         hidden = set(map(self.hide, paths))
         globs = sorted(map(_glob, hidden))
-        if len(globs) > _GLOBS:
+        if len(globs) > _MAX_GLOBS:
             globs = [literal(self._store), f"{literal(self._store)}/**"]
         return await self._list_matching(globs, hidden.__contains__)
 
