@@ -95,7 +95,7 @@ _Path = TypeVar("_Path", PathOnly, FolderAdded, FileAdded, LinkAdded)
 _Written = TypeVar("_Written", CommitFile, CommitLink, CommitDelete)
 
 
-class _Opened(NamedTuple):
+class _DecryptedVersion(NamedTuple):
     """A version's header and piece IDs, or an empty file if authentication failed."""
 
     seal: Seal
@@ -297,15 +297,15 @@ class PrivateServer:
 
     def _open(
         self, path: str, version: FileAdded | Loser, headers: Mapping[bytes, bytes]
-    ) -> _Opened:
+    ) -> _DecryptedVersion:
         ids, inner = ids_of(version), self._inner(path)
         flaw = NO_SEAL if ids else "it was written without the key"
         if ids and ids[0] in headers:
             try:
-                return _Opened(seals.open_seal(self.key, headers[ids[0]], inner, ids[1:]), ids[1:])
+                return _DecryptedVersion(seals.open_seal(self.key, headers[ids[0]], inner, ids[1:]), ids[1:])
             except ForgedError as error:
                 flaw = error.message
-        return _Opened(Seal("file", inner, [], 0, _EMPTY, b"", 0, modes.PLAIN, ""), [], flaw)
+        return _DecryptedVersion(Seal("file", inner, [], 0, _EMPTY, b"", 0, modes.PLAIN, ""), [], flaw)
 
     def _entry(self, file: FileAdded, headers: Mapping[bytes, bytes]) -> FileAdded | LinkAdded:
         opened = self._open(file.path, file, headers)
@@ -499,7 +499,7 @@ class PrivateServer:
             deletes=list(map(based, request.deletes)),
         )
 
-    def _build_header(self, one: CommitFile | CommitLink, *, is_edit: bool) -> _Opened:
+    def _build_header(self, one: CommitFile | CommitLink, *, is_edit: bool) -> _DecryptedVersion:
         try:
             inner = self._inner(parse_path(one.path))  # the node cannot check the names
         except AeorError as error:
@@ -516,7 +516,7 @@ class PrivateServer:
         mtime_ns = self._clock.now_ns() if one.mtime_ns is None else one.mtime_ns
         if isinstance(one, CommitLink):
             none = seals.pieces_hash(())
-            return _Opened(
+            return _DecryptedVersion(
                 Seal("symlink", inner, edits, 0, b"", none, mtime_ns, 0, one.target), []
             )
         if one.size is None or one.content_hash is None:
@@ -530,7 +530,7 @@ class PrivateServer:
             mode |= modes.REOPENED
         ids = parse_ids(one.chunk_ids) or list(map(parse_hash, one.chunk_hashes or one.chunks))
         content, pieces = parse_hash(one.content_hash), seals.pieces_hash(ids)
-        return _Opened(
+        return _DecryptedVersion(
             Seal("file", inner, edits, one.size, content, pieces, mtime_ns, mode, ""), ids
         )
 
