@@ -30,7 +30,7 @@ from aeorsync.client.model import (
 from aeorsync.client.past import merge_versions
 from aeorsync.client.private.moves import MAX_MOVES, MoveFinder
 from aeorsync.client.private.pieces import BATCH
-from aeorsync.client.private.store import NOW, SHORT, ForgedEntry, State, each
+from aeorsync.client.private.store import NOW, SMALL_VERSION_SIZE, ForgedEntry, State, each
 from aeorsync.client.private.vault import as_chunk
 from aeorsync.client.private.writing import Change, PrivateWrites, Step, Told, deepest_first
 from aeorsync.client.undeleting import deleted_together
@@ -408,7 +408,7 @@ class PrivateHistoryCalls(PrivateWrites):
         """Upload any missing pieces of a past version and return the change that writes it."""
         if entry.is_folder:
             return CommitFolder(path=path, mode=entry.mode or "755")
-        sealed = (await self.store.look(entry.path, state, SHORT)).genuine()
+        sealed = (await self.store.look(entry.path, state, SMALL_VERSION_SIZE)).genuine()
         entry = sealed.entry
         if entry.target is not None:
             return CommitLink(path=path, target=entry.target, base=base, mtime_ns=entry.mtime_ns)

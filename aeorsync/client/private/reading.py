@@ -15,7 +15,7 @@ from aeorsync.client.call import Consistency, Query
 from aeorsync.client.calls.reading import Download
 from aeorsync.client.model import Entry
 from aeorsync.client.private.pieces import PrivateDownload
-from aeorsync.client.private.store import FRESH_S, SHORT, Sealed, State, Store, each, entry_of
+from aeorsync.client.private.store import FRESH_S, SMALL_VERSION_SIZE, Sealed, State, Store, each, entry_of
 from aeorsync.core import paths
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath
@@ -104,7 +104,7 @@ class PrivateReads(AsyncClient):
         here = path
         for _ in range(MAX_LINK_HOPS + 1):
             looking = self.store.look
-            found = await (looking(here, state, SHORT) if reads else looking(here, state))
+            found = await (looking(here, state, SMALL_VERSION_SIZE) if reads else looking(here, state))
             if found.entry.target is None:
                 return found
             remote = paths.resolve_link(here, found.entry.target)

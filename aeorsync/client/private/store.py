@@ -40,7 +40,7 @@ A = TypeVar("A")
 T = TypeVar("T")
 _Told = TypeVar("_Told", bound=FileAdded | LinkAdded | FolderAdded)
 
-SHORT: Final = 4 * MIB
+SMALL_VERSION_SIZE: Final = 4 * MIB
 """Maximum size of a version that is read in one request."""
 _HEAD: Final = 1024
 """A read size that covers nearly every header."""
