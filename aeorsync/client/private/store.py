@@ -42,7 +42,7 @@ _Told = TypeVar("_Told", bound=FileAdded | LinkAdded | FolderAdded)
 
 SMALL_VERSION_SIZE: Final = 4 * MIB
 """Maximum size of a version that is read in one request."""
-_HEAD: Final = 1024
+_HEADER_READ_SIZE: Final = 1024
 """A read size that covers nearly every header."""
 _AT_ONCE: Final = 8
 _TRIES: Final = 8
@@ -134,7 +134,7 @@ class Store:
             return told
         return replace(told, version=str(Marked(bare(told.version), {}, flaw=REPLAYED)))
 
-    async def look(self, path: str, state: State = NOW, most: int = _HEAD) -> Sealed:
+    async def look(self, path: str, state: State = NOW, most: int = _HEADER_READ_SIZE) -> Sealed:
         """Return the version at a path. Versions of at most ``most`` bytes are read in full."""
         try:
             with self.server.plainly():
@@ -147,13 +147,13 @@ class Store:
     def _encrypted_path(self, path: str, state: State) -> str:
         return self.moved.get(state.version or "") or self.server.hide(path)
 
-    async def open(self, path: str, there: Entry, state: State, most: int = _HEAD) -> Sealed:
+    async def open(self, path: str, there: Entry, state: State, most: int = _HEADER_READ_SIZE) -> Sealed:
         """Return the authenticated form of an entry on the node."""
         if there.kind == "directory":
             return Sealed(_named(there, path, mtime=there.updated_at, mtime_ns=None), state)
         if there.kind == "symlink":  # our symlinks are stored as files
             return Sealed(_forged(there, path, "it was written without the key"), state)
-        found = await self.read_seal(path, state, most if there.size <= most else _HEAD)
+        found = await self.read_seal(path, state, most if there.size <= most else _HEADER_READ_SIZE)
         if state != NOW:
             return found
         await self.server.notes.read(unless_within_s=FRESH_S)
@@ -167,7 +167,7 @@ class Store:
                 return found._replace(entry=entry_of(self.judged(told), found.entry))
         return found
 
-    async def read_seal(self, path: str, state: State, most: int = _HEAD) -> Sealed:
+    async def read_seal(self, path: str, state: State, most: int = _HEADER_READ_SIZE) -> Sealed:
         """Read and verify the header of a version that is a file on the node."""
         hidden = self._encrypted_path(path, state)
         with self.server.plainly():
