@@ -44,7 +44,7 @@ SMALL_VERSION_SIZE: Final = 4 * MIB
 """Maximum size of a version that is read in one request."""
 _HEADER_READ_SIZE: Final = 1024
 """A read size that covers nearly every header."""
-_AT_ONCE: Final = 8
+_CONCURRENCY: Final = 8
 _TRIES: Final = 8
 FRESH_S: Final = 1.0
 """How long readers use cached deletion records, in seconds."""
@@ -345,5 +345,5 @@ async def each(act: Callable[[A], Awaitable[T]], some: Iterable[A]) -> list[T]:
         for number, one in waiting:
             found[number] = await act(one)
 
-    await task_group(*(work() for _ in range(_AT_ONCE)))
+    await task_group(*(work() for _ in range(_CONCURRENCY)))
     return [found[number] for number in sorted(found)]
