@@ -45,7 +45,7 @@ SMALL_VERSION_SIZE: Final = 4 * MIB
 _HEADER_READ_SIZE: Final = 1024
 """A read size that covers nearly every header."""
 _CONCURRENCY: Final = 8
-_TRIES: Final = 8
+_MAX_ATTEMPTS: Final = 8
 FRESH_S: Final = 1.0
 """How long readers use cached deletion records, in seconds."""
 
@@ -234,7 +234,7 @@ class Store:
 
     async def _chunks(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
         pauses = Backoff()
-        for _ in range(_TRIES):
+        for _ in range(_MAX_ATTEMPTS):
             try:
                 return await vault.read_chunks(self.node, ids)
             except UnavailableError as error:
