@@ -15,7 +15,7 @@ from aeorsync.client.call import Consistency, Query
 from aeorsync.client.calls.reading import Download
 from aeorsync.client.model import Entry
 from aeorsync.client.private.pieces import PrivateDownload
-from aeorsync.client.private.store import FRESH_S, SMALL_VERSION_SIZE, Sealed, State, Store, each, entry_of
+from aeorsync.client.private.store import RECORD_CACHE_S, SMALL_VERSION_SIZE, Sealed, State, Store, each, entry_of
 from aeorsync.core import paths
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath
@@ -212,7 +212,7 @@ class PrivateReads(AsyncClient):
         is_many = state == State() and len(files) > _BULK_THRESHOLD
         listed = {}
         if is_many:
-            await self._server.notes.read(unless_within_s=FRESH_S)
+            await self._server.notes.read(unless_within_s=RECORD_CACHE_S)
             listed = await self._server.look_up(files)
 
         async def opened(path: str) -> Entry | None:

@@ -46,7 +46,7 @@ _HEADER_READ_SIZE: Final = 1024
 """A read size that covers nearly every header."""
 _CONCURRENCY: Final = 8
 _MAX_ATTEMPTS: Final = 8
-FRESH_S: Final = 1.0
+RECORD_CACHE_S: Final = 1.0
 """How long readers use cached deletion records, in seconds."""
 
 
@@ -156,7 +156,7 @@ class Store:
         found = await self.read_seal(path, state, most if there.size <= most else _HEADER_READ_SIZE)
         if state != NOW:
             return found
-        await self.server.notes.read(unless_within_s=FRESH_S)
+        await self.server.notes.read(unless_within_s=RECORD_CACHE_S)
         history = Marked.parse(found.entry.etag or "").history
         # Replacing all versions of a conflict requires the history of each.
         if found.entry.conflict or self._was_deleted(path, history):
