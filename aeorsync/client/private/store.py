@@ -38,7 +38,7 @@ from aeorsync.wire.sync import FileAdded, FolderAdded, LinkAdded, Loser
 
 A = TypeVar("A")
 T = TypeVar("T")
-_Told = TypeVar("_Told", bound=FileAdded | LinkAdded | FolderAdded)
+_ListedEntry = TypeVar("_Told", bound=FileAdded | LinkAdded | FolderAdded)
 
 SMALL_VERSION_SIZE: Final = 4 * MIB
 """Maximum size of a version that is read in one request."""
@@ -128,7 +128,7 @@ class Store:
     def _was_deleted(self, path: str, history: seals.History) -> bool:
         return bool(history) and seals.covers(self.server.notes.deleted(path), history)
 
-    def judged(self, told: _Told) -> _Told:
+    def judged(self, told: _ListedEntry) -> _ListedEntry:
         """Return a current entry from `PrivateServer`, marked as forged if it `is_back`."""
         if isinstance(told, FolderAdded) or not self.is_back(told.path, told):
             return told
