@@ -12,7 +12,7 @@ from aeorsync.client.model import Ancestor, BesideCopy, Conflict, ConflictVersio
 from aeorsync.client.private.past import FORGED, PrivateHistoryCalls
 from aeorsync.client.private.pieces import forged_error
 from aeorsync.client.private.server import REPLAYED
-from aeorsync.client.private.store import ForgedEntry, State, each
+from aeorsync.client.private.store import ForgedEntry, VersionSelector, each
 from aeorsync.client.private.writing import Change
 from aeorsync.core import paths
 from aeorsync.core.copy_names import copy_name, numbered
@@ -199,7 +199,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         return Resolved(own, ids.get(own, ""), _as_retained(others), saved)
 
     async def _rewrite_change(self, path: str, version: ConflictVersion, to: str, base: str) -> Change:
-        state = State(version.id)
+        state = VersionSelector(version.id)
         return await self._prepare_rewrite(to, (await self.store.look(path, state)).entry, state, base)
 
     async def _choose_copy_paths(
@@ -209,7 +209,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         folder, _, own = path.rpartition("/")
         taken: set[str] = set()
         with suppress(NotFoundError):
-            _, current = await self._list_encrypted(folder, State(), None, is_deep=False)
+            _, current = await self._list_encrypted(folder, VersionSelector(), None, is_deep=False)
             taken = {one.rpartition("/")[2] for one in current}
         if name in taken:
             raise ConflictError(f"{folder}/{name} exists; nothing was changed")

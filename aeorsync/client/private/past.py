@@ -30,7 +30,7 @@ from aeorsync.client.model import (
 from aeorsync.client.past import merge_versions
 from aeorsync.client.private.moves import MAX_MOVES, MoveFinder
 from aeorsync.client.private.pieces import BATCH
-from aeorsync.client.private.store import NOW, SMALL_VERSION_SIZE, ForgedEntry, State, each
+from aeorsync.client.private.store import NOW, SMALL_VERSION_SIZE, ForgedEntry, VersionSelector, each
 from aeorsync.client.private.vault import as_chunk
 from aeorsync.client.private.writing import Change, PrivateWrites, Step, Told, deepest_first
 from aeorsync.client.undeleting import deleted_together
@@ -48,7 +48,7 @@ from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
 FORGED: Final = "forged"
 """The kind of a past version that fails authentication."""
-_Source = tuple[Entry, State]
+_Source = tuple[Entry, VersionSelector]
 """A past version and the state to read it from."""
 _Wanted = Mapping[str, _Source | None]
 """The desired version at each path, or None to delete the path."""
@@ -99,7 +99,7 @@ class PrivateHistoryCalls(PrivateWrites):
     async def _version(self, path: str, version: str) -> Entry | None:
         """Return a version, even if forged, or None if no node can provide its header."""
         with suppress(NotFoundError):
-            return (await self.store.look(path, State(version))).entry
+            return (await self.store.look(path, VersionSelector(version))).entry
         return None
 
     # Deleted files
@@ -127,14 +127,14 @@ class PrivateHistoryCalls(PrivateWrites):
         shown = ((self._server.show(one.path), one) for one in some)
         return [replace(one, path=own, name=own.rpartition("/")[2]) for own, one in shown if own]
 
-    async def _last_deleted(self, path: str) -> tuple[Entry, State] | None:
+    async def _last_deleted(self, path: str) -> tuple[Entry, VersionSelector] | None:
         """Return the most recently deleted version of a path, or None if its content is gone."""
         with suppress(NotFoundError), self._server.plainly():
             kept = (await self._node.history(self._server.hide(path))).kept
             for one in sorted(kept, key=lambda one: one.given_up_at, reverse=True):
                 if one.end == "deleted":
                     found = await self._version(path, one.version)
-                    return None if found is None else (found, State(one.version))
+                    return None if found is None else (found, VersionSelector(one.version))
         return None
 
     async def undelete(
@@ -154,7 +154,7 @@ class PrivateHistoryCalls(PrivateWrites):
         taken = {one.path for one in some if files.intersection(ancestors(TreePath(one.path)))}
         some = [one for one in some if one.path not in taken]
 
-        async def last(one: Trashed) -> tuple[Entry, State] | None:
+        async def last(one: Trashed) -> tuple[Entry, VersionSelector] | None:
             is_folder = one.entry_type == DIRECTORY
             return (_folder(one.path), NOW) if is_folder else await self._last_deleted(one.path)
 
@@ -204,7 +204,7 @@ class PrivateHistoryCalls(PrivateWrites):
             return await self._restore_point_in_time(own, at, consistency, preview)
         if dry_run or after is not None:
             raise BadRequestError("dry_run and after require at; nothing was changed")
-        state = State(version, snapshot)
+        state = VersionSelector(version, snapshot)
         top = (await self.store.look(own, state)).entry
         then = await self._subtree(top, state) if version is None else {own: top}
         current = await self._stat_or_none(own)
@@ -221,7 +221,7 @@ class PrivateHistoryCalls(PrivateWrites):
             kept = await self._kept(own, [Kept(version=current.version or "", end="replaced")])
         return Restored(changed=len(wanted), path=own, kept=kept, before=before)
 
-    async def _subtree(self, top: Entry, state: State) -> dict[str, Entry]:
+    async def _subtree(self, top: Entry, state: VersionSelector) -> dict[str, Entry]:
         """Return an entry and all its descendants."""
         if not top.is_folder:
             return {top.path: top}
@@ -290,7 +290,7 @@ class PrivateHistoryCalls(PrivateWrites):
                 return []
             # A forged loser must not prevent the authentic version from being restored.
             if not (sides and (found.is_folder or isinstance(found, ForgedEntry))):
-                sides.append((found, State(version)))
+                sides.append((found, VersionSelector(version)))
         return sides
 
     async def _before_move(
@@ -404,7 +404,7 @@ class PrivateHistoryCalls(PrivateWrites):
                 return max((max(one.written_at, one.ended_at) - 1 for one in latest), default=None)
         return None
 
-    async def _prepare_rewrite(self, path: str, entry: Entry, state: State, base: str) -> Change:
+    async def _prepare_rewrite(self, path: str, entry: Entry, state: VersionSelector, base: str) -> Change:
         """Upload any missing pieces of a past version and return the change that writes it."""
         if entry.is_folder:
             return CommitFolder(path=path, mode=entry.mode or "755")

@@ -15,7 +15,7 @@ from aeorsync.client.call import Consistency, Query
 from aeorsync.client.calls.reading import Download
 from aeorsync.client.model import Entry
 from aeorsync.client.private.pieces import PrivateDownload
-from aeorsync.client.private.store import RECORD_CACHE_S, SMALL_VERSION_SIZE, Sealed, State, Store, each, entry_of
+from aeorsync.client.private.store import RECORD_CACHE_S, SMALL_VERSION_SIZE, Sealed, VersionSelector, Store, each, entry_of
 from aeorsync.core import paths
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath
@@ -91,16 +91,16 @@ class PrivateReads(AsyncClient):
         consistency: Consistency | None = None,
     ) -> Entry:
         """Return the metadata of a path. Raises `ForgedError` if authentication fails."""
-        own, state = self._require_inside(path), State(version, snapshot, fork)
+        own, state = self._require_inside(path), VersionSelector(version, snapshot, fork)
         await self._catch_up(own, consistency)
         found = await (self._follow(own, state) if follow else self.store.look(own, state))
         return replace(found.genuine().entry, path=own, name=paths.name(own))
 
     async def real_path(self, path: str, snapshot: str | None, fork: str | None) -> str:
         """Return the path with symbolic links resolved."""
-        return (await self._follow(self._require_inside(path), State(None, snapshot, fork))).entry.path
+        return (await self._follow(self._require_inside(path), VersionSelector(None, snapshot, fork))).entry.path
 
-    async def _follow(self, path: TreePath, state: State, *, reads: bool = False) -> Sealed:
+    async def _follow(self, path: TreePath, state: VersionSelector, *, reads: bool = False) -> Sealed:
         here = path
         for _ in range(MAX_LINK_HOPS + 1):
             looking = self.store.look
@@ -129,7 +129,7 @@ class PrivateReads(AsyncClient):
         """Open a file or byte range for reading. A seek decrypts from the nearer end."""
         own = self._require_inside(path)
         await self._catch_up(own, consistency)
-        found = (await self._follow(own, State(version, snapshot, fork), reads=True)).genuine()
+        found = (await self._follow(own, VersionSelector(version, snapshot, fork), reads=True)).genuine()
         if found.entry.is_folder:
             raise BadRequestError(f"{own} is a directory, not a file")
         require_match(found.entry, if_match)
@@ -146,7 +146,7 @@ class PrivateReads(AsyncClient):
     async def _pages_by_name(
         self, path: str, query: Query, start: str, consistency: Consistency | None
     ) -> AsyncGenerator[Sequence[Entry], None]:
-        state = State(None, _text(query.get("snapshot")), _text(query.get("fork")))
+        state = VersionSelector(None, _text(query.get("snapshot")), _text(query.get("fork")))
         name, depth = _text(query.get("name")), int(query.get("depth") or 0)
         folder, remote = await self._list_encrypted(path, state, consistency, is_deep=bool(depth or name))
         names = {one: one[len(folder) + 1 :].split("/") for one in remote}
@@ -166,7 +166,7 @@ class PrivateReads(AsyncClient):
         limit: int | None,
         consistency: Consistency | None,
     ) -> AsyncGenerator[list[Entry], None]:
-        tree = State(**state)
+        tree = VersionSelector(**state)
         _, remote = await self._list_encrypted(body["path"], tree, consistency, is_deep=True)
         named = {one: remote[one] for one in _match_glob(remote, body.get("glob"))}
         found = [one for one in await self._opened(named, tree) if _matches_query(one, body)]
@@ -176,7 +176,7 @@ class PrivateReads(AsyncClient):
         yield (found[::-1] if body["order"] == "desc" else found)[:limit]
 
     async def _list_encrypted(
-        self, path: str, state: State, consistency: Consistency | None, *, is_deep: bool
+        self, path: str, state: VersionSelector, consistency: Consistency | None, *, is_deep: bool
     ) -> tuple[str, dict[str, Entry]]:
         """Return the resolved folder path and the node's entries in it, by plaintext path."""
         own = self._require_inside(path)
@@ -206,10 +206,10 @@ class PrivateReads(AsyncClient):
             await self.store.require_key(state)
         return folder.path, found
 
-    async def _opened(self, remote: dict[str, Entry], state: State) -> list[Entry]:
+    async def _opened(self, remote: dict[str, Entry], state: VersionSelector) -> list[Entry]:
         """Return the authenticated form of the node's entries, omitting those deleted since."""
         files = [path for path, one in remote.items() if not one.is_folder]
-        is_many = state == State() and len(files) > _BULK_THRESHOLD
+        is_many = state == VersionSelector() and len(files) > _BULK_THRESHOLD
         listed = {}
         if is_many:
             await self._server.notes.read(unless_within_s=RECORD_CACHE_S)

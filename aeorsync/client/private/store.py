@@ -62,7 +62,7 @@ class ForgedEntry(Entry, frozen=True, kw_only=True):
     flaw: str
 
 
-class State(NamedTuple):
+class VersionSelector(NamedTuple):
     """Selects a version, snapshot or fork. All fields are None for the current state."""
 
     version: str | None = None
@@ -70,14 +70,14 @@ class State(NamedTuple):
     fork: str | None = None
 
 
-NOW: Final = State()
+NOW: Final = VersionSelector()
 
 
 class Sealed(NamedTuple):
     """A version as described by its header, and the location of its pieces."""
 
     entry: Entry
-    state: State = NOW
+    state: VersionSelector = NOW
     hidden: str = ""
     pieces: bytes = b""  # `Seal.pieces`
     whole: bytes | None = None  # all stored bytes, if they were read
@@ -105,7 +105,7 @@ class Store:
         """Return a server whose change feed covers only one subfolder."""
         return PrivateServer(self.node, self.root, self.key, part=folder)
 
-    async def require_key(self, state: State = NOW) -> None:
+    async def require_key(self, state: VersionSelector = NOW) -> None:
         """Raise `OtherFolderError` unless the folder uses our key in the given state."""
         try:
             data = await self.node.read(self.kdf, **state._asdict())
@@ -134,7 +134,7 @@ class Store:
             return told
         return replace(told, version=str(Marked(bare(told.version), {}, flaw=REPLAYED)))
 
-    async def look(self, path: str, state: State = NOW, most: int = _HEADER_READ_SIZE) -> Sealed:
+    async def look(self, path: str, state: VersionSelector = NOW, most: int = _HEADER_READ_SIZE) -> Sealed:
         """Return the version at a path. Versions of at most ``most`` bytes are read in full."""
         try:
             with self.server.plainly():
@@ -144,10 +144,10 @@ class Store:
             raise
         return await self.open(path, there, state, most)
 
-    def _encrypted_path(self, path: str, state: State) -> str:
+    def _encrypted_path(self, path: str, state: VersionSelector) -> str:
         return self.moved.get(state.version or "") or self.server.hide(path)
 
-    async def open(self, path: str, there: Entry, state: State, most: int = _HEADER_READ_SIZE) -> Sealed:
+    async def open(self, path: str, there: Entry, state: VersionSelector, most: int = _HEADER_READ_SIZE) -> Sealed:
         """Return the authenticated form of an entry on the node."""
         if there.kind == "directory":
             return Sealed(_named(there, path, mtime=there.updated_at, mtime_ns=None), state)
@@ -167,7 +167,7 @@ class Store:
                 return found._replace(entry=entry_of(self.judged(told), found.entry))
         return found
 
-    async def read_seal(self, path: str, state: State, most: int = _HEADER_READ_SIZE) -> Sealed:
+    async def read_seal(self, path: str, state: VersionSelector, most: int = _HEADER_READ_SIZE) -> Sealed:
         """Read and verify the header of a version that is a file on the node."""
         hidden = self._encrypted_path(path, state)
         with self.server.plainly():
