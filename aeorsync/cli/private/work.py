@@ -20,7 +20,7 @@ from aeorsync.cli.undo_commands import node_command
 from aeorsync.client import AsyncClient
 from aeorsync.client.private import renewal, vault
 from aeorsync.client.private.roots import PrivateRootFinder
-from aeorsync.client.private.store import Store
+from aeorsync.client.private.store import EncryptedStore
 from aeorsync.client.private.vault import Member
 from aeorsync.config.settings import Exit
 from aeorsync.core.paths import literal
@@ -45,7 +45,7 @@ def tell_names(where: ServerPath, *, as_json: bool) -> None:
 def tell_path(where: ServerPath, *, as_json: bool) -> None:
     """Print the path that nodes have for one in a private folder."""
 
-    async def hide(store: Store) -> str:
+    async def hide(store: EncryptedStore) -> str:
         return store.server.hide(where.path)
 
     hidden = _opened(where, hide, is_root=False)
@@ -61,7 +61,7 @@ def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
         raise CommandError(f"--name: 1 to {_MAX_NAME} printable characters", Exit.USAGE)
     generated = vault.generate_passphrase()
 
-    async def add(store: Store) -> None:
+    async def add(store: EncryptedStore) -> None:
         if name in await _names(store):
             raise CommandError(f"{name} has a passphrase of {store.root}; nothing was changed")
         await vault.add_slot(store.node, store.root, store.key, generated, name)
@@ -87,13 +87,13 @@ def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
 def remove(where: ServerPath, name: str, *, is_agreed: bool, as_json: bool) -> None:
     """Delete the slots of a name."""
 
-    async def chosen(store: Store) -> list[Member]:
+    async def chosen(store: EncryptedStore) -> list[Member]:
         named, others = await _members(store, name)
         if not any(one.label(store.key) for one in others):
             raise CommandError(f"no other passphrase opens {store.root}; nothing was changed")
         return named
 
-    async def take_back(store: Store) -> None:
+    async def take_back(store: EncryptedStore) -> None:
         await vault.remove_slots(store.node, await chosen(store))
 
     _opened(where, chosen)
@@ -126,7 +126,7 @@ def change_passphrase(where: ServerPath, name: str | None, *, as_json: bool) -> 
         _opened(where, lambda store: _members(store, name))
     new = ask_new_passphrase(where.path)
 
-    async def change(store: Store) -> None:
+    async def change(store: EncryptedStore) -> None:
         _, members = await vault.read_keys(store.node, store.root)
         named = [one for one in members if one.label(store.key) == name]
         await vault.add_slot(store.node, store.root, store.key, new, name, named)
@@ -205,12 +205,12 @@ def _glob(path: str) -> str:
     return literal(path).replace("\\-", "-")
 
 
-async def _names(store: Store) -> list[str]:
+async def _names(store: EncryptedStore) -> list[str]:
     _, members = await vault.read_keys(store.node, store.root)
     return sorted(one.label(store.key) for one in members)
 
 
-async def _members(store: Store, name: str) -> tuple[list[Member], list[Member]]:
+async def _members(store: EncryptedStore, name: str) -> tuple[list[Member], list[Member]]:
     """Return the slots of a name, and the others."""
     _, members = await vault.read_keys(store.node, store.root)
     named = [one for one in members if one.label(store.key) == name]
@@ -220,7 +220,7 @@ async def _members(store: Store, name: str) -> tuple[list[Member], list[Member]]
     return named, [one for one in members if one not in named]
 
 
-def _opened(where: ServerPath, act: Callable[[Store], Awaitable[T]], *, is_root: bool = True) -> T:
+def _opened(where: ServerPath, act: Callable[[EncryptedStore], Awaitable[T]], *, is_root: bool = True) -> T:
     """Do something with the private folder that a path is, or else is in."""
 
     async def work(client: AsyncClient) -> T:

@@ -15,7 +15,7 @@ from aeorsync.client.call import Consistency, Query
 from aeorsync.client.calls.reading import Download
 from aeorsync.client.model import Entry
 from aeorsync.client.private.pieces import PrivateDownload
-from aeorsync.client.private.store import RECORD_CACHE_S, SMALL_VERSION_SIZE, Sealed, VersionSelector, Store, each, entry_of
+from aeorsync.client.private.store import RECORD_CACHE_S, SMALL_VERSION_SIZE, Sealed, VersionSelector, EncryptedStore, each, entry_of
 from aeorsync.core import paths
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath
@@ -60,7 +60,7 @@ class PrivateReads(AsyncClient):
     def __init__(self, node: AsyncClient, root: str, key: FolderKey) -> None:
         super().__init__(node.address, connection=_RejectingConnection(node.address, root))
         self.root = root
-        self.store = Store(node, root, key)
+        self.store = EncryptedStore(node, root, key)
         self._node = node
         self._server = self.store.server
 

@@ -30,7 +30,7 @@ from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.pieces import PrivateDownload
 from aeorsync.client.private.rewriting import winning_version, rewrite_change
 from aeorsync.client.private.roots import PrivateRootFinder, has_rules
-from aeorsync.client.private.store import Store, each, genuine
+from aeorsync.client.private.store import EncryptedStore, each, genuine
 from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
 from aeorsync.core import paths
 from aeorsync.core.chunks.chunking import Chunker
@@ -114,7 +114,7 @@ async def renew(
         ConflictError: Another private folder has since been created at the path.
     """
     root, roots = begun.root, PrivateRootFinder(node)
-    old, aside = Store(node, root, begun.key), Store(node, root + _OLD, begun.key)
+    old, aside = EncryptedStore(node, root, begun.key), EncryptedStore(node, root + _OLD, begun.key)
     is_aside = await roots.has_keys(aside.root)
     copier = _Copier(progress)
     if not (is_aside and await roots.has_keys(root)):
@@ -134,7 +134,7 @@ async def renew(
     await node.delete(vault.store_of(aside.root), recursive=True)
 
 
-async def _require_successor(aside: Store, root: str) -> None:
+async def _require_successor(aside: EncryptedStore, root: str) -> None:
     """Raise `ConflictError` unless the folder at ``root`` is the old store's successor."""
     with suppress(NotFoundError):
         successor = await aside.node.read(f"{vault.store_of(aside.root)}/{_SUCCESSOR}")
@@ -160,7 +160,7 @@ async def _create_new_store(node: AsyncClient, root: str, passphrase: str) -> As
     return AsyncPrivateFolder(node, beside, key)
 
 
-async def _swap(old: Store, aside: Store, new: AsyncPrivateFolder, copier: "_Copier") -> None:
+async def _swap(old: EncryptedStore, aside: EncryptedStore, new: AsyncPrivateFolder, copier: "_Copier") -> None:
     """Move the new store into place, after copying any late writes from that location."""
     node, store = old.node, vault.store_of(old.root)
     for _ in range(_MAX_ATTEMPTS):
@@ -185,7 +185,7 @@ async def _swap(old: Store, aside: Store, new: AsyncPrivateFolder, copier: "_Cop
     )
 
 
-async def _create_passphrases(aside: Store, root: str, key: FolderKey, own: str) -> dict[str, str]:
+async def _create_passphrases(aside: EncryptedStore, root: str, key: FolderKey, own: str) -> dict[str, str]:
     """Create a key slot for recovery and for each of the old folder's labels except ours."""
     node = aside.node
     _, before = await vault.read_keys(node, aside.root)
@@ -217,7 +217,7 @@ class _Copier:
         """The total size of the copied files in bytes."""
         return sum(self._sizes.values())
 
-    async def mirror(self, source: Store, target: AsyncPrivateFolder) -> None:
+    async def mirror(self, source: EncryptedStore, target: AsyncPrivateFolder) -> None:
         """Make the target match the source, without sending already copied files again."""
         await source.require_key()
         await source.server.notes.read()
@@ -235,7 +235,7 @@ class _Copier:
         )
         self._copied = states
 
-    async def move_late_writes(self, source: Store, aside: Store, target: AsyncPrivateFolder) -> None:
+    async def move_late_writes(self, source: EncryptedStore, aside: EncryptedStore, target: AsyncPrivateFolder) -> None:
         """Move the files that were written with the old key after the old store was moved."""
         late = await _list_all(source)
         await aside.server.notes.read()
@@ -251,7 +251,7 @@ class _Copier:
                 await source.node.commit(CommitRequest(deletes=[gone]))
 
     async def _copy(
-        self, source: Store, target: AsyncPrivateFolder, some: dict[str, Told]
+        self, source: EncryptedStore, target: AsyncPrivateFolder, some: dict[str, Told]
     ) -> None:
         versions = {path: _versions(some[path]) for path in deepest_first(some)[::-1]}
         folders = [
@@ -268,7 +268,7 @@ class _Copier:
         self._sizes |= {path: all_[0].size for path, all_ in versions.items() if all_}
 
     async def _copy_version(
-        self, source: Store, target: AsyncPrivateFolder, path: str, one: Loser
+        self, source: EncryptedStore, target: AsyncPrivateFolder, path: str, one: Loser
     ) -> Change:
         old = source.root + path
         change = rewrite_change(genuine(old, one), target.root + path, base="")
@@ -288,7 +288,7 @@ class _Copier:
 
 
 async def send_pieces(
-    read: Callable[[int], Awaitable[bytes]], target: Store, count: Callable[[int], None]
+    read: Callable[[int], Awaitable[bytes]], target: EncryptedStore, count: Callable[[int], None]
 ) -> list[bytes]:
     """Encrypt and upload what ``read`` returns, and return the ids of the pieces.
 
@@ -310,7 +310,7 @@ async def send_pieces(
             return names
 
 
-async def _list_all(store: Store) -> dict[str, Told]:
+async def _list_all(store: EncryptedStore) -> dict[str, Told]:
     """Return all entries of a folder, keyed by relative paths like ``/a/b``."""
     found = await store.server.below(store.root)
     return {path[len(store.root) :]: one for path, one in found.items() if path != store.root}

@@ -89,7 +89,7 @@ class Sealed(NamedTuple):
         return self
 
 
-class Store:
+class EncryptedStore:
     """The encrypted store of a private folder, bound to one event loop. Paths are absolute."""
 
     def __init__(self, node: AsyncClient, root: str, key: FolderKey) -> None:
