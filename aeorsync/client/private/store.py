@@ -212,7 +212,7 @@ class EncryptedStore:
                 raise PreconditionError(f"{path} was changed just now; try again")
             return self.pieces_of(path, winning_version(told))
         try:
-            found = await (self._pieces_by_rereading(sealed) if sealed.whole is None else _held(sealed.whole))
+            found = await (self._pieces_by_rereading(sealed) if sealed.whole is None else _pieces_from_bytes(sealed.whole))
         except ForgedError as error:
             raise forged_error(path, error.message) from error
         if seals.pieces_hash(found.ids) != sealed.pieces:
@@ -266,7 +266,7 @@ class EncryptedStore:
         return Pieces(ids, fetch)
 
 
-async def _held(whole: bytes) -> Pieces:
+async def _pieces_from_bytes(whole: bytes) -> Pieces:
     splitter = PieceSplitter()
     pieces = splitter.feed(whole)[1:]
     splitter.finish()
