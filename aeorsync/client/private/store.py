@@ -85,7 +85,7 @@ class Sealed(NamedTuple):
     def genuine(self) -> "Sealed":
         """Return this version, or raise an exception if it failed authentication."""
         if isinstance(self.entry, ForgedEntry):
-            raise flawed(self.entry.path, self.entry.flaw)
+            raise authentication_error(self.entry.path, self.entry.flaw)
         return self
 
 
@@ -277,7 +277,7 @@ async def _pieces_from_bytes(whole: bytes) -> Pieces:
     return Pieces(list(map(chunk_id, pieces)), fetch)
 
 
-def flawed(path: str, flaw: str) -> AeorError:
+def authentication_error(path: str, flaw: str) -> AeorError:
     """Return the error for a version without a valid header."""
     return UnavailableError(f"{path}: {flaw} just now") if flaw == NO_SEAL else forged_error(path, flaw)
 
@@ -285,7 +285,7 @@ def flawed(path: str, flaw: str) -> AeorError:
 def genuine(path: str, version: Loser) -> Loser:
     """Return a version from `PrivateServer`, or raise if it failed authentication."""
     if flaw := Marked.parse(version.version).flaw:
-        raise flawed(path, flaw)
+        raise authentication_error(path, flaw)
     return version
 
 
