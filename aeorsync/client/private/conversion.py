@@ -27,7 +27,7 @@ from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.renewal import send_pieces
 from aeorsync.client.private.rewriting import winning_version, rewrite_change
 from aeorsync.client.private.roots import PrivateRootFinder, roots_in
-from aeorsync.client.private.store import each, genuine
+from aeorsync.client.private.store import each, require_authentic
 from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
 from aeorsync.core import paths
 from aeorsync.core.hashing import content_hash
@@ -245,7 +245,7 @@ def _has_equal_version(encrypted: Told | None, plain: Told | None) -> bool:
         return isinstance(encrypted, FolderAdded) and isinstance(plain, FolderAdded)
     versions = [winning_version(encrypted), *(one for one in encrypted.losers if not one.deleted)]
     wanted = _content(winning_version(plain))
-    return any(_content(genuine(encrypted.path, one)) == wanted for one in versions)
+    return any(_content(require_authentic(encrypted.path, one)) == wanted for one in versions)
 
 
 def _content(version: Loser) -> tuple[object, ...]:

@@ -30,7 +30,7 @@ from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.pieces import PrivateDownload
 from aeorsync.client.private.rewriting import winning_version, rewrite_change
 from aeorsync.client.private.roots import PrivateRootFinder, has_rules
-from aeorsync.client.private.store import EncryptedStore, each, genuine
+from aeorsync.client.private.store import EncryptedStore, each, require_authentic
 from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
 from aeorsync.core import paths
 from aeorsync.core.chunks.chunking import Chunker
@@ -271,7 +271,7 @@ class _Copier:
         self, source: EncryptedStore, target: AsyncPrivateFolder, path: str, one: Loser
     ) -> Change:
         old = source.root + path
-        change = rewrite_change(genuine(old, one), target.root + path, base="")
+        change = rewrite_change(require_authentic(old, one), target.root + path, base="")
         if isinstance(change, CommitLink):
             return change
         entry = Entry(path=old, size=one.size, content_hash=one.content_hash)

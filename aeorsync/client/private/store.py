@@ -221,7 +221,7 @@ class EncryptedStore:
 
     def pieces_of(self, path: str, version: Loser) -> Pieces:
         """Return the pieces of a version from the change feed."""
-        ids = parse_ids(genuine(path, version).chunk_ids)
+        ids = parse_ids(require_authentic(path, version).chunk_ids)
 
         async def fetch(some: range) -> list[bytes]:
             wanted = ids[some.start : some.stop]
@@ -282,7 +282,7 @@ def authentication_error(path: str, flaw: str) -> AeorError:
     return UnavailableError(f"{path}: {flaw} just now") if flaw == NO_SEAL else forged_error(path, flaw)
 
 
-def genuine(path: str, version: Loser) -> Loser:
+def require_authentic(path: str, version: Loser) -> Loser:
     """Return a version from `PrivateServer`, or raise if it failed authentication."""
     if flaw := Marked.parse(version.version).flaw:
         raise authentication_error(path, flaw)

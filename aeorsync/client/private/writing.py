@@ -16,7 +16,7 @@ from aeorsync.client.calls.writing import OnConflict, Progress, WriteOptions
 from aeorsync.client.model import Copied, Entry, Written
 from aeorsync.client.private.reading import PrivateReads, require_match
 from aeorsync.client.private.rewriting import winning_version, rewrite_change
-from aeorsync.client.private.store import genuine
+from aeorsync.client.private.store import require_authentic
 from aeorsync.client.private.vault import as_chunk
 from aeorsync.core import paths
 from aeorsync.core.hashing import HASH_SIZE
@@ -309,7 +309,7 @@ class PrivateWrites(PrivateReads):
             elif isinstance(over, FolderAdded):
                 raise ConflictError(f"{new} is a folder; nothing was changed")
             else:
-                version = genuine(old, winning_version(one))
+                version = require_authentic(old, winning_version(one))
                 steps[old] = [rewrite_change(version, new, "" if over is None else over.etag or "")]
         return steps
 
