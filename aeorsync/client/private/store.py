@@ -189,7 +189,7 @@ class EncryptedStore:
             size=seal.size if is_file else len(seal.target.encode()),
             mtime=seal.mtime_ns // NS_PER_MS,
             mtime_ns=seal.mtime_ns,
-            content_type=_guessed(path) if is_file else None,
+            content_type=_guess_media_type(path) if is_file else None,
             content_hash=seal.content.hex() if is_file else None,
             etag=str(Marked(there.etag or "", seal.history, seal.mode)),
             executable=bool(seal.mode & 0o100),
@@ -310,7 +310,7 @@ def entry_of(told: FileAdded | LinkAdded, there: Entry) -> Entry:
     return replace(
         entry,
         size=told.size,
-        content_type=_guessed(told.path),
+        content_type=_guess_media_type(told.path),
         content_hash=told.content_hash,
         executable=bool(told.executable),
         mode=told.mode,
@@ -333,7 +333,7 @@ def _forged(there: Entry, path: str, flaw: str) -> ForgedEntry:
     )
 
 
-def _guessed(path: str) -> str:
+def _guess_media_type(path: str) -> str:
     return mimetypes.guess_type(path)[0] or "application/octet-stream"
 
 
