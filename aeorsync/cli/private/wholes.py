@@ -105,7 +105,7 @@ async def undelete(client: AsyncClient, root: str) -> Undeleted | None:
         return None
     if await client.exists(root):
         return None
-    from aeorsync.client.private.store import each  # noqa: PLC0415  # loads the ciphers
+    from aeorsync.client.private.store import map_concurrently  # noqa: PLC0415  # loads the ciphers
 
     done = Undeleted(path=root, paths=[root], missing=[], taken=[])
     steps = await _steps_back(client, root + SUFFIX)
@@ -124,7 +124,7 @@ async def undelete(client: AsyncClient, root: str) -> Undeleted | None:
     # ``kdf.json`` last: until then nodes restore in it, and doing it again goes on.
     kdf = f"{root}{SUFFIX}/{KDF}"
     for _, some in groupby(sorted(steps.keys() - {kdf}, key=_depth), _depth):
-        await each(bring, some)
+        await map_concurrently(bring, some)
     if kdf in steps:
         await bring(kdf)
     await put_sign(client, root)

@@ -27,7 +27,7 @@ from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.renewal import send_pieces
 from aeorsync.client.private.rewriting import winning_version, rewrite_change
 from aeorsync.client.private.roots import PrivateRootFinder, roots_in
-from aeorsync.client.private.store import each, require_authentic
+from aeorsync.client.private.store import map_concurrently, require_authentic
 from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
 from aeorsync.core import paths
 from aeorsync.core.hashing import content_hash
@@ -219,7 +219,7 @@ class Conversion:
             return replace(change, chunk_ids=b"".join(names))
 
         for start in range(0, len(missing), _BATCH):
-            changes = await each(encrypted, missing[start : start + _BATCH])
+            changes = await map_concurrently(encrypted, missing[start : start + _BATCH])
             await target.apply(([one] for one in changes), "keep")
 
     def _count(self, size: int) -> None:

@@ -12,7 +12,7 @@ from aeorsync.client.model import Ancestor, BesideCopy, Conflict, ConflictVersio
 from aeorsync.client.private.past import FORGED, PrivateHistoryCalls
 from aeorsync.client.private.pieces import forged_error
 from aeorsync.client.private.server import REPLAYED
-from aeorsync.client.private.store import ForgedEntry, VersionSelector, each
+from aeorsync.client.private.store import ForgedEntry, VersionSelector, map_concurrently
 from aeorsync.client.private.writing import Change
 from aeorsync.core import paths
 from aeorsync.core.copy_names import copy_name, numbered
@@ -71,7 +71,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         found = await self._node.conflicts(consistency=consistency)
         ours = {path: one for one in found if (path := self._server.show(one.path))}
         order = sorted(ours, key=lambda path: path.split("/"))
-        return await each(lambda path: self._decrypt_conflict(path, ours[path]), order)
+        return await map_concurrently(lambda path: self._decrypt_conflict(path, ours[path]), order)
 
     async def conflict(self, path: str, *, consistency: Consistency | None = None) -> Conflict:
         """Return the conflict at a path.

@@ -30,7 +30,7 @@ from aeorsync.client.model import (
 from aeorsync.client.past import merge_versions
 from aeorsync.client.private.moves import MAX_MOVES, MoveFinder
 from aeorsync.client.private.pieces import BATCH
-from aeorsync.client.private.store import NOW, SMALL_VERSION_SIZE, ForgedEntry, VersionSelector, each
+from aeorsync.client.private.store import NOW, SMALL_VERSION_SIZE, ForgedEntry, VersionSelector, map_concurrently
 from aeorsync.client.private.vault import as_chunk
 from aeorsync.client.private.writing import Change, PrivateWrites, Step, Told, deepest_first
 from aeorsync.client.undeleting import deleted_together
@@ -74,7 +74,7 @@ class PrivateHistoryCalls(PrivateWrites):
             facts = {"content_hash": one.content_hash, "content_type": one.content_type}
             return replace(row, entry_type=one.entry_type, size=one.size, **facts)
 
-        rows, kept = await each(row_of, found.history), await self._kept(own, found.kept)
+        rows, kept = await map_concurrently(row_of, found.history), await self._kept(own, found.kept)
         versions = merge_versions(rows, kept)[:limit]
         return replace(found, path=own[1:], history=rows, kept=kept, versions=versions)
 
@@ -94,7 +94,7 @@ class PrivateHistoryCalls(PrivateWrites):
                 restore="",
             )
 
-        return await each(opened, some)
+        return await map_concurrently(opened, some)
 
     async def _version(self, path: str, version: str) -> Entry | None:
         """Return a version, even if forged, or None if no node can provide its header."""
@@ -119,7 +119,7 @@ class PrivateHistoryCalls(PrivateWrites):
                 return replace(one, size=0)
             return replace(one, entry_type=last[0].entry_type, size=last[0].size)
 
-        return await each(sized, (await self._list_trash(self._require_inside(path), consistency))[:limit])
+        return await map_concurrently(sized, (await self._list_trash(self._require_inside(path), consistency))[:limit])
 
     async def _list_trash(self, path: str, consistency: Consistency | None) -> list[Trashed]:
         with self._server.plainly():
@@ -158,7 +158,7 @@ class PrivateHistoryCalls(PrivateWrites):
             is_folder = one.entry_type == DIRECTORY
             return (_folder(one.path), NOW) if is_folder else await self._last_deleted(one.path)
 
-        found = dict(zip((one.path for one in some), await each(last, some), strict=True))
+        found = dict(zip((one.path for one in some), await map_concurrently(last, some), strict=True))
         for inner, what in found.items():
             if what and isinstance(what[0], ForgedEntry) and inner != own:
                 found[inner] = None  # do not let it block the other files
@@ -248,7 +248,7 @@ class PrivateHistoryCalls(PrivateWrites):
         wanted: dict[str, _Source | None] = {}
         others: dict[str, list[_Source]] = {}
         changes = []
-        for change, sides in zip(reported, await each(self._past_versions, reported), strict=True):
+        for change, sides in zip(reported, await map_concurrently(self._past_versions, reported), strict=True):
             then, losers = next(iter(sides), None), sides[1:]
             if then is None and change.change != "gone":
                 unknown.append(change.path)
@@ -393,7 +393,7 @@ class PrivateHistoryCalls(PrivateWrites):
             sides = [await self._prepare_rewrite(path, *loser, "") for loser in losers]
             return [*sides, await self._prepare_rewrite(path, *then, base)]
 
-        written = await each(lambda one: write(*one), reversed(made))
+        written = await map_concurrently(lambda one: write(*one), reversed(made))
         steps: list[Step] = [*([one] for one in gone), *(one for one in written if len(one) == 1)]
         conflicts = [one for one in written if len(one) > 1]
         await self.apply(steps, consistency=consistency)

@@ -15,7 +15,7 @@ from aeorsync.client.call import Consistency, Query
 from aeorsync.client.calls.reading import Download
 from aeorsync.client.model import Entry
 from aeorsync.client.private.pieces import PrivateDownload
-from aeorsync.client.private.store import RECORD_CACHE_S, SMALL_VERSION_SIZE, Sealed, VersionSelector, EncryptedStore, each, entry_of
+from aeorsync.client.private.store import RECORD_CACHE_S, SMALL_VERSION_SIZE, Sealed, VersionSelector, EncryptedStore, map_concurrently, entry_of
 from aeorsync.core import paths
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath
@@ -194,7 +194,7 @@ class PrivateReads(AsyncClient):
             return []
 
         while waiting:
-            pages, waiting = await each(read, waiting), []
+            pages, waiting = await map_concurrently(read, waiting), []
             for one in (one for page in pages for one in page):
                 plain = self._server.show(one.path)
                 if plain is not None:
@@ -223,7 +223,7 @@ class PrivateReads(AsyncClient):
                 return (await self.store.open(path, remote[path], state)).entry
             return None
 
-        return [one for one in await each(opened, remote) if one is not None]
+        return [one for one in await map_concurrently(opened, remote) if one is not None]
 
 
 def require_match(entry: Entry, etag: str | None) -> None:

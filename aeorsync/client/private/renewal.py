@@ -30,7 +30,7 @@ from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.pieces import PrivateDownload
 from aeorsync.client.private.rewriting import winning_version, rewrite_change
 from aeorsync.client.private.roots import PrivateRootFinder, has_rules
-from aeorsync.client.private.store import EncryptedStore, each, require_authentic
+from aeorsync.client.private.store import EncryptedStore, map_concurrently, require_authentic
 from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
 from aeorsync.core import paths
 from aeorsync.core.chunks.chunking import Chunker
@@ -263,7 +263,7 @@ class _Copier:
         # A version written with an empty base creates a conflict, and the last one written wins.
         for rank in reversed(range(max(map(len, versions.values()), default=0))):
             chosen = [(path, all_[rank]) for path, all_ in versions.items() if rank < len(all_)]
-            made = await each(lambda one: self._copy_version(source, target, *one), chosen)
+            made = await map_concurrently(lambda one: self._copy_version(source, target, *one), chosen)
             await target.apply(([one] for one in made), "keep")
         self._sizes |= {path: all_[0].size for path, all_ in versions.items() if all_}
 

@@ -337,7 +337,7 @@ def _guess_media_type(path: str) -> str:
     return mimetypes.guess_type(path)[0] or "application/octet-stream"
 
 
-async def each(act: Callable[[A], Awaitable[T]], some: Iterable[A]) -> list[T]:
+async def map_concurrently(act: Callable[[A], Awaitable[T]], some: Iterable[A]) -> list[T]:
     """Call ``act`` on each item with limited concurrency, and return the results in order."""
     waiting, found = enumerate(some), {}
 
