@@ -21,7 +21,7 @@ from aeorsync.client import AsyncClient
 from aeorsync.client.private import renewal, vault
 from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.client.private.store import EncryptedStore
-from aeorsync.client.private.vault import Member
+from aeorsync.client.private.vault import StoredSlot
 from aeorsync.config.settings import Exit
 from aeorsync.core.paths import literal
 from aeorsync.errors import NotFoundError
@@ -87,7 +87,7 @@ def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
 def remove(where: ServerPath, name: str, *, is_agreed: bool, as_json: bool) -> None:
     """Delete the slots of a name."""
 
-    async def chosen(store: EncryptedStore) -> list[Member]:
+    async def chosen(store: EncryptedStore) -> list[StoredSlot]:
         named, others = await _members(store, name)
         if not any(one.label(store.key) for one in others):
             raise CommandError(f"no other passphrase opens {store.root}; nothing was changed")
@@ -210,7 +210,7 @@ async def _names(store: EncryptedStore) -> list[str]:
     return sorted(one.label(store.key) for one in members)
 
 
-async def _members(store: EncryptedStore, name: str) -> tuple[list[Member], list[Member]]:
+async def _members(store: EncryptedStore, name: str) -> tuple[list[StoredSlot], list[StoredSlot]]:
     """Return the slots of a name, and the others."""
     _, members = await vault.read_keys(store.node, store.root)
     named = [one for one in members if one.label(store.key) == name]

@@ -58,7 +58,7 @@ _IGNORE_ALL: Final = b"*\n", "text/plain"
 _JSON: Final = "application/json"
 
 
-class Member(NamedTuple):
+class StoredSlot(NamedTuple):
     """A key slot as stored on the node."""
 
     path: str
@@ -117,7 +117,7 @@ def generate_passphrase() -> str:
     return generated_passphrase(randomness.token_bytes(GENERATED_SIZE))
 
 
-async def unlock(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKey, Member]:
+async def unlock(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKey, StoredSlot]:
     """Return the folder key and the key slot that a passphrase unlocks.
 
     Raises:
@@ -130,8 +130,8 @@ async def unlock(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
 
 
 def open_with_passphrase(
-    root: str, kdf: Kdf, members: Iterable[Member], passphrase: str
-) -> tuple[FolderKey, Member]:
+    root: str, kdf: Kdf, members: Iterable[StoredSlot], passphrase: str
+) -> tuple[FolderKey, StoredSlot]:
     """Stretch a passphrase and try it on the slots; see `unlock`. Blocking."""
     try:
         # Earlier versions accepted passphrases in any encoding, so invalid UTF-8 is tried too.
@@ -152,8 +152,8 @@ def _is_utf8(passphrase: str) -> bool:
 
 
 def open_slots(
-    root: str, kdf: Kdf, members: Iterable[Member], stretched: Stretched
-) -> tuple[FolderKey, Member]:
+    root: str, kdf: Kdf, members: Iterable[StoredSlot], stretched: Stretched
+) -> tuple[FolderKey, StoredSlot]:
     """Return the key in the slot that a passphrase opens, and that slot; see `unlock`."""
     for member in members:
         try:
@@ -178,7 +178,7 @@ async def read_kdf(calls: DownloadCalls, root: str) -> Kdf:
         return parse_kdf(root, None)
 
 
-async def read_keys(calls: SyncCalls, root: str) -> tuple[Kdf, list[Member]]:
+async def read_keys(calls: SyncCalls, root: str) -> tuple[Kdf, list[StoredSlot]]:
     """Return a folder's ``kdf.json`` and its readable key slots."""
     files = await list_files(calls, [literal(f"{store_of(root)}/{layout.KEYS}") + "/*"])
     data = await read_small(calls, files)
@@ -187,7 +187,7 @@ async def read_keys(calls: SyncCalls, root: str) -> tuple[Kdf, list[Member]]:
     for file in files:
         with suppress(KeyError, *UNREADABLE):
             slot = msgspec.json.decode(data[file.path], type=Slot)
-            members.append(Member(file.path, file.etag or "", slot))
+            members.append(StoredSlot(file.path, file.etag or "", slot))
     return kdf, members
 
 
@@ -210,7 +210,7 @@ async def add_slot(
     key: FolderKey,
     passphrase: str,
     label: str,
-    replaces: Sequence[Member] = (),
+    replaces: Sequence[StoredSlot] = (),
 ) -> None:
     """Add a passphrase to a folder, and remove the ``replaces`` slots in the same commit."""
     kdf, _ = await read_keys(calls, root)
@@ -218,7 +218,7 @@ async def add_slot(
     await _write(calls, await _slot_file(root, key, kdf, passphrase, label), replaces)
 
 
-async def remove_slots(calls: SyncCalls, members: Sequence[Member]) -> None:
+async def remove_slots(calls: SyncCalls, members: Sequence[StoredSlot]) -> None:
     """Delete key slots. Like all deleted files, they remain in the history until purged."""
     await _write(calls, {}, members)
 
@@ -280,7 +280,7 @@ async def _slot_file(
 async def _write(
     calls: SyncCalls,
     files: Mapping[str, tuple[bytes, str]],
-    deleted: Sequence[Member] = (),
+    deleted: Sequence[StoredSlot] = (),
     *,
     base: str = "",
 ) -> None:
