@@ -87,7 +87,7 @@ async def _key(
     if root is not None:
         return (await vault.unlock(client, root, await bridge.run(ask, root)))[0]
     try:
-        await vault.require_room(client, path)
+        await vault.require_unused_path(client, path)
         if dry_run:
             text = f"{path} would be made as a private folder, and get all files; nothing is there"
             raise StartupError(f"{text} to compare with yet", Exit.USAGE)

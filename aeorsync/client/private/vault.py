@@ -80,7 +80,7 @@ async def create(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
     """
     if not passphrase:
         raise BadRequestError("a passphrase cannot be empty; nothing was changed")
-    await require_room(calls, root)
+    await require_unused_path(calls, root)
     key, recovery = FolderKey(randomness.token_bytes(KEY_SIZE)), generate_passphrase()
     kdf = Kdf(FORMAT, key.id, randomness.token_bytes(SALT_SIZE))
     files = {
@@ -97,7 +97,7 @@ async def create(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
     return key, recovery
 
 
-async def require_room(calls: SyncCalls, root: str) -> None:
+async def require_unused_path(calls: SyncCalls, root: str) -> None:
     """Raise `ConflictError` if the path of a new private folder already exists."""
     if not root.strip("/"):
         raise BadRequestError("the top folder cannot be private; name a folder in it")
