@@ -93,7 +93,7 @@ async def create(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
     try:
         await _write(calls, files)
     except PreconditionError as error:
-        raise _taken(root) from error
+        raise _exists_error(root) from error
     return key, recovery
 
 
@@ -102,10 +102,10 @@ async def require_unused_path(calls: SyncCalls, root: str) -> None:
     if not root.strip("/"):
         raise BadRequestError("the top folder cannot be private; name a folder in it")
     if await list_changes(calls, [literal(root), literal(store_of(root))]) != Changes():
-        raise _taken(root)
+        raise _exists_error(root)
 
 
-def _taken(root: str) -> ConflictError:
+def _exists_error(root: str) -> ConflictError:
     return ConflictError(
         f"{root} or {store_of(root)} exists already. Nothing was changed. To make an existing"
         f" folder private: aeorsync private convert FOLDER {shlex.quote(root)}"
