@@ -254,7 +254,7 @@ class PrivateServer:
             self._foreign.clear()
         if mends and not self._is_marker_verified:
             try:
-                found.append(await vault.mend_sign(self._calls, self.root))
+                found.append(await vault.repair_marker(self._calls, self.root))
             except (DeniedError, NotFoundError):
                 found.append(
                     f"the sign {self.root} is not there, and this key may not put it back"

@@ -232,7 +232,7 @@ def require_key(root: str, kdf: Kdf, key: FolderKey) -> None:
         )
 
 
-async def mend_sign(calls: SyncCalls, root: str) -> str:
+async def repair_marker(calls: SyncCalls, root: str) -> str:
     """Restore a replaced or deleted marker file or ignore file, and return a warning.
 
     Raises:
