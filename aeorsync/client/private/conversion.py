@@ -28,7 +28,7 @@ from aeorsync.client.private.renewal import send_pieces
 from aeorsync.client.private.rewriting import winning_version, rewrite_change
 from aeorsync.client.private.roots import PrivateRootFinder, roots_in
 from aeorsync.client.private.store import map_concurrently, require_authentic
-from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
+from aeorsync.client.private.writing import Change, ListedEntry, deepest_first, deletion
 from aeorsync.core import paths
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.private import layout
@@ -49,7 +49,7 @@ _MAX_ATTEMPTS: Final = 5
 _BATCH: Final = 500
 """Maximum files per commit, so that an interrupted copy keeps most of its progress."""
 
-Listing: TypeAlias = dict[str, Told]
+Listing: TypeAlias = dict[str, ListedEntry]
 """The entries of a folder by paths like ``/a/b``."""
 
 
@@ -171,7 +171,7 @@ class Conversion:
         # List below the marker file too, because a node that was offline may have written there.
         globs = paths.literal(root), f"{paths.literal(root)}/**"
         found = await vault.list_changes(self._node, globs)
-        entries: list[Told] = [*found.directories_added, *found.files_added, *found.symlinks_added]
+        entries: list[ListedEntry] = [*found.directories_added, *found.files_added, *found.symlinks_added]
         for one in entries:
             # A deletion that lost a conflict is only history, which the conversion does not keep.
             losers = [loser for loser in one.losers if not loser.deleted]
@@ -237,7 +237,7 @@ def _is_folder_or_marker(version: Loser) -> bool:
     return version.kind == "directory" or version.content_hash == content_hash(layout.SIGN).hex()
 
 
-def _has_equal_version(encrypted: Told | None, plain: Told | None) -> bool:
+def _has_equal_version(encrypted: ListedEntry | None, plain: ListedEntry | None) -> bool:
     """Return whether an encrypted entry has an authentic version equal to a plaintext entry."""
     if encrypted is None or plain is None:
         return False

@@ -32,7 +32,7 @@ from aeorsync.client.private.moves import MAX_MOVES, MoveFinder
 from aeorsync.client.private.pieces import BATCH
 from aeorsync.client.private.store import NOW, SMALL_VERSION_SIZE, ForgedEntry, VersionSelector, map_concurrently
 from aeorsync.client.private.vault import as_chunk
-from aeorsync.client.private.writing import Change, PrivateWrites, Step, Told, deepest_first
+from aeorsync.client.private.writing import Change, PrivateWrites, Step, ListedEntry, deepest_first
 from aeorsync.client.undeleting import deleted_together
 from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.errors import (
@@ -480,7 +480,7 @@ def _is_same(was: Entry, now: Entry | None) -> bool:
     return all(getattr(was, fact) == getattr(now, fact) for fact in facts)
 
 
-def _has_losers(now: Told | None, losers: Sequence[_Source]) -> bool:
+def _has_losers(now: ListedEntry | None, losers: Sequence[_Source]) -> bool:
     """Return whether the current losing versions have exactly the contents of ``losers``."""
     live = [] if now is None else [one for one in now.losers if not one.deleted]
     contents = sorted(one.target or one.content_hash or "" for one in live)

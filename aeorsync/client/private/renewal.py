@@ -31,7 +31,7 @@ from aeorsync.client.private.pieces import PrivateDownload
 from aeorsync.client.private.rewriting import winning_version, rewrite_change
 from aeorsync.client.private.roots import PrivateRootFinder, has_rules
 from aeorsync.client.private.store import EncryptedStore, map_concurrently, require_authentic
-from aeorsync.client.private.writing import Change, Told, deepest_first, deletion
+from aeorsync.client.private.writing import Change, ListedEntry, deepest_first, deletion
 from aeorsync.core import paths
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.private import layout
@@ -251,7 +251,7 @@ class _Copier:
                 await source.node.commit(CommitRequest(deletes=[gone]))
 
     async def _copy(
-        self, source: EncryptedStore, target: AsyncPrivateFolder, some: dict[str, Told]
+        self, source: EncryptedStore, target: AsyncPrivateFolder, some: dict[str, ListedEntry]
     ) -> None:
         versions = {path: _versions(some[path]) for path in deepest_first(some)[::-1]}
         folders = [
@@ -310,18 +310,18 @@ async def send_pieces(
             return names
 
 
-async def _list_all(store: EncryptedStore) -> dict[str, Told]:
+async def _list_all(store: EncryptedStore) -> dict[str, ListedEntry]:
     """Return all entries of a folder, keyed by relative paths like ``/a/b``."""
     found = await store.server.below(store.root)
     return {path[len(store.root) :]: one for path, one in found.items() if path != store.root}
 
 
-def _change_signature(one: Told) -> tuple[object, ...]:
+def _change_signature(one: ListedEntry) -> tuple[object, ...]:
     """Return a value for detecting changes to an entry. Version IDs would change on a move."""
     return tuple((x.kind, x.chunk_ids, x.target, x.mtime_ns, x.mode) for x in _versions(one))
 
 
-def _versions(one: Told) -> list[Loser]:
+def _versions(one: ListedEntry) -> list[Loser]:
     """Return the versions of a file or symlink except deletions, with the winner first."""
     others = [loser for loser in one.losers if not loser.deleted]
     is_folder = isinstance(one, FolderAdded)

@@ -37,7 +37,7 @@ from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import print_mode
 from aeorsync.wire.sync import FileAdded, FolderAdded, LinkAdded
 
-Told: TypeAlias = FileAdded | LinkAdded | FolderAdded
+ListedEntry: TypeAlias = FileAdded | LinkAdded | FolderAdded
 Change: TypeAlias = CommitDelete | CommitFolder | CommitFile | CommitLink
 Step: TypeAlias = Sequence[Change]
 """Changes that are made in the same commit."""
@@ -275,10 +275,10 @@ class PrivateWrites(PrivateReads):
                 done.copied.extend(destination + old[len(own) :] for old in made)
         return done
 
-    async def _below(self, path: str) -> dict[str, Told]:
+    async def _below(self, path: str) -> dict[str, ListedEntry]:
         return {} if await self._stat_or_none(path) is None else await self._server.below(path)
 
-    async def _sources(self, path: TreePath, destination: str) -> dict[str, Told]:
+    async def _sources(self, path: TreePath, destination: str) -> dict[str, ListedEntry]:
         if paths.is_inside(TreePath(destination), path):
             raise BadRequestError(f"{path} cannot go to itself, or into itself")
         await self._server.notes.read()
@@ -287,7 +287,7 @@ class PrivateWrites(PrivateReads):
             raise NotFoundError(f"not found: {path}")
         return {inner: self.store.judged(one) for inner, one in some.items()}
 
-    async def _check_destination(self, destination: str, *, replace: bool) -> dict[str, Told]:
+    async def _check_destination(self, destination: str, *, replace: bool) -> dict[str, ListedEntry]:
         """Return the entries that writing to a destination would replace."""
         existing = await self._stat_or_none(destination)
         if existing is not None and (existing.is_folder or not replace):
@@ -295,7 +295,7 @@ class PrivateWrites(PrivateReads):
         return {} if existing is None else await self._server.below(destination)
 
     async def _copies(
-        self, some: dict[str, Told], path: str, destination: str, existing: dict[str, Told]
+        self, some: dict[str, ListedEntry], path: str, destination: str, existing: dict[str, ListedEntry]
     ) -> dict[str, Step]:
         """Return the changes that write each entry at its new path, keyed by its old path."""
         steps: dict[str, Step] = {}
@@ -314,7 +314,7 @@ class PrivateWrites(PrivateReads):
         return steps
 
 
-def deletion(one: Told, *, confirmed: bool = False) -> CommitDelete:
+def deletion(one: ListedEntry, *, confirmed: bool = False) -> CommitDelete:
     """Return the change that deletes a listed entry. A folder must be empty by then."""
     if isinstance(one, FolderAdded):
         return CommitDelete(path=one.path, folder=True)
