@@ -188,7 +188,9 @@ def _located(where: ServerPath) -> tuple[str, bool]:
 def _was_root(where: ServerPath) -> bool:
     from aeorsync.client.private.roots import PrivateRootFinder  # noqa: PLC0415  # loads HTTP
 
-    return run_with_client(where.node, lambda client: PrivateRootFinder(client).was_root(where.path))
+    return run_with_client(
+        where.node, lambda client: PrivateRootFinder(client).was_root(where.path)
+    )
 
 
 def preview(where: ServerPath, there: str, *, old_versions: bool = False) -> Reply:

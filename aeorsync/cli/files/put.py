@@ -129,7 +129,9 @@ class _Run:
             is_plain = source.name not in {"", "..", "-"} and not source.is_symlink()
             if is_plain and (source.is_dir() or source.is_file()):
                 beside[source.parent].append(source.name)
-            elif not as_private(client) and await PrivateRootFinder(client).is_root(_in(path, source)):
+            elif not as_private(client) and await PrivateRootFinder(client).is_root(
+                _in(path, source)
+            ):
                 self._report.problems.append((_in(path, source), _PRIVATE))
             elif source != _STDIN and source.is_dir():
                 goal = _in(path, source)

@@ -220,7 +220,9 @@ async def _members(store: EncryptedStore, name: str) -> tuple[list[StoredSlot], 
     return named, [one for one in members if one not in named]
 
 
-def _opened(where: ServerPath, act: Callable[[EncryptedStore], Awaitable[T]], *, is_root: bool = True) -> T:
+def _opened(
+    where: ServerPath, act: Callable[[EncryptedStore], Awaitable[T]], *, is_root: bool = True
+) -> T:
     """Do something with the private folder that a path is, or else is in."""
 
     async def work(client: AsyncClient) -> T:
@@ -233,7 +235,9 @@ def _opened(where: ServerPath, act: Callable[[EncryptedStore], Awaitable[T]], *,
 
 
 def _require_root(where: ServerPath) -> None:
-    root = run_with_client(where.node, lambda client: root_of(PrivateRootFinder(client), where, Look.KEYS))
+    root = run_with_client(
+        where.node, lambda client: root_of(PrivateRootFinder(client), where, Look.KEYS)
+    )
     if root != where.path:
         raise _no_root(where, root)
 

@@ -182,7 +182,9 @@ class WriteCalls(SyncCalls):
             # An explicit mtime distinguishes our file from an identical one by another writer.
             options = replace(options, mtime_ns=SystemClock().now_ns())
         url = url_path("/files", path) + format_query({"fork": options.fork})
-        request = Request("PUT", url, body, {**options.headers(), **new_id()}, idle_s=LONG_TIMEOUT_S)
+        request = Request(
+            "PUT", url, body, {**options.headers(), **new_id()}, idle_s=LONG_TIMEOUT_S
+        )
         try:
             return self._decode(await self._send(request, LONG_TIMEOUT_S), Written)
         except PreconditionError as error:
@@ -191,7 +193,9 @@ class WriteCalls(SyncCalls):
                 raise
             return own
 
-    async def _find_own_write(self, path: str, body: bytes, options: WriteOptions) -> Written | None:
+    async def _find_own_write(
+        self, path: str, body: bytes, options: WriteOptions
+    ) -> Written | None:
         """Return the file on the server if it is the one that this client uploaded.
 
         If a request succeeded but its response was lost, a server that does not deduplicate

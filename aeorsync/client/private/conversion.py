@@ -25,10 +25,10 @@ from aeorsync.client.calls.downloading import Progress
 from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.renewal import send_pieces
-from aeorsync.client.private.rewriting import winning_version, rewrite_change
+from aeorsync.client.private.rewriting import rewrite_change, winning_version
 from aeorsync.client.private.roots import PrivateRootFinder, roots_in
 from aeorsync.client.private.store import map_concurrently, require_authentic
-from aeorsync.client.private.writing import Change, ListedEntry, deepest_first, deletion
+from aeorsync.client.private.writing import Change, ListedEntry, deepest_first, delete_change
 from aeorsync.core import paths
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.private import layout
@@ -114,8 +114,12 @@ class Conversion:
         # The second round copies what changed during the first, which may take hours.
         for _ in range(2):
             source, there = await self._list_plaintext(), await _list_encrypted(target)
-            stale = [path for path, one in there.items() if not _has_equal_version(one, source.get(path))]
-            await target.apply([deletion(there[path])] for path in deepest_first(stale))
+            stale = [
+                path
+                for path, one in there.items()
+                if not _has_equal_version(one, source.get(path))
+            ]
+            await target.apply([delete_change(there[path])] for path in deepest_first(stale))
             await self._copy(source, target)
         if await PrivateRootFinder(self._node).is_marker(self._staging):
             await self._node.delete(self._staging)
@@ -136,7 +140,11 @@ class Conversion:
             source = await self._list_plaintext()
             await self._copy(source, target)
             there = await _list_encrypted(target)
-            if missing := [path for path, one in source.items() if not _has_equal_version(there.get(path), one)]:
+            if missing := [
+                path
+                for path, one in source.items()
+                if not _has_equal_version(there.get(path), one)
+            ]:
                 raise CorruptError(
                     f"{self._root}{missing[0]} is missing in the encrypted copy, so nothing was"
                     " purged. Run the same command again"
@@ -171,7 +179,11 @@ class Conversion:
         # List below the marker file too, because a node that was offline may have written there.
         globs = paths.literal(root), f"{paths.literal(root)}/**"
         found = await vault.list_changes(self._node, globs)
-        entries: list[ListedEntry] = [*found.directories_added, *found.files_added, *found.symlinks_added]
+        entries: list[ListedEntry] = [
+            *found.directories_added,
+            *found.files_added,
+            *found.symlinks_added,
+        ]
         for one in entries:
             # A deletion that lost a conflict is only history, which the conversion does not keep.
             losers = [loser for loser in one.losers if not loser.deleted]
@@ -203,7 +215,9 @@ class Conversion:
     async def _copy(self, source: Listing, target: AsyncPrivateFolder) -> None:
         """Encrypt the entries that the target does not have."""
         there = await _list_encrypted(target)
-        missing = [at for at in deepest_first(source) if not _has_equal_version(there.get(at), source[at])][::-1]
+        missing = [
+            at for at in deepest_first(source) if not _has_equal_version(there.get(at), source[at])
+        ][::-1]
         for path in missing:
             target.store.server.hide(target.root + path)  # raises if the path is too long
 

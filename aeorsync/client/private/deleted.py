@@ -58,7 +58,9 @@ class PrivateDeletions:
         return found
 
     def _opened(self, path: str, item: DeletedPath) -> DeletedPath:
-        return replace(item, path=path, kept_at=path, versions=list(self._authentic_versions(path, item)))
+        return replace(
+            item, path=path, kept_at=path, versions=list(self._authentic_versions(path, item))
+        )
 
     def _authentic_versions(self, path: str, item: DeletedPath) -> Iterator[DeletedVersion]:
         deleted, inner = self._notes.deleted(path), path[len(self._root) + 1 :]

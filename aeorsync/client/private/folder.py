@@ -150,7 +150,9 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         with self._server.plainly():
             await self._server.give_up(conflict.path, discarded.id)
         current = await self._stat_or_none(conflict.path)
-        return Resolved(conflict.path, (current and current.version) or "", _as_retained([discarded]))
+        return Resolved(
+            conflict.path, (current and current.version) or "", _as_retained([discarded])
+        )
 
     async def _require_unchanged_conflict(
         self, path: str, etag: str | None, consistency: Consistency | None
@@ -178,7 +180,9 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         folder = next(
             (one for one in versions if one.kind == "directory" and not one.deleted), None
         )
-        chosen_version = folder if folder and name is not None else _pick_version(conflict, pick or "winner")
+        chosen_version = (
+            folder if folder and name is not None else _pick_version(conflict, pick or "winner")
+        )
         current = await self._stat_or_none(own)
         if current is None or current.is_folder or (folder and chosen_version is not folder):
             raise ConflictError(
@@ -192,15 +196,21 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         if chosen_version.deleted or chosen_version is folder:
             changes.append(CommitDelete(path=own, base=current.etag))
         else:
-            changes.append(await self._rewrite_change(own, chosen_version, own, current.etag or ""))
+            changes.append(
+                await self._rewrite_change(own, chosen_version, own, current.etag or "")
+            )
         [reply] = await self.apply([changes], consistency=consistency)
         ids = {one.path: bare(one.version) for one in (*reply.deletes, *reply.files, *reply.links)}
         saved = [BesideCopy(one, ids[one]) for one in copies]
         return Resolved(own, ids.get(own, ""), _as_retained(others), saved)
 
-    async def _rewrite_change(self, path: str, version: ConflictVersion, to: str, base: str) -> Change:
+    async def _rewrite_change(
+        self, path: str, version: ConflictVersion, to: str, base: str
+    ) -> Change:
         state = VersionSelector(version.id)
-        return await self._prepare_rewrite(to, (await self.store.look(path, state)).entry, state, base)
+        return await self._prepare_rewrite(
+            to, (await self.store.look(path, state)).entry, state, base
+        )
 
     async def _choose_copy_paths(
         self, path: str, name: str, versions: list[ConflictVersion]

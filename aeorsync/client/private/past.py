@@ -30,9 +30,15 @@ from aeorsync.client.model import (
 from aeorsync.client.past import merge_versions
 from aeorsync.client.private.moves import MAX_MOVES, MoveFinder
 from aeorsync.client.private.pieces import BATCH
-from aeorsync.client.private.store import NOW, SMALL_VERSION_SIZE, ForgedEntry, VersionSelector, map_concurrently
+from aeorsync.client.private.store import (
+    NOW,
+    SMALL_VERSION_SIZE,
+    ForgedEntry,
+    VersionSelector,
+    map_concurrently,
+)
 from aeorsync.client.private.vault import as_chunk
-from aeorsync.client.private.writing import Change, PrivateWrites, Step, ListedEntry, deepest_first
+from aeorsync.client.private.writing import Change, ListedEntry, PrivateWrites, Step, deepest_first
 from aeorsync.client.undeleting import deleted_together
 from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.errors import (
@@ -74,7 +80,10 @@ class PrivateHistoryCalls(PrivateWrites):
             facts = {"content_hash": one.content_hash, "content_type": one.content_type}
             return replace(row, entry_type=one.entry_type, size=one.size, **facts)
 
-        rows, kept = await map_concurrently(row_of, found.history), await self._kept(own, found.kept)
+        rows, kept = (
+            await map_concurrently(row_of, found.history),
+            await self._kept(own, found.kept),
+        )
         versions = merge_versions(rows, kept)[:limit]
         return replace(found, path=own[1:], history=rows, kept=kept, versions=versions)
 
@@ -119,7 +128,9 @@ class PrivateHistoryCalls(PrivateWrites):
                 return replace(one, size=0)
             return replace(one, entry_type=last[0].entry_type, size=last[0].size)
 
-        return await map_concurrently(sized, (await self._list_trash(self._require_inside(path), consistency))[:limit])
+        return await map_concurrently(
+            sized, (await self._list_trash(self._require_inside(path), consistency))[:limit]
+        )
 
     async def _list_trash(self, path: str, consistency: Consistency | None) -> list[Trashed]:
         with self._server.plainly():
@@ -158,7 +169,9 @@ class PrivateHistoryCalls(PrivateWrites):
             is_folder = one.entry_type == DIRECTORY
             return (_folder(one.path), NOW) if is_folder else await self._last_deleted(one.path)
 
-        found = dict(zip((one.path for one in some), await map_concurrently(last, some), strict=True))
+        found = dict(
+            zip((one.path for one in some), await map_concurrently(last, some), strict=True)
+        )
         for inner, what in found.items():
             if what and isinstance(what[0], ForgedEntry) and inner != own:
                 found[inner] = None  # do not let it block the other files
@@ -239,7 +252,9 @@ class PrivateHistoryCalls(PrivateWrites):
         reported, unknown, earliest = reply.changes, reply.unknown, reply.earliest
         current = await self._stat_or_none(path)
         now = {} if current is None or not reported else await self._subtree(current, NOW)
-        is_new = reported and not unknown and path != self.root and _was_created_later(reported, now)
+        is_new = (
+            reported and not unknown and path != self.root and _was_created_later(reported, now)
+        )
         if is_new and (moved := await self._before_move(path, at, now, check_content=check)):
             (reported, unknown), earliest = moved, None
         conflicts = await self._server.look_up(
@@ -248,7 +263,9 @@ class PrivateHistoryCalls(PrivateWrites):
         wanted: dict[str, _Source | None] = {}
         others: dict[str, list[_Source]] = {}
         changes = []
-        for change, sides in zip(reported, await map_concurrently(self._past_versions, reported), strict=True):
+        for change, sides in zip(
+            reported, await map_concurrently(self._past_versions, reported), strict=True
+        ):
             then, losers = next(iter(sides), None), sides[1:]
             if then is None and change.change != "gone":
                 unknown.append(change.path)
@@ -378,14 +395,18 @@ class PrivateHistoryCalls(PrivateWrites):
         stays = _non_empty_folders(now, wanted)
         for path in deepest_first(wanted):
             then, current = wanted[path], now.get(path)
-            is_other = current is not None and (then is None or then[0].is_folder != current.is_folder)
+            is_other = current is not None and (
+                then is None or then[0].is_folder != current.is_folder
+            )
             if current is not None and is_other and not (current.is_folder and path in stays):
                 base = None if current.is_folder else current.etag
                 gone.append(
                     CommitDelete(path=path, base=base, folder=current.is_folder, confirmed=True)
                 )
             if then is not None:
-                made.append((path, then, "" if current is None or is_other else current.etag or ""))
+                made.append(
+                    (path, then, "" if current is None or is_other else current.etag or "")
+                )
 
         async def write(path: str, then: _Source, base: str) -> Step:
             # A version without a base replaces nothing, and the version written last wins.
@@ -404,7 +425,9 @@ class PrivateHistoryCalls(PrivateWrites):
                 return max((max(one.written_at, one.ended_at) - 1 for one in latest), default=None)
         return None
 
-    async def _prepare_rewrite(self, path: str, entry: Entry, state: VersionSelector, base: str) -> Change:
+    async def _prepare_rewrite(
+        self, path: str, entry: Entry, state: VersionSelector, base: str
+    ) -> Change:
         """Upload any missing pieces of a past version and return the change that writes it."""
         if entry.is_folder:
             return CommitFolder(path=path, mode=entry.mode or "755")

@@ -15,7 +15,15 @@ from aeorsync.client.call import Consistency, Query
 from aeorsync.client.calls.reading import Download
 from aeorsync.client.model import Entry
 from aeorsync.client.private.pieces import PrivateDownload
-from aeorsync.client.private.store import RECORD_CACHE_S, SMALL_VERSION_SIZE, Sealed, VersionSelector, EncryptedStore, map_concurrently, entry_of
+from aeorsync.client.private.store import (
+    RECORD_CACHE_S,
+    SMALL_VERSION_SIZE,
+    EncryptedStore,
+    Sealed,
+    VersionSelector,
+    entry_of,
+    map_concurrently,
+)
 from aeorsync.core import paths
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath
@@ -98,13 +106,19 @@ class PrivateReads(AsyncClient):
 
     async def real_path(self, path: str, snapshot: str | None, fork: str | None) -> str:
         """Return the path with symbolic links resolved."""
-        return (await self._follow(self._require_inside(path), VersionSelector(None, snapshot, fork))).entry.path
+        return (
+            await self._follow(self._require_inside(path), VersionSelector(None, snapshot, fork))
+        ).entry.path
 
-    async def _follow(self, path: TreePath, state: VersionSelector, *, reads: bool = False) -> Sealed:
+    async def _follow(
+        self, path: TreePath, state: VersionSelector, *, reads: bool = False
+    ) -> Sealed:
         here = path
         for _ in range(MAX_LINK_HOPS + 1):
             looking = self.store.look
-            found = await (looking(here, state, SMALL_VERSION_SIZE) if reads else looking(here, state))
+            found = await (
+                looking(here, state, SMALL_VERSION_SIZE) if reads else looking(here, state)
+            )
             if found.entry.target is None:
                 return found
             remote = paths.resolve_link(here, found.entry.target)
@@ -129,7 +143,9 @@ class PrivateReads(AsyncClient):
         """Open a file or byte range for reading. A seek decrypts from the nearer end."""
         own = self._require_inside(path)
         await self._catch_up(own, consistency)
-        found = (await self._follow(own, VersionSelector(version, snapshot, fork), reads=True)).genuine()
+        found = (
+            await self._follow(own, VersionSelector(version, snapshot, fork), reads=True)
+        ).genuine()
         if found.entry.is_folder:
             raise BadRequestError(f"{own} is a directory, not a file")
         require_match(found.entry, if_match)
@@ -148,7 +164,9 @@ class PrivateReads(AsyncClient):
     ) -> AsyncGenerator[Sequence[Entry], None]:
         state = VersionSelector(None, _text(query.get("snapshot")), _text(query.get("fork")))
         name, depth = _text(query.get("name")), int(query.get("depth") or 0)
-        folder, remote = await self._list_encrypted(path, state, consistency, is_deep=bool(depth or name))
+        folder, remote = await self._list_encrypted(
+            path, state, consistency, is_deep=bool(depth or name)
+        )
         names = {one: one[len(folder) + 1 :].split("/") for one in remote}
         behind = start.removeprefix(f"{folder}/").split("/")
         wanted = [one for one in _match_glob(remote, query.get("glob")) if names[one] > behind]
@@ -157,7 +175,9 @@ class PrivateReads(AsyncClient):
         elif depth:
             wanted = [one for one in wanted if not remote[one].is_folder]
             wanted = [one for one in wanted if depth < 0 or len(names[one]) <= depth + 1]
-        yield await self._opened({one: remote[one] for one in sorted(wanted, key=names.get)}, state)  # type: ignore[arg-type]  # all are there
+        yield await self._opened(
+            {one: remote[one] for one in sorted(wanted, key=names.get)}, state
+        )  # type: ignore[arg-type]  # all are there
 
     async def _query_pages(
         self,

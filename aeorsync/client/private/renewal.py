@@ -28,10 +28,10 @@ from aeorsync.client.model import Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.pieces import PrivateDownload
-from aeorsync.client.private.rewriting import winning_version, rewrite_change
+from aeorsync.client.private.rewriting import rewrite_change, winning_version
 from aeorsync.client.private.roots import PrivateRootFinder, has_rules
 from aeorsync.client.private.store import EncryptedStore, map_concurrently, require_authentic
-from aeorsync.client.private.writing import Change, ListedEntry, deepest_first, deletion
+from aeorsync.client.private.writing import Change, ListedEntry, deepest_first, delete_change
 from aeorsync.core import paths
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.private import layout
@@ -114,7 +114,10 @@ async def renew(
         ConflictError: Another private folder has since been created at the path.
     """
     root, roots = begun.root, PrivateRootFinder(node)
-    old, aside = EncryptedStore(node, root, begun.key), EncryptedStore(node, root + _OLD, begun.key)
+    old, aside = (
+        EncryptedStore(node, root, begun.key),
+        EncryptedStore(node, root + _OLD, begun.key),
+    )
     is_aside = await roots.has_keys(aside.root)
     copier = _Copier(progress)
     if not (is_aside and await roots.has_keys(root)):
@@ -130,7 +133,11 @@ async def renew(
     key, own = await vault.unlock(node, root, passphrase)
     await copier.move_late_writes(old, aside, AsyncPrivateFolder(node, root, key))
     await vault.add_slot(node, root, key, passphrase, begun.label, [own])
-    report(RenewalResult(copier.files, copier.size, await _create_passphrases(aside, root, key, begun.label)))
+    report(
+        RenewalResult(
+            copier.files, copier.size, await _create_passphrases(aside, root, key, begun.label)
+        )
+    )
     await node.delete(vault.store_of(aside.root), recursive=True)
 
 
@@ -160,7 +167,9 @@ async def _create_new_store(node: AsyncClient, root: str, passphrase: str) -> As
     return AsyncPrivateFolder(node, beside, key)
 
 
-async def _swap(old: EncryptedStore, aside: EncryptedStore, new: AsyncPrivateFolder, copier: "_Copier") -> None:
+async def _swap(
+    old: EncryptedStore, aside: EncryptedStore, new: AsyncPrivateFolder, copier: "_Copier"
+) -> None:
     """Move the new store into place, after copying any late writes from that location."""
     node, store = old.node, vault.store_of(old.root)
     for _ in range(_MAX_ATTEMPTS):
@@ -185,7 +194,9 @@ async def _swap(old: EncryptedStore, aside: EncryptedStore, new: AsyncPrivateFol
     )
 
 
-async def _create_passphrases(aside: EncryptedStore, root: str, key: FolderKey, own: str) -> dict[str, str]:
+async def _create_passphrases(
+    aside: EncryptedStore, root: str, key: FolderKey, own: str
+) -> dict[str, str]:
     """Create a key slot for recovery and for each of the old folder's labels except ours."""
     node = aside.node
     _, before = await vault.read_keys(node, aside.root)
@@ -226,7 +237,7 @@ class _Copier:
         stale = [path for path, was in self._copied.items() if states.get(path) != was]
         if stale:
             there = await _list_all(target.store)
-            await target.apply([deletion(there[path])] for path in deepest_first(stale))
+            await target.apply([delete_change(there[path])] for path in deepest_first(stale))
         for path in stale:
             del self._copied[path]
             self._sizes.pop(path, None)
@@ -235,7 +246,9 @@ class _Copier:
         )
         self._copied = states
 
-    async def move_late_writes(self, source: EncryptedStore, aside: EncryptedStore, target: AsyncPrivateFolder) -> None:
+    async def move_late_writes(
+        self, source: EncryptedStore, aside: EncryptedStore, target: AsyncPrivateFolder
+    ) -> None:
         """Move the files that were written with the old key after the old store was moved."""
         late = await _list_all(source)
         await aside.server.notes.read()
@@ -245,7 +258,7 @@ class _Copier:
         await self._copy(source, target, new)
         for path in deepest_first(late):
             one = late[path]
-            gone = replace(deletion(one), path=source.server.hide(one.path))
+            gone = replace(delete_change(one), path=source.server.hide(one.path))
             gone = replace(gone, base=gone.base and bare(gone.base))
             with suppress(ConflictError, BadRequestError):  # the folder is no longer empty
                 await source.node.commit(CommitRequest(deletes=[gone]))
@@ -263,7 +276,9 @@ class _Copier:
         # A version written with an empty base creates a conflict, and the last one written wins.
         for rank in reversed(range(max(map(len, versions.values()), default=0))):
             chosen = [(path, all_[rank]) for path, all_ in versions.items() if rank < len(all_)]
-            made = await map_concurrently(lambda one: self._copy_version(source, target, *one), chosen)
+            made = await map_concurrently(
+                lambda one: self._copy_version(source, target, *one), chosen
+            )
             await target.apply(([one] for one in made), "keep")
         self._sizes |= {path: all_[0].size for path, all_ in versions.items() if all_}
 

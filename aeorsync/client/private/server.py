@@ -37,7 +37,7 @@ from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.private import vault
 from aeorsync.client.private.deleted import PrivateDeletions
 from aeorsync.client.private.notes import DeletionRecords
-from aeorsync.client.private.rewriting import rewrite_commit, pick_version, winning_version
+from aeorsync.client.private.rewriting import pick_version, rewrite_commit, winning_version
 from aeorsync.client.private.vault import as_chunk, ids_of
 from aeorsync.core import modes
 from aeorsync.core.globs import MAX_GLOB
@@ -264,7 +264,9 @@ class PrivateServer:
 
     async def _translate(self, changes: Changes) -> Changes:
         files = self._decrypt_paths([*changes.files_added, *changes.files_modified], is_there=True)
-        links = self._decrypt_paths([*changes.symlinks_added, *changes.symlinks_modified], is_there=True)
+        links = self._decrypt_paths(
+            [*changes.symlinks_added, *changes.symlinks_modified], is_there=True
+        )
         folders = self._decrypt_paths(changes.directories_added, is_there=True)
         versions: list[FileAdded | Loser] = [*files]
         versions += [loser for file in files for loser in file.losers]
@@ -302,10 +304,14 @@ class PrivateServer:
         flaw = NO_SEAL if ids else "it was written without the key"
         if ids and ids[0] in headers:
             try:
-                return _DecryptedVersion(seals.open_seal(self.key, headers[ids[0]], inner, ids[1:]), ids[1:])
+                return _DecryptedVersion(
+                    seals.open_seal(self.key, headers[ids[0]], inner, ids[1:]), ids[1:]
+                )
             except ForgedError as error:
                 flaw = error.message
-        return _DecryptedVersion(Seal("file", inner, [], 0, _EMPTY, b"", 0, modes.PLAIN, ""), [], flaw)
+        return _DecryptedVersion(
+            Seal("file", inner, [], 0, _EMPTY, b"", 0, modes.PLAIN, ""), [], flaw
+        )
 
     def _entry(self, file: FileAdded, headers: Mapping[bytes, bytes]) -> FileAdded | LinkAdded:
         opened = self._open(file.path, file, headers)
@@ -438,7 +444,9 @@ class PrivateServer:
     ) -> CommitReply:
         _, request = await asyncio.gather(self.notes.read(), self._with_bases(request))
         written: list[CommitFile | CommitLink] = [*request.files, *request.links]
-        made = await bridge.run(lambda: [self._build_header(one, is_edit=is_edit) for one in written])
+        made = await bridge.run(
+            lambda: [self._build_header(one, is_edit=is_edit) for one in written]
+        )
         headers = [as_chunk(seals.close_seal(self.key, one.seal)) for one in made]
         files = [
             CommitFile(
@@ -461,7 +469,9 @@ class PrivateServer:
             origins=[],  # they have plaintext names
         )
         with self.plainly():
-            reply = await self._send(hidden, [*headers, *record_changes.chunks, *chunks], along, consistency)
+            reply = await self._send(
+                hidden, [*headers, *record_changes.chunks, *chunks], along, consistency
+            )
         done = [
             replace(
                 reported,

@@ -18,7 +18,7 @@ from aeorsync.client.model import FILE, SYMLINK, Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.pieces import Pieces, PieceSplitter, forged_error
 from aeorsync.client.private.rewriting import winning_version
-from aeorsync.client.private.server import REPLAYED, NO_SEAL, PrivateServer
+from aeorsync.client.private.server import NO_SEAL, REPLAYED, PrivateServer
 from aeorsync.core.chunks.chunking import MAX_CHUNK
 from aeorsync.core.hashing import chunk_id, parse_ids
 from aeorsync.core.private import layout, seals
@@ -134,7 +134,9 @@ class EncryptedStore:
             return told
         return replace(told, version=str(Marked(bare(told.version), {}, flaw=REPLAYED)))
 
-    async def look(self, path: str, state: VersionSelector = NOW, most: int = _HEADER_READ_SIZE) -> Sealed:
+    async def look(
+        self, path: str, state: VersionSelector = NOW, most: int = _HEADER_READ_SIZE
+    ) -> Sealed:
         """Return the version at a path. Versions of at most ``most`` bytes are read in full."""
         try:
             with self.server.plainly():
@@ -147,13 +149,17 @@ class EncryptedStore:
     def _encrypted_path(self, path: str, state: VersionSelector) -> str:
         return self.moved.get(state.version or "") or self.server.hide(path)
 
-    async def open(self, path: str, there: Entry, state: VersionSelector, most: int = _HEADER_READ_SIZE) -> Sealed:
+    async def open(
+        self, path: str, there: Entry, state: VersionSelector, most: int = _HEADER_READ_SIZE
+    ) -> Sealed:
         """Return the authenticated form of an entry on the node."""
         if there.kind == "directory":
             return Sealed(_named(there, path, mtime=there.updated_at, mtime_ns=None), state)
         if there.kind == "symlink":  # our symlinks are stored as files
             return Sealed(_forged(there, path, "it was written without the key"), state)
-        found = await self.read_seal(path, state, most if there.size <= most else _HEADER_READ_SIZE)
+        found = await self.read_seal(
+            path, state, most if there.size <= most else _HEADER_READ_SIZE
+        )
         if state != NOW:
             return found
         await self.server.notes.read(unless_within_s=RECORD_CACHE_S)
@@ -167,7 +173,9 @@ class EncryptedStore:
                 return found._replace(entry=entry_of(self.judged(told), found.entry))
         return found
 
-    async def read_seal(self, path: str, state: VersionSelector, most: int = _HEADER_READ_SIZE) -> Sealed:
+    async def read_seal(
+        self, path: str, state: VersionSelector, most: int = _HEADER_READ_SIZE
+    ) -> Sealed:
         """Read and verify the header of a version that is a file on the node."""
         hidden = self._encrypted_path(path, state)
         with self.server.plainly():
@@ -212,7 +220,11 @@ class EncryptedStore:
                 raise PreconditionError(f"{path} was changed just now; try again")
             return self.pieces_of(path, winning_version(told))
         try:
-            found = await (self._pieces_by_rereading(sealed) if sealed.whole is None else _pieces_from_bytes(sealed.whole))
+            found = await (
+                self._pieces_by_rereading(sealed)
+                if sealed.whole is None
+                else _pieces_from_bytes(sealed.whole)
+            )
         except ForgedError as error:
             raise forged_error(path, error.message) from error
         if seals.pieces_hash(found.ids) != sealed.pieces:
@@ -279,7 +291,11 @@ async def _pieces_from_bytes(whole: bytes) -> Pieces:
 
 def authentication_error(path: str, flaw: str) -> AeorError:
     """Return the error for a version without a valid header."""
-    return UnavailableError(f"{path}: {flaw} just now") if flaw == NO_SEAL else forged_error(path, flaw)
+    return (
+        UnavailableError(f"{path}: {flaw} just now")
+        if flaw == NO_SEAL
+        else forged_error(path, flaw)
+    )
 
 
 def require_authentic(path: str, version: Loser) -> Loser:

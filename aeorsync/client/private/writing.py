@@ -15,7 +15,7 @@ from aeorsync.client.calls.uploading import ChunkBatcher, Upload
 from aeorsync.client.calls.writing import OnConflict, Progress, WriteOptions
 from aeorsync.client.model import Copied, Entry, Written
 from aeorsync.client.private.reading import PrivateReads, require_match
-from aeorsync.client.private.rewriting import winning_version, rewrite_change
+from aeorsync.client.private.rewriting import rewrite_change, winning_version
 from aeorsync.client.private.store import require_authentic
 from aeorsync.client.private.vault import as_chunk
 from aeorsync.core import paths
@@ -99,7 +99,10 @@ class PrivateWrites(PrivateReads):
     # The three upload methods of `put`
 
     async def _put_small(self, path: str, body: bytes, options: WriteOptions) -> Written:
-        own, batcher = self._upload_target(path, options), ChunkBatcher(lambda _: b"", body, self.store.key)
+        own, batcher = (
+            self._upload_target(path, options),
+            ChunkBatcher(lambda _: b"", body, self.store.key),
+        )
         chunks = await bridge.run(lambda: list(map(as_chunk, batcher.batch().values())))
         return await self._put(own, batcher, options, chunks)
 
@@ -116,7 +119,10 @@ class PrivateWrites(PrivateReads):
         options: WriteOptions,
         progress: Progress | None,
     ) -> Written:
-        own, batcher = self._upload_target(path, options), ChunkBatcher(local.read, head, self.store.key)
+        own, batcher = (
+            self._upload_target(path, options),
+            ChunkBatcher(local.read, head, self.store.key),
+        )
         await Upload(self._server, local.size, progress).send(batcher)
         await bridge.run(local.check)
         return await self._put(own, batcher, options)
@@ -206,7 +212,9 @@ class PrivateWrites(PrivateReads):
                 raise BadRequestError(
                     f"{own} is not empty; to delete its contents too, use recursive"
                 )
-            gone = [deletion(inside[one], confirmed=confirmed) for one in deepest_first(inside)]
+            gone = [
+                delete_change(inside[one], confirmed=confirmed) for one in deepest_first(inside)
+            ]
         else:
             seen = entry.etag if base is None else await self._base(own, base)
             gone = [CommitDelete(path=own, base=seen, confirmed=confirmed)]
@@ -232,13 +240,15 @@ class PrivateWrites(PrivateReads):
                 raise ConflictError(
                     f"{one.path} is in conflict; resolve the conflict, then move it"
                 )
-        made = await self._copies(some, own, destination, await self._check_destination(destination, replace=replace))
+        made = await self._copies(
+            some, own, destination, await self._check_destination(destination, replace=replace)
+        )
         folders = [one for one in deepest_first(some) if isinstance(some[one], FolderAdded)]
         steps: list[Step] = [
-            step if isinstance(some[old], FolderAdded) else [*step, deletion(some[old])]
+            step if isinstance(some[old], FolderAdded) else [*step, delete_change(some[old])]
             for old, step in made.items()
         ]
-        steps += ([deletion(some[one])] for one in folders)
+        steps += ([delete_change(some[one])] for one in folders)
         await self.apply(steps, consistency=consistency)
         return 0
 
@@ -264,7 +274,11 @@ class PrivateWrites(PrivateReads):
             destination = into if exact else f"{into}/{own.rpartition('/')[2]}"
             try:
                 some = await self._sources(own, destination)
-                existing = await (self._check_destination(destination, replace=replace) if exact else self._below(destination))
+                existing = await (
+                    self._check_destination(destination, replace=replace)
+                    if exact
+                    else self._below(destination)
+                )
                 made = await self._copies(some, own, destination, existing)
                 await self.apply(made.values(), consistency=consistency)
             except AeorError as error:
@@ -287,7 +301,9 @@ class PrivateWrites(PrivateReads):
             raise NotFoundError(f"not found: {path}")
         return {inner: self.store.judged(one) for inner, one in some.items()}
 
-    async def _check_destination(self, destination: str, *, replace: bool) -> dict[str, ListedEntry]:
+    async def _check_destination(
+        self, destination: str, *, replace: bool
+    ) -> dict[str, ListedEntry]:
         """Return the entries that writing to a destination would replace."""
         existing = await self._stat_or_none(destination)
         if existing is not None and (existing.is_folder or not replace):
@@ -295,7 +311,11 @@ class PrivateWrites(PrivateReads):
         return {} if existing is None else await self._server.below(destination)
 
     async def _copies(
-        self, some: dict[str, ListedEntry], path: str, destination: str, existing: dict[str, ListedEntry]
+        self,
+        some: dict[str, ListedEntry],
+        path: str,
+        destination: str,
+        existing: dict[str, ListedEntry],
     ) -> dict[str, Step]:
         """Return the changes that write each entry at its new path, keyed by its old path."""
         steps: dict[str, Step] = {}
@@ -304,17 +324,21 @@ class PrivateWrites(PrivateReads):
             self._server.hide(paths.parse(new))  # raises early if the path is too long
             over = existing.get(new)
             if isinstance(one, FolderAdded):
-                room = [] if over is None or isinstance(over, FolderAdded) else [deletion(over)]
+                room = (
+                    [] if over is None or isinstance(over, FolderAdded) else [delete_change(over)]
+                )
                 steps[old] = [*room, CommitFolder(path=new, mode=one.mode)]
             elif isinstance(over, FolderAdded):
                 raise ConflictError(f"{new} is a folder; nothing was changed")
             else:
                 version = require_authentic(old, winning_version(one))
-                steps[old] = [rewrite_change(version, new, "" if over is None else over.etag or "")]
+                steps[old] = [
+                    rewrite_change(version, new, "" if over is None else over.etag or "")
+                ]
         return steps
 
 
-def deletion(one: ListedEntry, *, confirmed: bool = False) -> CommitDelete:
+def delete_change(one: ListedEntry, *, confirmed: bool = False) -> CommitDelete:
     """Return the change that deletes a listed entry. A folder must be empty by then."""
     if isinstance(one, FolderAdded):
         return CommitDelete(path=one.path, folder=True)

@@ -21,7 +21,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from aeorsync.client.private.server import REPLAYED, NO_SEAL, PrivateServer
+from aeorsync.client.private.server import NO_SEAL, REPLAYED, PrivateServer
 from aeorsync.core.private.seals import History, Marked, bare, covers, joined
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
