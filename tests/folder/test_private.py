@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 
-from aeorsync.client.private import notes
+from aeorsync.client.private import deletion_records
 from aeorsync.client.private.server import PrivateServer
 from aeorsync.core.private import layout
 from aeorsync.core.reconcile import Direction
@@ -198,19 +198,19 @@ def test_a_note_that_comes_a_moment_after_its_deletion_raises_no_alarm(diary, mo
     in_step(a, b)
     (a.path / "old").unlink()
     a.sync()
-    deleted, asked = notes.DeletionRecords.deleted, []
+    deleted, asked = deletion_records.DeletionRecords.deleted, []
 
     def late(self, path):
         asked.append(path)
         return deleted(self, path) if asked.count(path) > 1 else {}
 
-    monkeypatch.setattr(notes.DeletionRecords, "deleted", late)
+    monkeypatch.setattr(deletion_records.DeletionRecords, "deleted", late)
     assert not b.sync().problems
     assert (b.names, len(asked) > 1) == ([], True)
 
 
 def test_notes_that_were_joined_still_vouch_for_a_home_that_was_away(diary, monkeypatch):
-    monkeypatch.setattr(notes, "_COMPACT_THRESHOLD", 3)
+    monkeypatch.setattr(deletion_records, "_COMPACT_THRESHOLD", 3)
     a, away = diary.home(), diary.home()
     for number in range(6):
         a.write(f"f{number}", f"{number}")

@@ -36,7 +36,7 @@ from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.private import vault
 from aeorsync.client.private.deleted import PrivateDeletions
-from aeorsync.client.private.notes import DeletionRecords
+from aeorsync.client.private.deletion_records import DeletionRecords
 from aeorsync.client.private.rewriting import pick_version, rewrite_commit, winning_version
 from aeorsync.client.private.vault import as_chunk, ids_of
 from aeorsync.core import modes

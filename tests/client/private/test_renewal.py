@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync import AsyncClient, ConflictError, ForgedError, OtherFolderError, PassphraseError
 from aeorsync.client.private import renewal
-from aeorsync.client.private.notes import DeletionRecords
+from aeorsync.client.private.deletion_records import DeletionRecords
 from tests.client.conftest import client_of
 from tests.client.private.conftest import chunks_of, contents, plant
 from tests.support.loops import run
