@@ -1,4 +1,4 @@
-"""``aeorsync purge``: removes a path for good, and tells which nodes have done so."""
+"""``aeorsync purge``: permanently removes a path, and reports each node's progress."""
 
 import asyncio
 import textwrap
@@ -38,9 +38,9 @@ aeorsync purge --status
 """
 PURGES: Final = "/system/purges"
 _LONG_S: Final = 3600.0
-"""How long it may take to look through all snapshots, and to write the deletions."""
+"""The timeout for searching all snapshots and writing the deletions."""
 _PATIENCE: Final = 60
-"""How often to look whether the nodes that can be reached are done."""
+"""The maximum number of times to poll the reachable nodes for completion."""
 _LOOK_S: Final = 1.0
 _SHOWN: Final = 5
 _WIDTH: Final = 80
@@ -82,11 +82,11 @@ def purge(
     yes: YesOption = False,
     caller: Caller,
 ) -> None:
-    """Remove a file or folder with its past for good, on all nodes and from all snapshots.
+    """Permanently remove a path and its version history from all nodes and snapshots.
 
-    Only root may do it, and nobody can bring it back. What is left is the name of the path.
-    Synced folders delete their copies, unless you pass --old-versions. The exit code is 31 if a
-    node has not done it yet.
+    Requires a root key and cannot be undone. Only the name of the path remains. Synced folders
+    delete their copies, unless you pass --old-versions. The exit code is 31 if a node has not
+    finished yet.
     """
     if status:
         _show_status(path, caller)
@@ -114,7 +114,7 @@ def purge(
         before, found = found, preview(where, there)
         if not yes and any(found[fact] > before[fact] for fact in ("files", "contents")):
             raise CommandError(f"{where.path} has changed; it is deleted, and was not purged")
-    # Who was asked has agreed to what was there then, and to nothing else.
+    # A confirmation applies only to the content that was previewed.
     done = start(where.node, there, None if yes else found["seen"], old_versions=old_versions)
     if is_root:
         from aeorsync.cli.private import wholes  # noqa: PLC0415  # loaded by now
@@ -217,13 +217,13 @@ def _scope(*, old_versions: bool) -> dict[str, bool]:
 
 
 async def _delete(client: "AsyncClient", path: str) -> None:
-    """Delete in a private folder: its homes take nothing for deleted that no note vouches for."""
+    """Delete through the private folder, since its clients ignore unauthenticated deletions."""
     with suppress(NotFoundError):
         await client.delete(path, recursive=True)
 
 
 def _counts(found: Reply, *, old_versions: bool) -> Text:
-    """Tell how much a purge removes."""
+    """Describe how much a purge removes."""
     files, contents = count(found["files"], "file"), found["contents"]
     what = f"{files} with {count(contents, 'content')}"
     if old_versions:
@@ -234,7 +234,7 @@ def _counts(found: Reply, *, old_versions: bool) -> Text:
 
 
 def _consequences(where: ServerPath, found: Reply, *, old_versions: bool) -> Iterable[Text]:
-    """Tell what becomes of the copies outside of the nodes."""
+    """Describe what happens to copies outside the nodes."""
     if old_versions:
         if found["snapshots"]:
             yield Text(_SNAPSHOTS_LOSE, "yellow")
@@ -248,7 +248,7 @@ def _consequences(where: ServerPath, found: Reply, *, old_versions: bool) -> Ite
 
 
 def _left_elsewhere(where: ServerPath, found: Reply, *, is_private: bool) -> Iterable[Text]:
-    """Tell what stays on the nodes under other paths."""
+    """Describe what remains on the nodes under other paths."""
     if is_private:
         yield Text(_MOVED)
         return

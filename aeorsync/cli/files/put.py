@@ -184,7 +184,7 @@ class _Run:
         self._report.problems += load.problems.items()
 
     async def _leave_private(self, client: AsyncClient, load: SourceFolder) -> None:
-        """Leave out what would go to a private folder below the plain one, or over its sign."""
+        """Skip uploads into a nested private folder or over its marker file."""
         absolute, roots = load.scope.absolute, PrivateRootFinder(client)
         has_folders = any(one.here.kind is Kind.DIRECTORY for one in load.gives)
         if len(load.gives) > _FEW or has_folders:

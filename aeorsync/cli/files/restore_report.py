@@ -1,4 +1,4 @@
-"""What ``aeorsync restore`` prints: the preview, and what could not be restored."""
+"""Formats the output of ``aeorsync restore``: the preview and the failures."""
 
 import os
 import shlex
@@ -39,13 +39,13 @@ _REPLACE: Final = (
 
 @dataclass(slots=True)
 class Shortfall:
-    """What a restore has not restored, or will not.
+    """The paths that a restore did not or will not restore.
 
     Attributes:
-        on_server: Reasons, by path on the server.
-        on_disk: Reasons, by path on this disk.
-        private: Private folders that are left as they are.
-        advice: What the user can do about it.
+        on_server: Reasons, by server path.
+        on_disk: Reasons, by local path.
+        private: Private folders that were skipped.
+        advice: Steps that the user can take.
     """
 
     on_server: dict[str, str] = field(default_factory=dict)

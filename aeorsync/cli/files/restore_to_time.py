@@ -42,7 +42,7 @@ _NO_VERSIONS: Final = "it was changed here, and the server would not keep that c
 def restore_to_time(
     where: ServerPath, moment: int, *, is_dry: bool, is_agreed: bool, as_json: bool
 ) -> None:
-    """Make a file, or a folder with all below it, what it was; ask first if it is a folder."""
+    """Restore a file or folder to an earlier time. Asks for confirmation for a folder."""
     # A directory that was not there then is usually synced by now: do not advise to sync it.
     is_directory = where.local is not None and where.local.is_dir()
     named = dataclasses.replace(where, local=None) if is_directory else where

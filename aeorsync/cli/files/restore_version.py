@@ -22,7 +22,7 @@ _MAX_VERSIONS: Final = 100_000
 def restore_version(
     where: ServerPath, *, snapshot: str | None, version: str | None, as_json: bool
 ) -> None:
-    """Make a path what it is in a snapshot, or what one of its versions is."""
+    """Restore a path from a snapshot or to a specific version."""
     if snapshot == PRE_RESTORE:
         known = run_with_client(where.node, lambda client: client.snapshots())
         snapshot = latest_pre_restore([one.name for one in known])

@@ -56,7 +56,7 @@ def search(
     ] = False,
     caller: Caller,
 ) -> None:
-    """Find files by their names and by what is in them."""
+    """Search files by name and content."""
     where = resolve_path(folder, caller)
     found = on_plain(
         where,
@@ -104,7 +104,7 @@ def _marked(snippet: "Snippet") -> Text:
 
 
 def _say_limits(found: "Found") -> None:
-    """Say what may be missing, where it does not disturb who reads the paths."""
+    """Report on standard error why the results may be incomplete."""
     if not found.items:
         say(Text("nothing was found", "dim"), err=True)
     if found.next is not None:

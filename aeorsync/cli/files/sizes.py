@@ -37,9 +37,9 @@ def du(
     fork: ForkOption = None,
     caller: Caller,
 ) -> None:
-    """Show how large a folder is, and what is in it: the bytes of all files, the largest first.
+    """Show the size of a folder and of each entry in it, largest first.
 
-    Equal files take room on a server only once, and are counted each time here.
+    Identical files are stored once on the server, but are counted each time here.
     """
     where = resolve_path(path, caller)
 

@@ -60,7 +60,7 @@ class Report:
     exit_code: int = Exit.FAILED
 
     def note_forged(self, path: str, why: str) -> None:
-        """Note a file of a private folder that was left out, since its seal does not hold."""
+        """Record a file in a private folder that was skipped because authentication failed."""
         self.problems.append((path, why))
         self.exit_code = Exit.PROBLEMS
 
@@ -94,9 +94,9 @@ class Report:
 
 
 class Bar:
-    """Shows the progress in bytes of all files together, from the first news on.
+    """A progress bar for the total bytes of all files.
 
-    Until then a passphrase may be asked for.
+    The bar appears at the first update, so that a passphrase prompt can come before it.
     """
 
     def __init__(self, progress: Progress) -> None:

@@ -118,7 +118,7 @@ def get(  # noqa: PLR0913  # one parameter a flag
     quiet: QuietOption = False,
     caller: Caller,
 ) -> None:
-    """Fetch files and folders; what is there already is not fetched again."""
+    """Download files and folders, skipping those that are already up to date."""
     from aeorsync.cli.files import get  # noqa: PLC0415
 
     wanted = resolve_paths(paths, caller)
@@ -166,7 +166,7 @@ def put(
     quiet: QuietOption = False,
     caller: Caller,
 ) -> None:
-    """Store files, folders, or what comes from standard input."""
+    """Upload files, folders or standard input."""
     from aeorsync.cli.files import put  # noqa: PLC0415
 
     if len(paths) < 2:  # noqa: PLR2004  # one and its goal

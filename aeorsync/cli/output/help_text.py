@@ -20,7 +20,7 @@ _FLAGS: Final = 26
 
 
 class _Explained:
-    """Has its help in this format."""
+    """A mixin that formats a command's help with this module."""
 
     def format_help(self, ctx: Any, formatter: Any) -> None:  # noqa: ANN401  # typer hides what they are
         """Write the help."""

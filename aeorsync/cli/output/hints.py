@@ -26,7 +26,7 @@ def unknown_authority(node: Target) -> str:
 
 
 def shut_out(node: Target) -> str:
-    """Return what to do about a key that a server took before, and takes no more."""
+    """Return advice for a key that the server used to accept and now rejects."""
     return (
         "This computer was shut out. Your files stay. To come back, ask for a new code, or log in"
         f" again: {_renewing(node)}"

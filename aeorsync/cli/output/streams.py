@@ -1,4 +1,4 @@
-"""Keeps the output of this process from ending its work."""
+"""Prevents output errors from ending the process."""
 
 import io
 import os

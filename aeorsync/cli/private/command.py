@@ -47,12 +47,12 @@ commands = Commands()
 
 @commands.group("private", EPILOG)
 def private() -> None:
-    """Manage folders that nodes cannot read: convert one, say who can open it, decrypt it."""
+    """Manage private (end-to-end encrypted) folders and their passphrases."""
 
 
 @private.command("list")
 def list_passphrases(root: RootArgument, *, caller: Caller) -> None:
-    """List whose passphrases open a private folder."""
+    """List the names of a private folder's passphrases."""
     from aeorsync.cli.private import work  # noqa: PLC0415
 
     work.tell_names(resolve_path(root, caller), as_json=caller.as_json)
@@ -72,10 +72,11 @@ def passphrase(
     ] = None,
     caller: Caller,
 ) -> None:
-    """Replace a passphrase by a new one.
+    """Change a passphrase.
 
-    The key stays: who has the old passphrase and an old copy of the folder's keys, as nodes keep
-    it among deleted files, can still open it. Against that: aeorsync private renew.
+    The folder's key does not change. Anyone with the old passphrase and an old copy of the key
+    files, which nodes keep in the trash, can still open the folder. To prevent that, use aeorsync
+    private renew.
     """
     from aeorsync.cli.private import work  # noqa: PLC0415
 
@@ -89,9 +90,9 @@ def invite(
     name: Annotated[str, typer.Option("--name", metavar="NAME", help="Whom it is for.")],
     caller: Caller,
 ) -> None:
-    """Print a generated passphrase for one more person.
+    """Generate a passphrase for another person.
 
-    Who has it can read and change everything in the folder, with an API key that reaches it.
+    With the passphrase and an API key for the folder, they can read and change everything in it.
     """
     from aeorsync.cli.private import work  # noqa: PLC0415
 
@@ -106,10 +107,10 @@ def remove(
     yes: YesOption = False,
     caller: Caller,
 ) -> None:
-    """Take somebody's passphrase back; revoke their API key first.
+    """Remove someone's passphrase. Revoke their API key first.
 
-    They keep what they have, and the key of the folder. If they may get at a node or its disks:
-    aeorsync private renew.
+    They keep their copies of the files and the folder's key. If they can access a node or its
+    disks, also run aeorsync private renew.
     """
     from aeorsync.cli.private import work  # noqa: PLC0415
 
@@ -118,10 +119,10 @@ def remove(
 
 @private.command("renew")
 def renew(root: RootArgument, *, yes: YesOption = False, caller: Caller) -> None:
-    """Encrypt everything with a new key, and give everybody a new passphrase.
+    """Re-encrypt a folder with a new key, and replace all passphrases.
 
-    All files travel here and back. Their past stays behind under the old key, for as long as
-    nodes keep deleted files. After an interruption, say the same again.
+    All files are downloaded and uploaded again. Old versions remain encrypted with the old key for
+    as long as nodes keep deleted files. If interrupted, run the same command again.
     """
     from aeorsync.cli.private import work  # noqa: PLC0415
 
@@ -155,10 +156,10 @@ def convert(
 
 @private.command("unmark")
 def unmark(folder: LocalArgument, *, yes: YesOption = False, as_json: JsonOption = False) -> None:
-    """Allow a private folder on this machine to be uploaded unencrypted.
+    """Allow a local private folder to be uploaded unencrypted.
 
-    A folder stays private after sync forget, and when it is moved or copied.
-    This command ends that. It changes nothing on a node.
+    A folder remains marked as private after sync forget, and when it is moved or copied. This
+    command removes the mark. It changes nothing on any node.
     """
     from aeorsync.cli.private import unmark  # noqa: PLC0415
 
@@ -173,7 +174,7 @@ def _local(text: str) -> Path:
 
 @private.command("path")
 def path(path: PathArgument, *, caller: Caller) -> None:
-    """Print a path as nodes have it, for policies and the rules of keys."""
+    """Print the encrypted form of a path, for use in policies and key rules."""
     from aeorsync.cli.private import work  # noqa: PLC0415
 
     work.tell_path(resolve_path(path, caller), as_json=caller.as_json)
@@ -193,9 +194,10 @@ def decrypt(
     ],
     as_json: JsonOption = False,
 ) -> None:
-    """Open a private folder on this machine, without a node.
+    """Decrypt a local copy of a private folder, without a node.
 
-    Nothing is replaced. It cannot tell whether the copy lacks files, or has older versions.
+    Existing files are never overwritten. The command cannot detect whether the copy is missing
+    files or has outdated versions.
     """
     from aeorsync.cli.private.decrypt import decrypt_folder  # noqa: PLC0415
 

@@ -24,18 +24,18 @@ T = TypeVar("T")
 
 
 class Look(Enum):
-    """Whether a path is asked about itself, besides the folders above it."""
+    """How much to check about a path itself, in addition to its parent folders."""
 
     ABOVE = auto()
-    """No: the root of a private folder is a plain path."""
+    """Check only the parents. The root of a private folder counts as a plain path."""
     SIGN = auto()
-    """Yes, for a sign."""
+    """Also check whether the path is the marker file of a private folder."""
     KEYS = auto()
-    """Also for the keys, if no sign is there: nothing plain may be written in its place."""
+    """Also check for key files if the marker is missing, so no plaintext replaces it."""
 
 
 class LockedOutError(Exception):
-    """Ends the work before it has begun: nobody can be asked while the event loop runs."""
+    """Aborts the work so that a passphrase can be prompted for outside the event loop."""
 
     def __init__(self, root: str) -> None:
         self.root = root
@@ -49,10 +49,12 @@ def on_paths(
     goal: ServerPath | None = None,
     consistency: str | None = None,
 ) -> T:
-    """Run work on some paths, and on the ``goal`` that they are moved or copied to; see `run_with_client`.
+    """Run ``work`` on paths and their move or copy destination, ``goal``.
+
+    See `run_with_client`.
 
     Raises:
-        CommandError: Some are in a private folder, and others are not in that one.
+        CommandError: Only some of the paths are in a given private folder.
     """
     first = wanted[0]
 

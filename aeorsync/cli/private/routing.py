@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 
 class _Asked(AsyncClient):
-    """A client that does not ask again what was just asked on the way to a path."""
+    """A client that reuses the stat results obtained while routing a path."""
 
     def __init__(self, connection: Connection, patience_s: float) -> None:
         Caller.__init__(self, connection, patience_s)

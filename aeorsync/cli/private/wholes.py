@@ -1,7 +1,8 @@
-"""Moves, copies, deletes and restores private folders as a whole: sign and store together.
+"""Moves, copies, deletes and restores whole private folders: marker file and store.
 
-Seals name paths within their folder, so none of this takes the key. The two parts take a step
-each. A store whose sign is missing after an interruption gets it from whoever opens it next.
+Authenticated headers contain paths relative to their folder, so no key is needed. The marker and
+the store are changed in separate steps. If an interruption leaves a store without its marker, the
+next client to open the folder recreates the marker.
 """
 
 import shlex
@@ -30,7 +31,7 @@ async def is_whole(client: AsyncClient, path: str) -> bool:
 
 
 async def refuse_sign(client: AsyncClient, path: str) -> None:
-    """Raise `ConflictError` if what is written to a path would replace a sign."""
+    """Raise `ConflictError` if writing to a path would replace a marker file."""
     if not as_private(client) and await PrivateRootFinder(client).is_marker(path):
         raise ConflictError(f"{path} is a private folder; nothing was changed")
 
@@ -38,7 +39,7 @@ async def refuse_sign(client: AsyncClient, path: str) -> None:
 async def move(client: AsyncClient, root: str, goal: str) -> int:
     """Give a private folder another path; return how many public links went along."""
     await _require_room(client, goal)
-    # Opening it writes the sign.
+    # Opening the folder writes the marker file.
     steps = ["mv", root + SUFFIX, goal + SUFFIX], ["rm", root], ["private", "list", goal]
     await _require_all_of_it(client, root, "moved", *steps)
     links = await client.move(root + SUFFIX, goal + SUFFIX)
@@ -162,6 +163,6 @@ async def _require_room(client: AsyncClient, goal: str) -> None:
 
 
 async def put_sign(client: AsyncClient, root: str) -> None:
-    """Write the sign of a private folder, unless a home was quicker."""
+    """Write the marker file of a private folder, unless another client already has."""
     with suppress(PreconditionError):
         await client.put(root, SIGN, content_type=SIGN_TYPE, on_conflict="refuse")

@@ -23,9 +23,10 @@ commands = Commands()
 
 @commands.command("shell", epilog=EPILOG)
 def shell(*, server: Server) -> None:
-    """Run commands one after the other, at a prompt or from a pipe.
+    """Run several commands, at an interactive prompt or from a pipe.
 
-    From a pipe, it ends with the exit code of the last command that failed, and at Ctrl-C.
+    When reading from a pipe, the shell stops at Ctrl-C and exits with the code of the last failed
+    command.
     """
     # Imported here: the help needs none of it.
     from aeorsync.cli.shell.session import Session  # noqa: PLC0415
