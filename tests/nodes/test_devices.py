@@ -130,7 +130,7 @@ def test_a_bare_machine_and_a_second_one_have_the_same_notes(machine: Make) -> N
     notes, others = first.with_notes(), second.home / "notes"
     url = f"https://127.0.0.1:{free_port()}"
     said = first.run("invite", "~/ntoes", AEORSYNC_URL=url, code=Exit.NODE_UNREACHABLE)
-    assert "name a folder that is here" in said
+    assert "specify a local folder" in said
     made = first.ask("invite", str(notes), AEORSYNC_URL=url)
     assert made["path"] == "/notes"
     assert set(made) == {"code", "command", "path", "url", "expires_at"}
@@ -187,7 +187,7 @@ def test_a_listed_folder_gets_a_new_address_of_its_cluster_and_never_another_ser
     moved = nas.url.replace("127.0.0.1", "localhost")
     said = laptop.run("accept", moved, invited(nas), str(place))
     assert nas.read("/notes/diary") is None
-    assert f"by {moved} from now on, not by {nas.url}" in said
+    assert f"through {moved} instead of {nas.url}" in said
     assert f'remote = "{moved}/notes"' in files[0].read_text()
 
 
@@ -212,7 +212,7 @@ def test_who_invites_does_not_choose_what_of_a_home_is_sent_or_written(
     for name in ("Documents", ".ssh"):
         nas.put(f"/{name}/theirs", b"x")
         code = nas.post("/invitations", path=f"/{name}")["code"]
-        assert "name the folder" in laptop.run("accept", nas.url, code, code=Exit.USAGE)
+        assert "specify a folder" in laptop.run("accept", nas.url, code, code=Exit.USAGE)
         assert not (laptop.home / name / "theirs").exists()
     assert nas.read("/Documents/taxes") is None
     for _ in range(2):  # the second time it has files, and is listed
@@ -308,7 +308,7 @@ def test_what_is_wrong_is_said_before_the_code_is_lost(machine: Make, nas: NodeP
     assert "This code has ended" in laptop.run("accept", nas.url, text, code=Exit.NODE_REFUSED)
     gone = f"127.0.0.1:{free_port()}"
     said = laptop.run("accept", gone, text, code=Exit.NODE_UNREACHABLE)
-    assert f"Nothing answers at {gone}" in said
+    assert f"No response from {gone}" in said
     assert not (laptop.home / ".config/aeorsync/profiles.json").exists()
 
 
@@ -345,7 +345,7 @@ def test_who_invites_sees_who_came(machine: Make, nas: NodeProcess) -> None:
     environment = {**first.environment, **login, "AEORSYNC_CLUSTER_CA": str(authority)}
     with Terminal([*COMMAND, "invite", "/notes"], environment) as terminal:
         terminal.await_text("On the other computer:  aeorsync accept ")
-        terminal.await_text("Or let a phone look at this:")
+        terminal.await_text("Or scan this with a phone:")
         code = re.search(r"accept \S+ (\d+-\w+-\w+)", terminal._seen)
         assert code
         place = str(laptop.home / "notes")
@@ -411,7 +411,7 @@ def test_without_a_service_the_command_runs_the_node_until_it_is_stopped(machine
             assert running.wait(60) == 0
         assert (second.home / "notes/one.txt").read_text() == "one"
     said = second.run("accept", url, "1-zoo-zoo", code=Exit.NODE_UNREACHABLE)
-    assert "Nothing answers" in said
+    assert "No response from" in said
 
 
 def test_a_name_that_is_here_and_there_is_decided_by_who_writes_it(
@@ -422,7 +422,7 @@ def test_a_name_that_is_here_and_there_is_decided_by_who_writes_it(
     (first.home / "pictures").mkdir()
     first.log_in(nas)
     said = first.run("invite", "notes", "--json", code=Exit.USAGE)
-    assert "write ./notes for the one here" in said
+    assert "write ./notes for the local folder" in said
     assert first.ask("invite", f"{nas.url}/notes")["path"] == "/notes"
     assert not (first.home / "notes/a.txt").exists()
     assert first.ask("invite", "./notes", "--yes")["path"] == "/notes"

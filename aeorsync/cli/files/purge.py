@@ -46,18 +46,18 @@ _SHOWN: Final = 5
 _WIDTH: Final = 80
 _SYNCED: Final = "Synced folders delete their copies at their next sync, on every computer."
 _STAYS: Final = (
-    "Exports, backups, downloads, edited copies and copies under other names stay."
-    " If a password leaked, change it first."
+    "Exports, backups, downloads, edited copies and copies under other names are not "
+    "removed. If a password leaked, change it first."
 )
-_CURRENT_STAYS: Final = "The current files stay, also in synced folders."
+_CURRENT_STAYS: Final = "The current files are kept, including in synced folders."
 _OLD_STAY: Final = (
     "Exports, backups, downloads and folders that have not synced yet keep what they have."
     " If a password leaked, change it first."
 )
 _SNAPSHOTS_LOSE: Final = "A snapshot that holds an old version of a file loses that file."
-_SIGN: Final = "The private folder stays. To purge that: {}"
-_DELETED: Final = "A private folder that was there stays. To purge that: {}"
-_MOVED: Final = "Nodes cannot tell copies of private files, nor the paths that they had before."
+_SIGN: Final = "The private folder itself is kept. To purge it: {}"
+_DELETED: Final = "A private folder that was at this path is kept. To purge it: {}"
+_MOVED: Final = "Nodes cannot identify copies of private files, or their earlier paths."
 _TOO_OLD: Final = "{} is too old to purge only old versions: upgrade it. Nothing was removed"
 
 commands = Commands()
@@ -77,7 +77,7 @@ def purge(
         ),
     ] = False,
     status: Annotated[
-        bool, typer.Option("--status", help="Only tell which nodes have not done it yet.")
+        bool, typer.Option("--status", help="Only show which nodes have not finished purging.")
     ] = False,
     yes: YesOption = False,
     caller: Caller,
@@ -92,7 +92,7 @@ def purge(
         _show_status(path, caller)
         return
     if path is None:
-        raise CommandError("say what to purge, or --status", Exit.USAGE)
+        raise CommandError("specify a path to purge, or --status", Exit.USAGE)
     where = resolve_path(path, caller)
     there, is_root = _located(where)
     is_inside = there != where.path
@@ -106,14 +106,14 @@ def purge(
         else:
             say(*_consequences(where, found, old_versions=old_versions), err=True)
             say(*_left_elsewhere(where, found, is_private=is_inside), err=True)
-    what = "the old versions of " * old_versions + "the past of the sign " * is_root
+    what = "the old versions of " * old_versions + "the history of the marker file " * is_root
     what += printable(where.path)
-    confirm(f"Remove {what} for good from all nodes of {where.node.url}?", is_agreed=yes)
+    confirm(f"Permanently remove {what} from all nodes of {where.node.url}?", is_agreed=yes)
     if is_inside and not old_versions:
         on_paths([where], lambda client: _delete(client, where.path), Look.ABOVE)
         before, found = found, preview(where, there)
         if not yes and any(found[fact] > before[fact] for fact in ("files", "contents")):
-            raise CommandError(f"{where.path} has changed; it is deleted, and was not purged")
+            raise CommandError(f"{where.path} has changed; it was deleted but not purged")
     # A confirmation applies only to the content that was previewed.
     done = start(where.node, there, None if yes else found["seen"], old_versions=old_versions)
     if is_root:
@@ -253,11 +253,13 @@ def _left_elsewhere(where: ServerPath, found: Reply, *, is_private: bool) -> Ite
         yield Text(_MOVED)
         return
     if found["copies"]:
-        yield Text(f"The same content is also here, and stays: {_some(found['copies'])}", "yellow")
+        yield Text(
+            f"The same content is kept at these other paths: {_some(found['copies'])}", "yellow"
+        )
     if _was_root(where):
         yield Text(_DELETED.format(_purge_command(where, where.path + SUFFIX)))
     elif earlier := [one["path"] for one in found.get("earlier_paths", ())]:
-        yield Text(f"Versions under earlier paths stay: {_some(earlier)}", "yellow")
+        yield Text(f"Versions under earlier paths are kept: {_some(earlier)}", "yellow")
 
 
 def _some(names: Sequence[str]) -> str:
@@ -291,10 +293,12 @@ def why_pending(one: Reply) -> str:
     """Return why a node has not removed everything yet."""
     name = printable(str(one["name"] or one["node_id"]))
     if one["is_older"]:
-        return f"{name} cannot do it, as its version is older: upgrade it"
-    left = printable(str(one["left"] or "it has not begun"))
+        return f"{name} is too old to purge: upgrade it"
+    left = printable(str(one["left"] or "not started"))
     return (
-        f"{name}: {left}" if one["is_linked"] else f"{name} is away, and does it when it is back"
+        f"{name}: {left}"
+        if one["is_linked"]
+        else f"{name} is offline and will purge when it reconnects"
     )
 
 
@@ -311,15 +315,15 @@ def _draw_done(where: ServerPath, reply: Reply, subject: str) -> Iterable[Text]:
     if waiting:
         yield Text("These nodes still have some of it:")
         yield from waiting
-        yield Text("To see how far they are:", "dim")
+        yield Text("To check their progress:", "dim")
         yield Text(f"  {_purge_command(where, where.path, '--status')}", "cyan")
     if conflicts:
-        yield Text("These files have several current versions, which all stay:", "yellow")
+        yield Text("These files have several current versions, which are all kept:", "yellow")
         yield from _below(_some(conflicts), "yellow")
         yield Text("Resolve their conflicts, or save those that have none. Then run:")
         yield Text(f"  {_purge_command(where, where.path, '--old-versions')}", "cyan")
     if reply["entries"]:
-        yield Text("Something was written there meanwhile, and stays. To remove it too:", "yellow")
+        yield Text("Files written there during the purge were kept. To remove them too:", "yellow")
         yield Text(f"  {_purge_command(where, where.path)}", "cyan")
 
 

@@ -35,8 +35,8 @@ from aeorsync.runtime import bridge
 __all__ = ["WriteOptions", "put"]
 
 _STDIN: Final = Path("-")
-_PRIVATE: Final = "it is a private folder there; name it as the goal of a put of its own"
-_UNSHOWN: Final = "it is or was a private folder there; name it as the goal of a put of its own"
+_PRIVATE: Final = "it is a private folder on the server; upload to it with a separate put"
+_UNSHOWN: Final = "it is or was a private folder on the server; upload to it with a separate put"
 _PRIVATE_HERE: Final = "it is private here, so it was not uploaded unencrypted"
 _FEW: Final = 50
 """Up to so many paths are looked up one by one on the server; for more, a listing is read."""
@@ -114,7 +114,9 @@ class _Run:
 
     def _require_folder(self, path: str, kind: str | None) -> None:
         if kind not in {None, "directory"}:
-            raise ConflictError(f"{path} is a {kind} there, and no folder; nothing was changed")
+            raise ConflictError(
+                f"{path} is a {kind} on the server, not a folder; nothing was changed"
+            )
 
     async def _several(self, client: AsyncClient, sources: Sequence[Path], path: str) -> None:
         """Store each source in a folder."""
@@ -173,7 +175,9 @@ class _Run:
                 if give.here.kind is Kind.FILE:
                     jobs.append(self._job(client, load.folder / give.path, path))
                 elif give.here.kind is Kind.SYMLINK:
-                    load.problems[path] = "is a link; links are not put into forks from here"
+                    load.problems[path] = (
+                        "is a symlink; symlinks in a folder cannot be uploaded to a fork"
+                    )
             await each(jobs, self._report, alone=False)
         elif load.gives:
             if self._wish.base is not None:
@@ -225,7 +229,7 @@ class _Run:
                 progress=self._shown.told(path),
             )
         except PreconditionError as error:
-            raise PreconditionError(f"{path} exists there; it was left alone") from error
+            raise PreconditionError(f"{path} exists on the server; it was left alone") from error
         except NotFoundError as error:
             text = f"{path}: this key may not write there, or there is no such fork"
             raise NotFoundError(text) from error
@@ -236,7 +240,7 @@ class _Run:
 def _in(path: str, source: Path) -> str:
     """Return the path of a source that is stored in a folder."""
     if source == _STDIN:
-        text = "standard input has no name: say the whole path of the file"
+        text = "standard input has no name: give the full path of the file"
         raise CommandError(text, Exit.USAGE)
     return join(
         TreePath(path), source.resolve().name if source.name in {"", ".."} else source.name

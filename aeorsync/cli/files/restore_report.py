@@ -29,7 +29,7 @@ _ONLY_COPY: Final = (
 )
 _UPLOAD_ONLY: Final = (
     "This folder only uploads, so a restore does not change this disk.",
-    "To replace the files here by the restored ones (files that came later stay):",
+    "To replace the local files with the restored ones (newer extra files are kept):",
 )
 _REPLACE: Final = (
     "To get the server's state of such a path, move it out of the folder or",
@@ -116,7 +116,7 @@ def preview_lines(where: ServerPath, moment: int, plan: "Restored") -> Iterable[
     sums = ", ".join(f"{number:,} {word}" for word, number in kinds.items())
     of = f"of the first {len(plan.changes):,} " if plan.changed > len(plan.changes) else ""
     paths, at = count(plan.changed, "path"), name_moment(moment)
-    yield Text(f"To make {name_of(where)} what it was {at} changes {paths}: {of}{sums}")
+    yield Text(f"Restoring {name_of(where)} to {at} changes {paths}: {of}{sums}")
     rows = [
         (
             _CHANGES.get(one.change, one.change),

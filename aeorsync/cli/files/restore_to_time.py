@@ -34,7 +34,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.runtime.clock import exact_time
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
-_STILL_DIFFERENT: Final = "it was changed again meanwhile, or something that stays is in its way"
+_STILL_DIFFERENT: Final = "it was changed again during the restore, or another file is in its way"
 _BLOCKED: Final = "a directory is in its place, and has entries that cannot be deleted"
 _NO_VERSIONS: Final = "it was changed here, and the server would not keep that change as a version"
 
@@ -149,9 +149,9 @@ def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored
         changes[path] = MomentChange(path=path, change=here[path] if folder.has(path) else "back")
     for path, one in changes.items():
         if options.direction is Direction.PUSH:
-            stays[path] = "this folder downloads nothing"
+            stays[path] = "this folder is upload-only"
         elif one.change == "gone" and not options.delete_local and folder.has(path):
-            stays[path] = "this folder deletes nothing here"
+            stays[path] = "this folder does not delete local files"
     shortfall.add_from_disk(folder, stays | dict.fromkeys(here.keys() & plan.unknown, NOT_KEPT))
     listed = [changes[path] for path in sorted(changes, key=lambda path: path.split("/"))]
     return replace(plan, changed=len(listed), changes=listed), shortfall
@@ -181,7 +181,7 @@ def _ask(target: RestoreTarget, moment: int, plan: Restored, expected: Shortfall
     deletes_all = any(one.path == where.path and one.change == "gone" for one in plan.changes)
     if sys.stdin.isatty() or (deletes_all and not plan.content_checked):
         say(*_preview_lines(target, moment, plan, expected), err=True)
-        confirm(f"Make {name_of(where)} what it was {name_moment(moment)}?", is_agreed=False)
+        confirm(f"Restore {name_of(where)} to {name_moment(moment)}?", is_agreed=False)
 
 
 def _summary(target: RestoreTarget, moment: int, done: Restored, shortfall: Shortfall) -> Text:

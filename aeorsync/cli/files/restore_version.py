@@ -71,14 +71,16 @@ def _summary(target: RestoreTarget, done: Restored, shortfall: Shortfall) -> Tex
     if not (done.changed or target.changed_here or shortfall):
         return Text(f"{name} is as it was already")
     state = "is not fully restored" if shortfall else "is back"
-    kept_as = done.auto_snapshot and f"; what was there is kept as snapshot {done.auto_snapshot}"
+    kept_as = (
+        done.auto_snapshot and f"; the previous state is saved as snapshot {done.auto_snapshot}"
+    )
     return Text(f"{name} {state}{kept_as or ''}")
 
 
 def _undo_lines(where: ServerPath, done: Restored) -> list[Text]:
     if done.kept:
         commands = (path_command("restore", where, "--version", one.version) for one in done.kept)
-        return command_lines("what it replaced is kept; to bring that back", *commands)
+        return command_lines("the replaced version is kept; to restore it", *commands)
     if done.auto_snapshot is not None:
         source = "--snapshot", done.auto_snapshot
     elif done.before is not None:

@@ -32,7 +32,10 @@ commands = Commands()
 def search(
     words: Annotated[
         list[str],
-        typer.Argument(metavar="WORDS", help='All must occur; also rep*, and "a phrase".'),
+        typer.Argument(
+            metavar="WORDS",
+            help='All words must match. Use rep* for a prefix and "a phrase" for a phrase.',
+        ),
     ],
     *,
     folder: Annotated[
@@ -40,19 +43,22 @@ def search(
         typer.Option(
             "--in",
             metavar="FOLDER",
-            help="Only what is in this folder.",
+            help="Search only this folder.",
             autocompletion=complete_path,
         ),
     ] = "/",
     kind: Annotated[
-        str, typer.Option(metavar="both|name|content", help="Where the words have to be.")
+        str, typer.Option(metavar="both|name|content", help="Search file names, contents or both.")
     ] = "both",
-    limit: Annotated[int, typer.Option(min=1, max=100, metavar="N", help="At most so many.")] = 20,
+    limit: Annotated[
+        int, typer.Option(min=1, max=100, metavar="N", help="Maximum number of results.")
+    ] = 20,
     after: Annotated[
-        str | None, typer.Option(metavar="NEXT", help="Go on after this; --json shows it as next.")
+        str | None,
+        typer.Option(metavar="NEXT", help="Continue from this cursor, shown as next by --json."),
     ] = None,
     all_nodes: Annotated[
-        bool, typer.Option("--all-nodes", help="Ask the other nodes of the cluster, too.")
+        bool, typer.Option("--all-nodes", help="Also search the other nodes of the cluster.")
     ] = False,
     caller: Caller,
 ) -> None:
@@ -108,10 +114,13 @@ def _say_limits(found: "Found") -> None:
     if not found.items:
         say(Text("nothing was found", "dim"), err=True)
     if found.next is not None:
-        say(Text("there is more: --limit, or fewer files by another word", "dim"), err=True)
+        say(
+            Text("more results exist: raise --limit, or add a word to narrow the search", "dim"),
+            err=True,
+        )
     if found.indexed < 1:
-        part = f"{found.indexed:.0%} of the files can be found by now; the rest is being read"
+        part = f"{found.indexed:.0%} of the files are indexed; indexing is in progress"
         say(Text(part, "yellow"), err=True)
     for node in found.unanswered:
         who = printable(node.name or str(node.node_id))
-        say(Text(f"{who} did not answer: {printable(node.reason)}", "yellow"), err=True)
+        say(Text(f"{who} did not respond: {printable(node.reason)}", "yellow"), err=True)

@@ -12,7 +12,7 @@ from aeorsync.folder.model.local import Fingerprint, join
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.model.steps import Plan, Upload
 
-_THERE = "it exists there; it was left alone"
+_THERE = "it exists on the server; it was left alone"
 _PRIVATE = "it is a private folder here, so it was skipped; upload it separately"
 
 

@@ -135,7 +135,7 @@ class TargetFolder:
         if here is None:
             return "a special file is here; it was left alone"
         if remote.kind == Kind.DIRECTORY:
-            return "it is a folder there and none here; it was left alone"
+            return "it is a folder on the server but not locally; it was left alone"
         if here.kind is Kind.DIRECTORY:
             return "a folder is here; it was left alone"
         return None if self._force else "exists here; it was left alone (--force replaces files)"

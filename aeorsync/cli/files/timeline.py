@@ -58,7 +58,7 @@ def timeline_lines(
             yield Text("Each command also undoes all later changes; --dry-run lists them.", "dim")
         else:
             yield Text("Add --commands to see how to return to just before each line.", "dim")
-        yield Text("To bring back only one file, start with: aeorsync history FILE", "dim")
+        yield Text("To restore a single file, start with: aeorsync history FILE", "dim")
     if timeline.next is not None:
         yield Text("Earlier changes:", "dim")
         command = path_command("history", where, "--before", exact_time(timeline.next))

@@ -36,7 +36,7 @@ Job: TypeAlias = tuple[str, Callable[[], Awaitable[None]]]
 """A path, and the function that transfers it."""
 AT_ONCE: Final = 8
 _SHOWN: Final = 20
-_GOES_ON: Final = "what arrived is kept, and the same command goes on from there"
+_GOES_ON: Final = "completed files are kept; run the same command to resume"
 
 
 @dataclass
@@ -67,7 +67,7 @@ class Report:
     def note_beside(self, own: str, goal: str) -> None:
         """Note that a folder's contents went to ``goal``, not to the folder of that name in it."""
         goal = goal.rstrip("/")
-        text = f"what is in {own} went to {goal or '/'} itself; {goal}/{own} is as it was"
+        text = f"the contents of {own} went directly into {goal or '/'}; {goal}/{own} is unchanged"
         self.notes.append(printable(text))
 
     def end(self, verb: str, *, as_json: bool, is_quiet: bool) -> None:

@@ -47,9 +47,9 @@ aeorsync get /backup.tar -o - | tar t
 
 aeorsync get /plan.txt --at yesterday -o plan-of-yesterday.txt
 
-What is in a folder goes to the folder that -o names.
+The contents of a folder go into the folder given by -o.
 
-Called again after it was interrupted, it goes on where it was.
+To resume an interrupted download, run the same command again.
 """
 PUT_EPILOG: Final = """\
 Examples:
@@ -60,11 +60,12 @@ aeorsync put photos /pictures
 
 pg_dump mydb | aeorsync put - /backups/mydb.sql
 
-What is in a folder goes to the path that is named; several go into it.
+The contents of a single folder go directly into PATH. Several sources go into PATH under their
+own names.
 
-Called again after it was interrupted, it sends only what is not there yet.
+To resume an interrupted upload, run the same command again. Only missing data is sent.
 """
-QuietOption = Annotated[bool, typer.Option("--quiet", "-q", help="No progress.")]
+QuietOption = Annotated[bool, typer.Option("--quiet", "-q", help="Do not show progress.")]
 
 commands = Commands()
 
@@ -78,7 +79,7 @@ def cat(
         typer.Option(
             "--range",
             metavar="A-B",
-            help="Bytes A to B, both included; A- to the end; -N the last.",
+            help="Bytes A to B inclusive, A- to the end, or -N for the last N.",
         ),
     ] = None,
     at: AtOption = None,
@@ -100,16 +101,21 @@ def get(  # noqa: PLR0913  # one parameter a flag
     paths: Annotated[
         list[str],
         typer.Argument(
-            metavar="PATH...", help="Files or folders there.", autocompletion=complete_path
+            metavar="PATH...", help="Files or folders on the server.", autocompletion=complete_path
         ),
     ],
     *,
     output: Annotated[
         str | None,
-        typer.Option("--output", "-o", metavar="WHERE", help="New name, a folder, or - to print."),
+        typer.Option(
+            "--output",
+            "-o",
+            metavar="WHERE",
+            help="Output name, a folder, or - for standard output.",
+        ),
     ] = None,
     force: Annotated[
-        bool, typer.Option("--force", "-f", help="Replace files that are there.")
+        bool, typer.Option("--force", "-f", help="Overwrite existing files.")
     ] = False,
     at: AtOption = None,
     version: VersionOption = None,
@@ -145,21 +151,22 @@ def put(
         list[str],
         typer.Argument(
             metavar="FILE... PATH",
-            help="Files, folders, or - for standard input; and where to put them.",
+            help="Files, folders, or - for standard input, followed by the destination.",
         ),
     ],
     *,
     keep: Annotated[
-        bool, typer.Option("--no-clobber", "-n", help="Leave alone what is there.")
+        bool, typer.Option("--no-clobber", "-n", help="Do not overwrite existing files.")
     ] = False,
     content_type: Annotated[
         str | None,
-        typer.Option("--type", metavar="TYPE", help="Media type; guessed if not given."),
+        typer.Option("--type", metavar="TYPE", help="Media type. (default: detected)"),
     ] = None,
     consistency: Annotated[
         str | None,
         typer.Option(
-            metavar="LEVEL", help="Wait till other nodes hold it, too: quorum, strong or a number."
+            metavar="LEVEL",
+            help="Wait for replication to other nodes: quorum, strong or a number.",
         ),
     ] = None,
     fork: ForkOption = None,
@@ -170,10 +177,12 @@ def put(
     from aeorsync.cli.files import put  # noqa: PLC0415
 
     if len(paths) < 2:  # noqa: PLR2004  # one and its goal
-        raise CommandError("say what to put, and where: aeorsync put FILE... PATH", Exit.USAGE)
+        raise CommandError(
+            "specify a source and a destination: aeorsync put FILE... PATH", Exit.USAGE
+        )
     *sources, to = paths
     if not all(sources):  # as from an unset variable of a script
-        raise CommandError("a name is empty; say . for the whole working folder", Exit.USAGE)
+        raise CommandError("a name is empty; use . for the current folder", Exit.USAGE)
     wish = put.WriteOptions(content_type=content_type, fork=fork, base="" if keep else None)
     target = resolve_path(to, caller)
     put.put(

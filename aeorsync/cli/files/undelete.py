@@ -198,7 +198,7 @@ def _hint(where: ServerPath, deleted: Sequence[Trashed]) -> list[Text]:
         command = path_command("restore", where, "--at", exact_time(first - 1))
         return [fact, *command_lines("to return to just before that", command)]
     commands = (path_command("restore", _inside(where, path)) for path in paths)
-    return [fact, *command_lines("to bring that back", *commands)]
+    return [fact, *command_lines("to restore that", *commands)]
 
 
 def _inside(where: ServerPath, path: str) -> ServerPath:
@@ -213,9 +213,9 @@ def _summary(target: RestoreTarget, done: Undeleted, shortfall: Shortfall) -> li
         return []
     if shortfall.on_disk:
         here = f"{target.changed_here:,} on this disk"
-        return [Text(f"back in {name}: {count(done.changed, 'path')} on the server, {here}")]
+        return [Text(f"restored in {name}: {count(done.changed, 'path')} on the server, {here}")]
     is_itself = target.where.path in (done.paths or [done.path] * done.changed)
     if target.is_back_on_disk or (is_itself and not done.private):
         inside = f", with {count(changed - 1, 'path')} in it" if changed > 1 else ""
         return [Text(f"{name} is back{inside}")]
-    return [Text(f"back in {name}: {count(changed, 'path')}")]
+    return [Text(f"restored in {name}: {count(changed, 'path')}")]

@@ -72,7 +72,7 @@ def show(ready: Ready, *, as_json: bool) -> None:
         if ready.root_key:
             kept = _keep_key(ready)
         log.warning(
-            "nobody reads what this node prints; it runs on",
+            "standard output is closed; the node keeps running",
             reason=error.strerror,
             **({"root_key_file": str(kept)} if kept else {}),
         )
@@ -121,17 +121,17 @@ def _lines(ready: Ready, kept: Path | None) -> Iterator[Text]:
     )
     yield Text(f"  data in {ready.data}, node {ready.node_id}")
     if not is_loopback(ready.host):
-        yield Text("  Other machines reach it, too: by the name or address of this one.")
+        yield Text("  Other machines can reach it at this machine's name or address.")
         if ready.url.startswith("http://"):
             yield Text(
-                "  Nothing is encrypted: whoever can listen in the network can read keys and"
+                "  Nothing is encrypted: anyone who can monitor the network can read keys and"
             )
-            yield Text("  files. Use --tls auto, or --host 127.0.0.1 for this machine alone.")
+            yield Text("  files. Use --tls auto, or --host 127.0.0.1 for local access only.")
     if ready.fingerprint:
-        yield Text("  Who logs in or joins over HTTPS is shown this fingerprint, to compare:")
+        yield Text("  When you log in or join over HTTPS, check for this fingerprint:")
         yield Text(f"  {ready.fingerprint}")
     if ready.is_open:
-        yield Text("  auth is disabled: whoever reaches this address is root", "yellow")
+        yield Text("  auth is disabled: anyone who can reach this address is root", "yellow")
     if ready.joined:
         are = "are valid here too" if ready.shares_keys else "are not valid here, nor ours there"
         yield Text(f"  joined {ready.joined}; its keys {are}")
@@ -147,7 +147,7 @@ def _has_link(ready: Ready) -> bool:
 
 def _ways_in(ready: Ready, kept: Path | None) -> Iterator[Text]:
     if _has_link(ready):
-        text = f"Open this in a browser. It signs in once, within {LIFE_S // 60} minutes:"
+        text = f"Open this single-use sign-in link in a browser within {LIFE_S // 60} minutes:"
         yield from (Text(), Text(text, "bold"), Text())
         yield from (Text(ready.console or "", "bold yellow"), Text())
     elif ready.console:
@@ -162,7 +162,7 @@ def _ways_in(ready: Ready, kept: Path | None) -> Iterator[Text]:
 
 def _first_steps(ready: Ready, kept: Path | None) -> Iterator[Text]:
     program = _program()
-    yield Text("Keep a folder on it, in another terminal:")
+    yield Text("To sync a folder, run in another terminal:")
     login = f"  {program} login {ready.url}"
     if kept and ready.fingerprint:
         # Where the key comes from a file, nobody can be asked about the fingerprint.
@@ -177,7 +177,7 @@ def _first_steps(ready: Ready, kept: Path | None) -> Iterator[Text]:
     if not kept:
         yield from _with_curl(ready)
     if not (ready.joined or ready.is_open):  # joining needs a root key
-        yield Text("Join a second node, after the login:")
+        yield Text("To add a second node, after logging in:")
         tls = " --tls auto" if ready.fingerprint else ""
         port = 6832 if ready.url.endswith(":6831") else 6831
         data = "nodeC" if ready.data.name == "nodeB" else "nodeB"

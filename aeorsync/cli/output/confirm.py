@@ -10,7 +10,7 @@ import typer
 from aeorsync.config.settings import Exit
 from aeorsync.errors import StartupError
 
-YesOption = Annotated[bool, typer.Option("-y", "--yes", help="Do not ask.")]
+YesOption = Annotated[bool, typer.Option("-y", "--yes", help="Do not ask for confirmation.")]
 
 
 def agrees(question: str) -> bool:
@@ -28,7 +28,9 @@ def confirm(question: str, *, is_agreed: bool) -> None:
     if is_agreed:
         return
     if not sys.stdin.isatty():
-        text = "There is no terminal to answer at, so nothing was changed; to do it, say --yes"
+        text = (
+            "There is no terminal for confirmation, so nothing was changed; to proceed, pass --yes"
+        )
         # An error is one line: a line break would be shown as an escape sequence.
         raise StartupError(" ".join((*question.splitlines(), text)), Exit.USAGE)
     if not agrees(question):

@@ -8,28 +8,29 @@ def first_steps(node: Target) -> str:
     """Return advice on how to begin, if the user has named no server and none runs here."""
     if node.url != DEFAULT_URL or Profiles.find().all():
         return ""
-    return ". Start a node here: aeorsync start; or name another server: aeorsync login URL"
+    return ". Start a node here: aeorsync start; or use another server: aeorsync login URL"
 
 
 def unknown_authority(node: Target) -> str:
     """Return what to do about a server whose certificate an unknown authority signed."""
     if Profiles.find().authority_of(node.url) is None:
         return (
-            f"{node.url} shows a certificate of an authority that is not trusted here, and was"
-            f" sent nothing. To look at its fingerprint and decide: {_renewing(node)}"
+            f"{node.url} has a certificate from an untrusted certificate authority, so "
+            f"nothing was sent. To review its fingerprint: {_renewing(node)}"
         )
     return (
-        f"{node.url} does not prove that it belongs to the cluster that you logged in to, and was"
-        " sent nothing. If the node joined another cluster, or the signing key was replaced, log"
-        f" in again: {_renewing(node)}. If not, somebody may pose as it"
+        f"{node.url} does not prove that it belongs to the cluster that you logged in to, so "
+        "nothing was sent. If the node joined another cluster, or the signing key was "
+        f"replaced, log in again: {_renewing(node)}. Otherwise, someone may be impersonating "
+        "it"
     )
 
 
 def shut_out(node: Target) -> str:
     """Return advice for a key that the server used to accept and now rejects."""
     return (
-        "This computer was shut out. Your files stay. To come back, ask for a new code, or log in"
-        f" again: {_renewing(node)}"
+        "This computer's access was revoked. Your files are kept. To reconnect, ask for a "
+        f"new code, or log in again: {_renewing(node)}"
     )
 
 
@@ -46,11 +47,12 @@ def refusal(node: Target, error: Exception, message: str) -> str:
         return message  # no key may do it
     if not isinstance(error, UnauthorizedError):
         return (
-            f"{message}; give a key that may do this: by aeorsync login, {KEY_VARIABLE} or --key"
+            f"{message}; supply a key with this permission using aeorsync login, "
+            f"{KEY_VARIABLE} or --key"
         )
     if node.key is not None:
-        return f"{message}. Log in again with a key that works there: {_renewing(node)}"
+        return f"{message}. Log in again with a valid key: {_renewing(node)}"
     stored = [profile.url for profile in Profiles.find().all()]
     others = f"; you are logged in to {', '.join(stored)}" if stored else ""
-    wants = f"{node.url} wants a key, and none is stored for it{others}"
+    wants = f"{node.url} requires a key, and none is stored for it{others}"
     return f"{wants}. Log in: aeorsync login {node.url}"

@@ -123,11 +123,11 @@ def terms(peer: dict[str, Any]) -> list[str]:
     if peer.get("excludes"):
         notes.append("without " + _globs(peer["excludes"]))
     if peer.get("start_time"):
-        notes.append(f"nothing last written before {when(peer['start_time'])}")
+        notes.append(f"skips files last written before {when(peer['start_time'])}")
     if peer.get("given_paths"):
-        notes.append("gives only " + _globs(peer["given_paths"]))
+        notes.append("sends only " + _globs(peer["given_paths"]))
     if peer.get("given_excludes"):
-        notes.append("gives nothing of " + _globs(peer["given_excludes"]))
+        notes.append("does not send " + _globs(peer["given_excludes"]))
     if peer.get("bandwidth_limit"):
         notes.append(f"at most {peer['bandwidth_limit']} KB/s")
     return notes

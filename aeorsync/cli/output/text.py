@@ -113,5 +113,5 @@ def joined(texts: Iterable[str]) -> str:
 def left_private(roots: Iterable[str]) -> list[Text]:
     """Return a line for each private folder that a node has left out of a restore."""
     return [
-        Text(f"  {printable(root)} is private, and stays as it is", "yellow") for root in roots
+        Text(f"  {printable(root)} is private and was left unchanged", "yellow") for root in roots
     ]

@@ -38,9 +38,7 @@ RootArgument = Annotated[
         autocompletion=complete_path,
     ),
 ]
-LocalArgument = Annotated[
-    str, typer.Argument(metavar="FOLDER", help="The folder on this machine.")
-]
+LocalArgument = Annotated[str, typer.Argument(metavar="FOLDER", help="The local folder.")]
 
 commands = Commands()
 
@@ -67,7 +65,8 @@ def passphrase(
         typer.Option(
             "--name",
             metavar="NAME",
-            help="Whose. (default the one that you give; for that of recovery, first)",
+            help="Name of the passphrase to change. (default: the one you enter, or first if "
+            "you enter the recovery passphrase)",
         ),
     ] = None,
     caller: Caller,
@@ -87,7 +86,9 @@ def passphrase(
 def invite(
     root: RootArgument,
     *,
-    name: Annotated[str, typer.Option("--name", metavar="NAME", help="Whom it is for.")],
+    name: Annotated[
+        str, typer.Option("--name", metavar="NAME", help="Name of the person to invite.")
+    ],
     caller: Caller,
 ) -> None:
     """Generate a passphrase for another person.
@@ -102,7 +103,10 @@ def invite(
 @private.command("remove")
 def remove(
     root: RootArgument,
-    name: Annotated[str, typer.Argument(metavar="NAME", help="See aeorsync private list.")],
+    name: Annotated[
+        str,
+        typer.Argument(metavar="NAME", help="Name of the passphrase (see aeorsync private list)."),
+    ],
     *,
     yes: YesOption = False,
     caller: Caller,
@@ -185,12 +189,16 @@ def decrypt(
     folder: Annotated[
         Path,
         typer.Argument(
-            metavar="FOLDER", help="A copy of /diary.private: an unpacked ZIP, or by aeorsync get."
+            metavar="FOLDER",
+            help="A copy of /diary.private, from an unpacked ZIP or aeorsync get.",
         ),
     ],
     *,
     output: Annotated[
-        Path, typer.Option("--output", "-o", metavar="WHERE", help="The folder for plain files.")
+        Path,
+        typer.Option(
+            "--output", "-o", metavar="WHERE", help="The folder for the decrypted files."
+        ),
     ],
     as_json: JsonOption = False,
 ) -> None:

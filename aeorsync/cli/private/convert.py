@@ -39,9 +39,9 @@ from aeorsync.runtime import bridge, private_marker, randomness
 from aeorsync.runtime.redact import printable
 
 _OUT_OF_REACH: Final = (
-    "The nodes' databases keep the old names in their records of deletions, until these expire."
-    " Exports, backups, other machines, nodes behind a link filter and unused disk blocks may"
-    " still have contents."
+    "The nodes' databases keep the old names in their tombstones until those expire. "
+    "Exports, backups, other machines, nodes behind a peer filter and unused disk blocks may "
+    "still have contents."
 )
 _MAX_COPIES: Final = 100
 """A purge names at most this many other paths with the same content."""

@@ -33,14 +33,16 @@ from aeorsync.wire.limits import MIB
 
 _FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 _READ: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-_THERE: Final = "something else is there; it was left alone"
+_THERE: Final = "another file exists at this path; it was left alone"
 
 
 def decrypt_folder(folder: Path, output: Path, *, as_json: bool) -> None:
     """Decrypt all that can be; the report names the rest."""
     store = _store(folder)
     if output.resolve().is_relative_to(store.resolve()):
-        raise CommandError(f"{output} is in {store}: plain files do not belong there", Exit.USAGE)
+        raise CommandError(
+            f"{output} is inside {store}: choose an output folder outside it", Exit.USAGE
+        )
     report = Report()
     try:
         key = _unlock(store)
@@ -51,7 +53,7 @@ def decrypt_folder(folder: Path, output: Path, *, as_json: bool) -> None:
         code = getattr(error, "exit_code", None) or exit_code_of(error)
         raise CommandError(error_text(error), code) from error
     except KeyboardInterrupt as error:
-        text = "interrupted; the same command goes on from there"
+        text = "interrupted; run the same command to resume"
         raise CommandError(text, Exit.INTERRUPTED) from error
     report.end("decrypted", as_json=as_json, is_quiet=False)
 
@@ -64,7 +66,7 @@ def _store(folder: Path) -> Path:
             if (one / layout.KDF).is_file():
                 return one
     hint = "unpack it first" if folder.suffix == ".zip" else f"it has no {layout.KDF}"
-    raise CommandError(f"{folder} is no copy of a private folder: {hint}", Exit.NOT_FOUND)
+    raise CommandError(f"{folder} is not a copy of a private folder: {hint}", Exit.NOT_FOUND)
 
 
 def _unlock(store: Path) -> FolderKey:
@@ -186,7 +188,7 @@ class _Run:
                     part.add([self._key.from_chunk(piece)])
                 part.finish()  # which compares the hash of the whole
             except CorruptError as error:
-                raise ForgedError("its pieces are not those that were written") from error
+                raise ForgedError("its chunks differ from those that were written") from error
             except BaseException:
                 part.drop()
                 raise

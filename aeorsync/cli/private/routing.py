@@ -93,8 +93,8 @@ async def root_of(roots: PrivateRootFinder, where: ServerPath, look: Look) -> st
             if await roots.has_keys(kept.root):
                 return kept.root
             raise OtherFolderError(
-                f"{kept.root} is private, and the node shows no private folder there. Nothing was"
-                f" sent. If it is gone for good: {forget_command(note.local)}"
+                f"{kept.root} is private, but the node has no private folder there. Nothing "
+                f"was sent. If it was permanently removed: {forget_command(note.local)}"
             )
     root = await roots.above(path, is_folder=is_folder)
     if root is not None or look is Look.ABOVE or path == "/":
@@ -155,9 +155,11 @@ def _homes() -> "Iterator[tuple[Note, PrivateKey]]":
 
 
 def _mixed(root: str, *, has_goal: bool) -> CommandError:
-    advice = "name its paths in a command of their own"
+    advice = "use a separate command for its paths"
     if has_goal:
-        advice = "what goes in or out has to pass this machine: aeorsync get, then aeorsync put"
+        advice = (
+            "files moved in or out must pass through this machine: aeorsync get, then aeorsync put"
+        )
     text = (
         f"{root} is private, and not all of these paths are in it. Nothing was changed; {advice}"
     )

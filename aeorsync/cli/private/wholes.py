@@ -54,9 +54,9 @@ async def _require_all_of_it(client: AsyncClient, root: str, verb: str, *steps: 
     if await has_rules(client, root):
         by_hand = " && ".join(shlex.join(["aeorsync", *step]) for step in steps)
         raise CommandError(
-            f"{root} was not {verb}: this API key or its user has rules, and what they hide would"
-            " stay behind, where no passphrase opens it. Take a key without rules, or if they hide"
-            f" nothing of it: {by_hand}",
+            f"{root} was not {verb}: this API key or its user has rules. Files hidden by them "
+            "would be left behind, where no passphrase can open them. Use a key without "
+            f"rules, or if the rules hide nothing in the folder: {by_hand}",
             Exit.NODE_REFUSED,
         )
 
@@ -66,9 +66,10 @@ async def require_none_split(client: AsyncClient, folder: str, verb: str) -> Non
     for root in [] if as_private(client) else await roots_in(client, folder):
         if is_inside(TreePath(root), TreePath(folder)) and await has_rules(client, root):
             raise CommandError(
-                f"{folder} was not {verb}: the private folder {root} is in it, and this API key or"
-                " its user has rules. What they hide would stay behind, where no passphrase opens"
-                f" it. Take a key without rules, or first move or delete {root} by itself",
+                f"{folder} was not {verb}: it contains the private folder {root}, and this "
+                "API key or its user has rules. Files hidden by them would be left behind, "
+                "where no passphrase can open them. Use a key without rules, or first move "
+                f"or delete {root} by itself",
                 Exit.NODE_REFUSED,
             )
 
@@ -84,15 +85,16 @@ async def copy(client: AsyncClient, root: str, goal: str) -> Copied:
 async def delete(client: AsyncClient, root: str, *, recursive: bool) -> None:
     """Delete a private folder."""
     if not recursive:
-        raise BadRequestError(f"{root} is a private folder; -r deletes it with all that is in it")
+        raise BadRequestError(f"{root} is a private folder; -r deletes it with all its contents")
     inside = f"{root}{SUFFIX}/"
     paths = (one.path for one in await client.conflicts())
     # Names with a dot belong to the format.
     if any(one.startswith(inside) and not one.startswith(f"{inside}.") for one in paths):
         raise ConflictError(
-            f"{root} has conflicts, of which a restore would bring back only one side. Nothing was"
-            f" changed. Settle them first: aeorsync conflicts list {shlex.quote(root)}. To delete"
-            f" it all the same: aeorsync rm -r {shlex.join([root + SUFFIX, root])}"
+            f"{root} has conflicts, and a restore would recover only one side of each. "
+            "Nothing was changed. Resolve them first: aeorsync conflicts list "
+            f"{shlex.quote(root)}. To delete it anyway: aeorsync rm -r "
+            f"{shlex.join([root + SUFFIX, root])}"
         )
     await _require_all_of_it(client, root, "deleted", ["rm", "-r", root + SUFFIX, root])
     with suppress(NotFoundError):
@@ -159,7 +161,7 @@ def _depth(path: str) -> int:
 async def _require_room(client: AsyncClient, goal: str) -> None:
     for path in (goal, goal + SUFFIX):
         if await client.exists(path):
-            raise ConflictError(f"{path} exists; a private folder replaces nothing")
+            raise ConflictError(f"{path} exists; a private folder cannot replace it")
 
 
 async def put_sign(client: AsyncClient, root: str) -> None:

@@ -63,7 +63,9 @@ def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
 
     async def add(store: EncryptedStore) -> None:
         if name in await _names(store):
-            raise CommandError(f"{name} has a passphrase of {store.root}; nothing was changed")
+            raise CommandError(
+                f"{name} already has a passphrase for {store.root}; nothing was changed"
+            )
         await vault.add_slot(store.node, store.root, store.key, generated, name)
 
     _opened(where, add)
@@ -73,11 +75,10 @@ def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
         say_json({"path": where.path, "name": name, "passphrase": generated, "rules": rules})
         return
     say_wrapped(
-        f"This passphrase opens {where.path}. It is shown only now; give it to {name} by a safe"
-        " way:"
+        f"This passphrase opens {where.path}. It is shown only once; send it to {name} securely:"
     )
     say(Text(f"\n    {generated}\n", "bold"))
-    say_wrapped("It is of no use without an API key. To make one for just this folder:")
+    say_wrapped("They also need an API key. To create one for just this folder:")
     lines = [shlex.join(["aeorsync", "keys", "create", name])]
     lines += [f"    --rule {shlex.quote(rule)}" for rule in rules]
     say(Text(""), *(Text(f"    {printable(line)} \\", "cyan") for line in lines))
@@ -97,17 +98,15 @@ def remove(where: ServerPath, name: str, *, is_agreed: bool, as_json: bool) -> N
         await vault.remove_slots(store.node, await chosen(store))
 
     _opened(where, chosen)
-    confirm(
-        printable(f"Take back the passphrase of {name} for {where.path}?"), is_agreed=is_agreed
-    )
+    confirm(printable(f"Remove {name}'s passphrase for {where.path}?"), is_agreed=is_agreed)
     _opened(where, take_back)
     if as_json:
         say_json({"path": where.path, "removed": name})
         return
     say_wrapped(
-        f"The passphrase of {name} opens {where.path} no more. They keep what they have, and the"
-        " key of the folder: revoke their API key (aeorsync keys revoke). If they may get at a"
-        " node or its disks:",
+        f"The passphrase of {name} no longer opens {where.path}. They keep their copies of "
+        "the files and the folder's key, so revoke their API key (aeorsync keys revoke). If "
+        "they can access a node or its disks:",
         node_command(where.node, "private", "renew", where.path),
     )
 
@@ -136,9 +135,9 @@ def change_passphrase(where: ServerPath, name: str | None, *, as_json: bool) -> 
         say_json({"path": where.path, "name": name})
         return
     say_wrapped(
-        f'The passphrase "{name}" of {where.path} is the new one. Who has the old one, and an old'
-        " copy of the keys, as nodes keep it among deleted files, can still open the folder."
-        " Against that:",
+        f'The passphrase "{name}" of {where.path} was changed. Anyone with the old one and an '
+        "old copy of the key files, which nodes keep in the trash, can still open the "
+        "folder. To prevent that:",
         node_command(where.node, "private", "renew", where.path),
     )
 
@@ -150,8 +149,8 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
     old = ask_passphrase(root)
     begun = run_with_client(where.node, lambda client: renewal.begin(client, root, old))
     confirm(
-        f"Send all of {printable(root)} again with a new key? All passphrases end, and every"
-        " machine that syncs it has to begin anew.",
+        f"Upload all of {printable(root)} again with a new key? All passphrases become "
+        "invalid, and every machine that syncs it must be set up again.",
         is_agreed=is_agreed,
     )
     new = ask_new_passphrase(root)
@@ -163,7 +162,7 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
         else:
             _tell_renewed(where, done)
 
-    with bar(is_quiet=as_json, again="the same command does it again") as shown:
+    with bar(is_quiet=as_json, again="run the same command to start over") as shown:
 
         def finish(done: renewal.RenewalResult) -> None:
             shown.end()
@@ -176,8 +175,9 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
 
 def _tell_renewed(where: ServerPath, done: renewal.RenewalResult) -> None:
     say_wrapped(
-        f"{where.path} has a new key; {count(done.files, 'file')} went along, {size(done.size)}."
-        " Your new passphrase opens it, and so do these. They are shown only now:"
+        f"{where.path} has a new key; {count(done.files, 'file')} re-encrypted, "
+        f"{size(done.size)}. Your new passphrase opens it, and so do the following, which are "
+        "shown only once:"
     )
     rows = [(generated, printable(name)) for name, generated in done.passphrases.items()]
     say(Text(""), *listed(("PASSPHRASE", "NAME"), rows), Text(""))
@@ -186,8 +186,9 @@ def _tell_renewed(where: ServerPath, done: renewal.RenewalResult) -> None:
     for line in ("sync forget FOLDER", f"sync FOLDER {url} --private"):
         say(Text(f"    aeorsync {printable(line)}", "cyan"))
     say_wrapped(
-        "Its past did not go along. The old key opens what nodes keep of that among deleted files"
-        " and in snapshots. Policies and rules for paths in it have to be given again."
+        "Version history was not re-encrypted. The old key still opens the versions in the "
+        "trash and in snapshots. Policies and rules for paths in the folder must be set "
+        "again."
     )
 
 
@@ -216,7 +217,7 @@ async def _members(store: EncryptedStore, name: str) -> tuple[list[StoredSlot], 
     named = [one for one in members if one.label(store.key) == name]
     if not named:
         names = joined(sorted(one.label(store.key) for one in members))
-        raise NotFoundError(f"{store.root} has no passphrase of {name}, but of: {names}")
+        raise NotFoundError(f"{store.root} has no passphrase named {name}; it has: {names}")
     return named, [one for one in members if one not in named]
 
 
@@ -244,6 +245,10 @@ def _require_root(where: ServerPath) -> None:
 
 def _no_root(where: ServerPath, root: object) -> CommandError:
     if root:
-        return CommandError(f"{where.path} is in the private folder {root}; name that", Exit.USAGE)
-    text = "to make one: aeorsync sync FOLDER URL --private"
-    return CommandError(f"{where.path} is no private folder, and in none; {text}", Exit.NOT_FOUND)
+        return CommandError(
+            f"{where.path} is in the private folder {root}; specify that folder", Exit.USAGE
+        )
+    text = "to create one: aeorsync sync FOLDER URL --private"
+    return CommandError(
+        f"{where.path} is not a private folder or inside one; {text}", Exit.NOT_FOUND
+    )

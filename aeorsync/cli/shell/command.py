@@ -14,8 +14,8 @@ aeorsync shell
 
 aeorsync shell < commands.txt
 
-At the prompt, cluster (or another group of commands) enters it, .. leaves it, Tab completes, and
-? explains.
+At the prompt, type a command group such as cluster to enter it, and .. to leave it. Press Tab to
+complete and ? for help.
 """
 
 commands = Commands()
