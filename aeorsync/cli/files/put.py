@@ -47,7 +47,7 @@ _UNUSED_TAG: Final = "0" * 8
 def put(  # one parameter a flag
     sources: Sequence[Path],
     to: ServerPath,
-    wish: WriteOptions,
+    options: WriteOptions,
     *,
     consistency: str | None,
     is_quiet: bool,
@@ -64,7 +64,7 @@ def put(  # one parameter a flag
             raise CommandError(text, Exit.USAGE)
     report = Report()
     with bar(is_quiet=is_quiet) as shown:
-        run = _Run(wish, report, shown)
+        run = _Run(options, report, shown)
         is_into = to.is_folder or len(sources) > 1 or sources[0].is_dir()
         on_paths(
             [replace(to, is_folder=is_into)],
@@ -78,8 +78,8 @@ def put(  # one parameter a flag
 class _Run:
     """Carries out one ``aeorsync put``."""
 
-    def __init__(self, wish: WriteOptions, report: Report, shown: Bar) -> None:
-        self._wish = wish
+    def __init__(self, options: WriteOptions, report: Report, shown: Bar) -> None:
+        self._wish = options
         self._report = report
         self._shown = shown
 
@@ -217,15 +217,15 @@ class _Run:
         return path, partial(self._send, client, source, path)
 
     async def _send(self, client: AsyncClient, source: Path, path: str) -> None:
-        wish = self._wish
+        options = self._wish
         try:
             written = await client.put(
                 parse(path),
                 sys.stdin.buffer if source == _STDIN else source,
-                content_type=wish.content_type,
-                base=wish.base,
-                on_conflict="keep" if wish.base is None else "refuse",
-                fork=wish.fork,
+                content_type=options.content_type,
+                base=options.base,
+                on_conflict="keep" if options.base is None else "refuse",
+                fork=options.fork,
                 progress=self._shown.told(path),
             )
         except PreconditionError as error:
