@@ -36,7 +36,7 @@ class SourceFolder:
         self._wish = wish
         self._some = some
         self._is_private = private_folder_test()
-        self.gives = list(self._look())
+        self.gives = list(self._scan())
 
     def leave_out(self, path: str, why: str) -> None:
         """Take a path out of the uploads, with all that is in it."""
@@ -47,7 +47,7 @@ class SourceFolder:
 
     def plan(self, only: Collection[str] | None = None) -> Plan:
         """Return the uploads: all as they were found, or those in ``only`` as they are now."""
-        gives = self.gives if only is None else [one for one in self._look() if one.path in only]
+        gives = self.gives if only is None else [one for one in self._scan() if one.path in only]
         plan = Plan()
         for give in gives:
             if give.path not in self.taken:
@@ -56,7 +56,7 @@ class SourceFolder:
                 self._leave(give.path, _THERE)
         return plan
 
-    def _look(self) -> Iterator[Upload]:
+    def _scan(self) -> Iterator[Upload]:
         if self._some is None:
             yield from self._inside(self.folder, "")
             return
