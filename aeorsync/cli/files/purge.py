@@ -39,7 +39,7 @@ aeorsync purge --status
 PURGES: Final = "/system/purges"
 _LONG_S: Final = 3600.0
 """The timeout for searching all snapshots and writing the deletions."""
-_PATIENCE: Final = 60
+_MAX_POLLS: Final = 60
 """The maximum number of times to poll the reachable nodes for completion."""
 _LOOK_S: Final = 1.0
 _SHOWN: Final = 5
@@ -270,7 +270,7 @@ def _some(names: Sequence[str]) -> str:
 def await_nodes(node: Target, name: str) -> Reply:
     """Wait for the nodes that can be reached, and return how far all are."""
     with console(err=True).status("the nodes are removing it") as shown:
-        for _ in range(_PATIENCE):
+        for _ in range(_MAX_POLLS):
             asyncio.run(asyncio.sleep(_LOOK_S))
             state = _state(node, name)
             busy = [one for one in _unfinished(state) if one["is_linked"]]
