@@ -41,7 +41,7 @@ _LONG_S: Final = 3600.0
 """The timeout for searching all snapshots and writing the deletions."""
 _MAX_POLLS: Final = 60
 """The maximum number of times to poll the reachable nodes for completion."""
-_LOOK_S: Final = 1.0
+_POLL_INTERVAL_S: Final = 1.0
 _SHOWN: Final = 5
 _WIDTH: Final = 80
 _SYNCED: Final = "Synced folders delete their copies at their next sync, on every computer."
@@ -271,7 +271,7 @@ def await_nodes(node: Target, name: str) -> Reply:
     """Wait for the nodes that can be reached, and return how far all are."""
     with console(err=True).status("the nodes are removing it") as shown:
         for _ in range(_MAX_POLLS):
-            asyncio.run(asyncio.sleep(_LOOK_S))
+            asyncio.run(asyncio.sleep(_POLL_INTERVAL_S))
             state = _state(node, name)
             busy = [one for one in _unfinished(state) if one["is_linked"]]
             if not busy:
