@@ -64,7 +64,7 @@ def put(  # one parameter a flag
             raise CommandError(text, Exit.USAGE)
     report = Report()
     with bar(is_quiet=is_quiet) as shown:
-        run = _Run(options, report, shown)
+        run = _Uploader(options, report, shown)
         is_into = to.is_folder or len(sources) > 1 or sources[0].is_dir()
         on_paths(
             [replace(to, is_folder=is_into)],
@@ -75,7 +75,7 @@ def put(  # one parameter a flag
     report.end("stored", as_json=as_json, is_quiet=is_quiet)
 
 
-class _Run:
+class _Uploader:
     """Carries out one ``aeorsync put``."""
 
     def __init__(self, options: WriteOptions, report: Report, shown: Bar) -> None:
