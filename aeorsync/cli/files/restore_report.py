@@ -38,7 +38,7 @@ _REPLACE: Final = (
 
 
 @dataclass(slots=True)
-class Shortfall:
+class RestoreFailures:
     """The paths that a restore did not or will not restore.
 
     Attributes:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.files.restore_report import Shortfall, command_lines
+from aeorsync.cli.files.restore_report import RestoreFailures, command_lines
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.cli.sync.restoring import Comparison, FolderUnusableError, LocalFolder, find_folder
@@ -80,7 +80,7 @@ class RestoreTarget:
                 self.before = self.folder.compare()
             self.folder.save(self.changes_in(unversioned))
 
-    def apply(self, shortfall: Shortfall, undo: Sequence[Text]) -> None:
+    def apply(self, shortfall: RestoreFailures, undo: Sequence[Text]) -> None:
         """Make the disk equal to the server, and add what still differs to ``shortfall``.
 
         If that fails or is interrupted, the lines in ``undo`` are printed before the error.
@@ -95,7 +95,7 @@ class RestoreTarget:
                 raise
         self.add_unusable(shortfall)
 
-    def refill(self, shortfall: Shortfall) -> None:
+    def refill(self, shortfall: RestoreFailures) -> None:
         """Download what is missing on the disk, and add what is still missing to ``shortfall``."""
         if self.folder is not None:
             self._count(self.folder.refill(shortfall.on_server))
@@ -107,7 +107,7 @@ class RestoreTarget:
             shortfall.add_from_disk(self.folder, relevant)
         self.add_unusable(shortfall)
 
-    def add_unusable(self, shortfall: Shortfall) -> None:
+    def add_unusable(self, shortfall: RestoreFailures) -> None:
         """Add the local path to ``shortfall`` if nothing can be restored on the disk."""
         if self._unusable is not None:
             shortfall.on_disk[str(self.where.local)] = self._unusable

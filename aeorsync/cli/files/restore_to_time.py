@@ -15,7 +15,7 @@ from aeorsync.cli.amounts import name_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.restore_report import (
     NOT_KEPT,
-    Shortfall,
+    RestoreFailures,
     command_lines,
     name_of,
     preview_lines,
@@ -121,12 +121,12 @@ async def _restore(client: AsyncClient, path: str, moment: int) -> tuple[Restore
     return await client.restore(path, at=moment), await _differences(client, path, moment)
 
 
-def _shortfall(plan: Restored) -> Shortfall:
+def _shortfall(plan: Restored) -> RestoreFailures:
     reasons = dict.fromkeys(plan.unknown, NOT_KEPT) | dict.fromkeys(plan.blocked, _BLOCKED)
-    return Shortfall(reasons, private=plan.private)
+    return RestoreFailures(reasons, private=plan.private)
 
 
-def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored, Shortfall]:
+def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored, RestoreFailures]:
     """Add what changes only on the disk to the server's plan; also return what will stay."""
     shortfall, folder = _shortfall(plan), target.folder
     target.add_unusable(shortfall)
@@ -158,7 +158,7 @@ def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored
 
 
 def _preview_lines(
-    target: RestoreTarget, moment: int, plan: Restored, expected: Shortfall
+    target: RestoreTarget, moment: int, plan: Restored, expected: RestoreFailures
 ) -> Iterator[Text]:
     if plan.changed:
         yield from preview_lines(target.where, moment, plan)
@@ -172,7 +172,7 @@ def _preview_lines(
     yield from expected.lines("cannot be restored")
 
 
-def _ask(target: RestoreTarget, moment: int, plan: Restored, expected: Shortfall) -> None:
+def _ask(target: RestoreTarget, moment: int, plan: Restored, expected: RestoreFailures) -> None:
     """Ask at a terminal, unless only one file changes."""
     where = target.where
     if [one.path for one in plan.changes] == [where.path]:
@@ -184,7 +184,7 @@ def _ask(target: RestoreTarget, moment: int, plan: Restored, expected: Shortfall
         confirm(f"Restore {name_of(where)} to {name_moment(moment)}?", is_agreed=False)
 
 
-def _summary(target: RestoreTarget, moment: int, done: Restored, shortfall: Shortfall) -> Text:
+def _summary(target: RestoreTarget, moment: int, done: Restored, shortfall: RestoreFailures) -> Text:
     where = target.where
     name, at = name_of(where), name_moment(moment)
     changed = f"{count(done.changed, 'path')} changed"

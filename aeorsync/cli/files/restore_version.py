@@ -6,7 +6,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin.snapshots import PRE_RESTORE, latest_pre_restore
 from aeorsync.cli.file_client import ServerPath, run_with_client
-from aeorsync.cli.files.restore_report import Shortfall, command_lines, name_of
+from aeorsync.cli.files.restore_report import RestoreFailures, command_lines, name_of
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.output.text import say, say_json
 from aeorsync.cli.private.opening import on_paths
@@ -37,7 +37,7 @@ def restore_version(
     with target.locked():
         target.save()
         done, existed = on_paths([where], restore)
-        shortfall = Shortfall(private=done.private)
+        shortfall = RestoreFailures(private=done.private)
         undo = _undo_lines(where, done) if existed else []
         target.apply(shortfall, undo)
     if as_json:
@@ -66,7 +66,7 @@ async def _require_source(
             raise
 
 
-def _summary(target: RestoreTarget, done: Restored, shortfall: Shortfall) -> Text:
+def _summary(target: RestoreTarget, done: Restored, shortfall: RestoreFailures) -> Text:
     name = name_of(target.where)
     if not (done.changed or target.changed_here or shortfall):
         return Text(f"{name} is as it was already")

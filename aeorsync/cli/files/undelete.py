@@ -16,7 +16,7 @@ from rich.text import Text
 
 from aeorsync.cli.amounts import name_moment
 from aeorsync.cli.file_client import ServerPath, is_folder
-from aeorsync.cli.files.restore_report import Shortfall, command_lines, name_of
+from aeorsync.cli.files.restore_report import RestoreFailures, command_lines, name_of
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import count, listed, say, say_json
@@ -58,7 +58,7 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
         found = _on_server(where)
         done = found if isinstance(found, Undeleted) else Undeleted(path=where.path, changed=0)
         reasons = dict.fromkeys(done.missing, _NO_CONTENT) | dict.fromkeys(done.taken, _TAKEN)
-        shortfall = Shortfall(reasons, private=done.private)
+        shortfall = RestoreFailures(reasons, private=done.private)
         target.refill(shortfall)
     hint = [] if isinstance(found, Undeleted) else _hint(where, found.inside)
     if isinstance(found, _NotDeleted) and not (target.changed_here or shortfall):
@@ -206,7 +206,7 @@ def _inside(where: ServerPath, path: str) -> ServerPath:
     return replace(where, path=TreePath(path), local=local)
 
 
-def _summary(target: RestoreTarget, done: Undeleted, shortfall: Shortfall) -> list[Text]:
+def _summary(target: RestoreTarget, done: Undeleted, shortfall: RestoreFailures) -> list[Text]:
     name = name_of(target.where)
     changed = max(done.changed, target.changed_here)
     if not changed:
