@@ -56,7 +56,7 @@ def restore_to_time(
             say(*_preview_lines(target, moment, plan, expected))
         return
     if plan.changed and not is_agreed:
-        _ask(target, moment, plan, expected)
+        _confirm_restore(target, moment, plan, expected)
     with target.locked():
         target.save(on_server.unversioned)
         done, after = on_server, on_server
@@ -172,7 +172,7 @@ def _preview_lines(
     yield from expected.lines("cannot be restored")
 
 
-def _ask(target: RestoreTarget, moment: int, plan: Restored, expected: RestoreFailures) -> None:
+def _confirm_restore(target: RestoreTarget, moment: int, plan: Restored, expected: RestoreFailures) -> None:
     """Ask at a terminal, unless only one file changes."""
     where = target.where
     if [one.path for one in plan.changes] == [where.path]:
