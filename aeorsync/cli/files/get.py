@@ -15,7 +15,7 @@ from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_root
 from aeorsync.cli.files.hashes import hash_of
 from aeorsync.cli.files.past_folder import PastFolder, folder_at, state_of
-from aeorsync.cli.files.target_folder import TargetFolder, made
+from aeorsync.cli.files.target_folder import TargetFolder, create_target_folder
 from aeorsync.cli.files.transfer_report import Bar, Job, Report, bar, each
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
@@ -132,7 +132,7 @@ class _Downloader:
         own = name(path)
         if own and own not in found and await bridge.run((to / own).is_dir):
             self._report.note_beside(own, str(to))
-        async with open_root(to, await bridge.run(made, to, path), client) as root:
+        async with open_root(to, await bridge.run(create_target_folder, to, path), client) as root:
             landing = await bridge.run(
                 TargetFolder, root, scope, found, self._report, force=self._force
             )

@@ -43,7 +43,7 @@ LARGE: Final = 8 * MIB
 """Files of more bytes are fetched separately."""
 
 
-def made(folder: Path, path: str) -> str:
+def create_target_folder(folder: Path, path: str) -> str:
     """Create the folder that a folder of a server goes to; returns the tag of its temporary files.
 
     Raises:
