@@ -10,7 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from aeorsync.cli.files.get import State, _Downloader
-from aeorsync.cli.files.transfer_report import Report, bar
+from aeorsync.cli.files.transfer_report import TransferReport, bar
 from aeorsync.client.calls.downloading import TEMP_PREFIX, PartialDownload
 from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash
@@ -135,7 +135,7 @@ def get(folder: Path, *, force: bool = False, **changes: object) -> dict[str, st
     """Fetch what a server tells into a folder; returns the problems by their paths."""
     honest = {"files_added": [a_file("/honest"), *changes.pop("files_added", [])]}  # type: ignore[misc]
     server = Teller([a_page(**changes, **honest)])
-    report = Report()
+    report = TransferReport()
     with bar(is_quiet=True) as shown:
         fetching = _Downloader(State(), report, shown, force=force)
         run(fetching._folder(cast("Any", server), "/", folder), 60)

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from aeorsync.cli.files.transfer_report import Report
+from aeorsync.cli.files.transfer_report import TransferReport
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import Entry, MomentChange
@@ -55,7 +55,7 @@ class PastFolder:
         client: AsyncClient,
         scope: RemoteScope,
         found: dict[str, RemoteState],
-        report: Report,
+        report: TransferReport,
     ) -> None:
         """Turn the contents of the folder, as they were listed, into those of then."""
         await self.ask(client)  # the listing has what was written since the first time

@@ -17,7 +17,7 @@ from typing import Final
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_root
 from aeorsync.cli.files.source_folder import SourceFolder
-from aeorsync.cli.files.transfer_report import Bar, Job, Report, bar, each
+from aeorsync.cli.files.transfer_report import Bar, Job, TransferReport, bar, each
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.private.local import private_folder_of, private_folder_test, require_not_private
 from aeorsync.cli.private.opening import Look, as_private, on_paths
@@ -62,7 +62,7 @@ def put(  # one parameter a flag
         if not named.setdefault(source.name, source).samefile(source):
             text = f"{named[source.name]} and {source} have the same name; nothing was stored"
             raise CommandError(text, Exit.USAGE)
-    report = Report()
+    report = TransferReport()
     with bar(is_quiet=is_quiet) as shown:
         run = _Uploader(options, report, shown)
         is_into = to.is_folder or len(sources) > 1 or sources[0].is_dir()
@@ -78,7 +78,7 @@ def put(  # one parameter a flag
 class _Uploader:
     """Carries out one ``aeorsync put``."""
 
-    def __init__(self, options: WriteOptions, report: Report, shown: Bar) -> None:
+    def __init__(self, options: WriteOptions, report: TransferReport, shown: Bar) -> None:
         self._wish = options
         self._report = report
         self._shown = shown

@@ -22,7 +22,7 @@ from typing import Final
 
 from aeorsync.cli.files.batches import NO_FILE
 from aeorsync.cli.files.hashes import hash_of
-from aeorsync.cli.files.transfer_report import Report
+from aeorsync.cli.files.transfer_report import TransferReport
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError
@@ -66,7 +66,7 @@ class TargetFolder:
         root: SafeRoot,
         scope: RemoteScope,
         found: Mapping[str, RemoteState],
-        report: Report,
+        report: TransferReport,
         *,
         force: bool,
     ) -> None:

@@ -40,7 +40,7 @@ _GOES_ON: Final = "completed files are kept; run the same command to resume"
 
 
 @dataclass
-class Report:
+class TransferReport:
     """The results of a command.
 
     Attributes:
@@ -158,7 +158,7 @@ def bar(*, is_quiet: bool, again: str = _GOES_ON) -> Iterator[Bar]:
         shown.end()
 
 
-async def each(jobs: Iterable[Job], report: Report, *, alone: bool) -> None:
+async def each(jobs: Iterable[Job], report: TransferReport, *, alone: bool) -> None:
     """Run several jobs at once; if one fails, its error is noted and the others go on.
 
     The error of a file that is ``alone`` is raised.

@@ -15,7 +15,7 @@ from typing import BinaryIO, Final
 import msgspec
 
 from aeorsync.cli.files.hashes import hash_of
-from aeorsync.cli.files.transfer_report import Report
+from aeorsync.cli.files.transfer_report import TransferReport
 from aeorsync.cli.node_call import CommandError, error_text, exit_code_of
 from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.client.calls.downloading import PartialDownload
@@ -43,7 +43,7 @@ def decrypt_folder(folder: Path, output: Path, *, as_json: bool) -> None:
         raise CommandError(
             f"{output} is inside {store}: choose an output folder outside it", Exit.USAGE
         )
-    report = Report()
+    report = TransferReport()
     try:
         key = _unlock(store)
         output.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -106,7 +106,7 @@ def _opened(name: str | Path, above: int | None = None) -> Iterator[int]:
 class _Run:
     """Decrypts one folder. Blocking."""
 
-    def __init__(self, key: FolderKey, top: int, report: Report) -> None:
+    def __init__(self, key: FolderKey, top: int, report: TransferReport) -> None:
         self._key = key
         self._top = top
         self._report = report
