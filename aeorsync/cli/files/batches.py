@@ -16,7 +16,7 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from aeorsync.cli.files.transfer_report import Bar, TransferReport
+from aeorsync.cli.files.transfer_report import ProgressBar, TransferReport
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import count
 from aeorsync.cli.private.opening import as_private
@@ -73,7 +73,7 @@ class BatchTransfer:
     """Carries out plans between a local folder and a folder on a server."""
 
     def __init__(
-        self, client: AsyncClient, root: SafeRoot, scope: RemoteScope, report: TransferReport, shown: Bar
+        self, client: AsyncClient, root: SafeRoot, scope: RemoteScope, report: TransferReport, shown: ProgressBar
     ) -> None:
         """Prepare for one call of `carry`; the caller closes ``root``."""
         self._client = client

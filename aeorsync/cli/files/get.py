@@ -16,7 +16,7 @@ from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_r
 from aeorsync.cli.files.hashes import hash_of
 from aeorsync.cli.files.past_folder import PastFolder, folder_at, state_of
 from aeorsync.cli.files.target_folder import TargetFolder, create_target_folder
-from aeorsync.cli.files.transfer_report import Bar, Job, TransferReport, bar, each
+from aeorsync.cli.files.transfer_report import ProgressBar, Job, TransferReport, bar, each
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.cli.private.opening import Look, as_private, on_paths
@@ -85,7 +85,7 @@ def get(  # one parameter a flag
 class _Downloader:
     """Carries out one ``aeorsync get``."""
 
-    def __init__(self, state: State, report: TransferReport, shown: Bar, *, force: bool) -> None:
+    def __init__(self, state: State, report: TransferReport, shown: ProgressBar, *, force: bool) -> None:
         self._state = state
         self._report = report
         self._shown = shown

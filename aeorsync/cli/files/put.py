@@ -17,7 +17,7 @@ from typing import Final
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_root
 from aeorsync.cli.files.source_folder import SourceFolder
-from aeorsync.cli.files.transfer_report import Bar, Job, TransferReport, bar, each
+from aeorsync.cli.files.transfer_report import ProgressBar, Job, TransferReport, bar, each
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.private.local import private_folder_of, private_folder_test, require_not_private
 from aeorsync.cli.private.opening import Look, as_private, on_paths
@@ -78,7 +78,7 @@ def put(  # one parameter a flag
 class _Uploader:
     """Carries out one ``aeorsync put``."""
 
-    def __init__(self, options: WriteOptions, report: TransferReport, shown: Bar) -> None:
+    def __init__(self, options: WriteOptions, report: TransferReport, shown: ProgressBar) -> None:
         self._wish = options
         self._report = report
         self._shown = shown

@@ -93,7 +93,7 @@ class TransferReport:
             raise CommandError(text, self.exit_code, is_told=True)
 
 
-class Bar:
+class ProgressBar:
     """A progress bar for the total bytes of all files.
 
     The bar appears at the first update, so that a passphrase prompt can come before it.
@@ -136,7 +136,7 @@ class Bar:
 
 
 @contextmanager
-def bar(*, is_quiet: bool, again: str = _GOES_ON) -> Iterator[Bar]:
+def bar(*, is_quiet: bool, again: str = _GOES_ON) -> Iterator[ProgressBar]:
     """Show a progress bar on standard error, if it is a terminal; on Ctrl-C say how to go on."""
     out = console(err=True)
     columns = (
@@ -147,7 +147,7 @@ def bar(*, is_quiet: bool, again: str = _GOES_ON) -> Iterator[Bar]:
         TimeRemainingColumn(),
     )
     is_shown = out.is_terminal and not is_quiet
-    shown = Bar(Progress(*columns, console=out, transient=True, disable=not is_shown))
+    shown = ProgressBar(Progress(*columns, console=out, transient=True, disable=not is_shown))
     try:
         yield shown
     except CommandError as error:
