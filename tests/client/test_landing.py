@@ -10,7 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from aeorsync.cli.files.get import State, _Downloader
-from aeorsync.cli.files.transfer_report import TransferReport, bar
+from aeorsync.cli.files.transfer_report import TransferReport, progress_bar
 from aeorsync.client.calls.downloading import TEMP_PREFIX, PartialDownload
 from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash
@@ -136,7 +136,7 @@ def get(folder: Path, *, force: bool = False, **changes: object) -> dict[str, st
     honest = {"files_added": [a_file("/honest"), *changes.pop("files_added", [])]}  # type: ignore[misc]
     server = Teller([a_page(**changes, **honest)])
     report = TransferReport()
-    with bar(is_quiet=True) as shown:
+    with progress_bar(is_quiet=True) as shown:
         fetching = _Downloader(State(), report, shown, force=force)
         run(fetching._folder(cast("Any", server), "/", folder), 60)
     assert (folder / "honest").read_bytes() == BODY

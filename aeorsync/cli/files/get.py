@@ -16,7 +16,7 @@ from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_r
 from aeorsync.cli.files.hashes import hash_of
 from aeorsync.cli.files.past_folder import PastFolder, folder_at, state_of
 from aeorsync.cli.files.target_folder import TargetFolder, create_target_folder
-from aeorsync.cli.files.transfer_report import ProgressBar, Job, TransferReport, bar, each
+from aeorsync.cli.files.transfer_report import ProgressBar, Job, TransferReport, progress_bar, each
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.cli.private.opening import Look, as_private, on_paths
@@ -76,7 +76,7 @@ def get(  # one parameter a flag
     if state.version is not None and len(wanted) > 1:
         raise CommandError("--version applies to a single file", Exit.USAGE)
     report = TransferReport()
-    with bar(is_quiet=is_quiet) as shown:
+    with progress_bar(is_quiet=is_quiet) as shown:
         run = _Downloader(state, report, shown, force=force)
         on_paths(wanted, lambda client: run.all(client, wanted, output, at))
     report.end("fetched", as_json=as_json, is_quiet=is_quiet)

@@ -17,7 +17,7 @@ from typing import Final
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_root
 from aeorsync.cli.files.source_folder import SourceFolder
-from aeorsync.cli.files.transfer_report import ProgressBar, Job, TransferReport, bar, each
+from aeorsync.cli.files.transfer_report import ProgressBar, Job, TransferReport, progress_bar, each
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.private.local import private_folder_of, private_folder_test, require_not_private
 from aeorsync.cli.private.opening import Look, as_private, on_paths
@@ -63,7 +63,7 @@ def put(  # one parameter a flag
             text = f"{named[source.name]} and {source} have the same name; nothing was stored"
             raise CommandError(text, Exit.USAGE)
     report = TransferReport()
-    with bar(is_quiet=is_quiet) as shown:
+    with progress_bar(is_quiet=is_quiet) as shown:
         run = _Uploader(options, report, shown)
         is_into = to.is_folder or len(sources) > 1 or sources[0].is_dir()
         on_paths(

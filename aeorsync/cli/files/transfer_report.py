@@ -136,7 +136,7 @@ class ProgressBar:
 
 
 @contextmanager
-def bar(*, is_quiet: bool, again: str = _GOES_ON) -> Iterator[ProgressBar]:
+def progress_bar(*, is_quiet: bool, again: str = _GOES_ON) -> Iterator[ProgressBar]:
     """Show a progress bar on standard error, if it is a terminal; on Ctrl-C say how to go on."""
     out = console(err=True)
     columns = (

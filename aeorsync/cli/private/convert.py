@@ -15,7 +15,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Caller
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files import purge
-from aeorsync.cli.files.transfer_report import bar
+from aeorsync.cli.files.transfer_report import progress_bar
 from aeorsync.cli.node_call import CommandError, Reply, send_request
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import count, say, say_json
@@ -68,7 +68,7 @@ def convert_folder(local: Path, where: ServerPath, caller: Caller, *, is_agreed:
     if recovery is not None:
         show_recovery(root, recovery, state="is being converted to a private folder")
     purges: list[Reply] = []
-    with bar(is_quiet=caller.as_json, again="the same command continues") as shown:
+    with progress_bar(is_quiet=caller.as_json, again="the same command continues") as shown:
 
         async def work(client: AsyncClient) -> int:
             conversion = Conversion(client, root, shown.told(root))

@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 from rich.text import Text
 
 from aeorsync.cli.file_client import ServerPath, run_with_client
-from aeorsync.cli.files.transfer_report import bar
+from aeorsync.cli.files.transfer_report import progress_bar
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import count, joined, listed, say, say_json, size
@@ -162,7 +162,7 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
         else:
             _tell_renewed(where, done)
 
-    with bar(is_quiet=as_json, again="run the same command to start over") as shown:
+    with progress_bar(is_quiet=as_json, again="run the same command to start over") as shown:
 
         def finish(done: renewal.RenewalResult) -> None:
             shown.end()
