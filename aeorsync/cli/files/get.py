@@ -16,7 +16,7 @@ from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_r
 from aeorsync.cli.files.hashes import hash_of
 from aeorsync.cli.files.past_folder import PastFolder, folder_at, state_of
 from aeorsync.cli.files.target_folder import TargetFolder, create_target_folder
-from aeorsync.cli.files.transfer_report import ProgressBar, Job, TransferReport, progress_bar, each
+from aeorsync.cli.files.transfer_report import ProgressBar, Job, TransferReport, progress_bar, run_jobs
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.cli.private.opening import Look, as_private, on_paths
@@ -116,7 +116,7 @@ class _Downloader:
             await bridge.run(to.parent.mkdir, parents=True, exist_ok=True)
             self._shown.expect(entry.size)
             files.append((one.path, partial(self._named, client, state, entry, to)))
-        await each(files, self._report, alone=is_one)
+        await run_jobs(files, self._report, alone=is_one)
 
     async def _folder(
         self, client: AsyncClient, path: str, to: Path, then: PastFolder | None = None
@@ -150,7 +150,7 @@ class _Downloader:
                 place, version = places.get(path, (path, self._state.version))
                 state = replace(self._state, version=version)
                 jobs.append((path, partial(self._inner, client, root, place, state, inside, to)))
-            await each(jobs, self._report, alone=False)
+            await run_jobs(jobs, self._report, alone=False)
 
     def _leave_forged(self, scope: RemoteScope, found: dict[str, RemoteState]) -> None:
         """Remove files that fail authentication. The listing shows them as empty."""

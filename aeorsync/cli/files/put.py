@@ -17,7 +17,7 @@ from typing import Final
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_root
 from aeorsync.cli.files.source_folder import SourceFolder
-from aeorsync.cli.files.transfer_report import ProgressBar, Job, TransferReport, progress_bar, each
+from aeorsync.cli.files.transfer_report import ProgressBar, Job, TransferReport, progress_bar, run_jobs
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.private.local import private_folder_of, private_folder_test, require_not_private
 from aeorsync.cli.private.opening import Look, as_private, on_paths
@@ -103,7 +103,7 @@ class _Uploader:
             goal = _in(to.path, sources[0]) if is_into else to.path
             if is_into and not private and await PrivateRootFinder(client).is_root(goal):
                 raise ConflictError(f"{goal}: {_PRIVATE}")
-            await each([self._job(client, sources[0], goal)], self._report, alone=True)
+            await run_jobs([self._job(client, sources[0], goal)], self._report, alone=True)
 
     async def _kind(self, client: AsyncClient, path: str) -> str | None:
         """Return the kind of a path on the server; None if it does not exist for this key."""
@@ -148,7 +148,7 @@ class _Uploader:
             await self._load(
                 client, await bridge.run(SourceFolder, folder, path, self._wish, names)
             )
-        await each(jobs, self._report, alone=False)
+        await run_jobs(jobs, self._report, alone=False)
 
     # Many files
 
@@ -178,7 +178,7 @@ class _Uploader:
                     load.problems[path] = (
                         "is a symlink; symlinks in a folder cannot be uploaded to a fork"
                     )
-            await each(jobs, self._report, alone=False)
+            await run_jobs(jobs, self._report, alone=False)
         elif load.gives:
             if self._wish.base is not None:
                 load.taken = await self._taken(client, load)

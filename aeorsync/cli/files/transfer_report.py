@@ -158,7 +158,7 @@ def progress_bar(*, is_quiet: bool, again: str = _GOES_ON) -> Iterator[ProgressB
         shown.end()
 
 
-async def each(jobs: Iterable[Job], report: TransferReport, *, alone: bool) -> None:
+async def run_jobs(jobs: Iterable[Job], report: TransferReport, *, alone: bool) -> None:
     """Run several jobs at once; if one fails, its error is noted and the others go on.
 
     The error of a file that is ``alone`` is raised.
