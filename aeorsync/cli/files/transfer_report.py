@@ -34,7 +34,7 @@ from aeorsync.runtime.redact import printable
 
 Job: TypeAlias = tuple[str, Callable[[], Awaitable[None]]]
 """A path, and the function that transfers it."""
-AT_ONCE: Final = 8
+MAX_CONCURRENT: Final = 8
 _SHOWN: Final = 20
 _GOES_ON: Final = "completed files are kept; run the same command to resume"
 
@@ -166,7 +166,7 @@ async def run_jobs(jobs: Iterable[Job], report: TransferReport, *, alone: bool) 
     Raises:
         AeorError: The server cannot be reached any more, or refuses the key.
     """
-    free = asyncio.Semaphore(AT_ONCE)
+    free = asyncio.Semaphore(MAX_CONCURRENT)
 
     async def one(path: str, job: Callable[[], Awaitable[None]]) -> None:
         try:
