@@ -36,7 +36,7 @@ Job: TypeAlias = tuple[str, Callable[[], Awaitable[None]]]
 """A path, and the function that transfers it."""
 MAX_CONCURRENT: Final = 8
 _SHOWN: Final = 20
-_GOES_ON: Final = "completed files are kept; run the same command to resume"
+_RESUME_HINT: Final = "completed files are kept; run the same command to resume"
 
 
 @dataclass
@@ -136,7 +136,7 @@ class ProgressBar:
 
 
 @contextmanager
-def progress_bar(*, is_quiet: bool, again: str = _GOES_ON) -> Iterator[ProgressBar]:
+def progress_bar(*, is_quiet: bool, again: str = _RESUME_HINT) -> Iterator[ProgressBar]:
     """Show a progress bar on standard error, if it is a terminal; on Ctrl-C say how to go on."""
     out = console(err=True)
     columns = (
