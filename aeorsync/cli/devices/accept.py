@@ -9,7 +9,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_call import CommandError, JsonOption
-from aeorsync.cli.output.confirm import agrees
+from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import count, say, say_json
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
@@ -154,7 +154,7 @@ def _confirm_sharing(local: Path, advice: str) -> None:
         f"{printable(str(local))} {state}. Whoever invited you could read and change everything"
         " in it."
     )
-    if not (sys.stdin.isatty() and agrees(f"{text} Share it?")):
+    if not (sys.stdin.isatty() and ask_yes_no(f"{text} Share it?")):
         raise CommandError(f"{text} Nothing was sent. {advice}", Exit.USAGE)
 
 

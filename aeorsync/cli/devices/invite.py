@@ -22,7 +22,7 @@ from aeorsync.cli.file_client import (
     starts_with_dot,
 )
 from aeorsync.cli.node_call import CommandError, Reply
-from aeorsync.cli.output.confirm import agrees
+from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import say, say_json
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.cli.undo_commands import node_command
@@ -198,7 +198,7 @@ def _ask_if_local(text: str) -> bool:
             "folder, or the URL of the remote one",
             Exit.USAGE,
         )
-    return agrees(f"{text} exists both locally and on the node. Use the local folder?")
+    return ask_yes_no(f"{text} exists both locally and on the node. Use the local folder?")
 
 
 def _finish_setup(local: Path, *, has_service: bool, quiet: bool) -> None:
@@ -262,7 +262,7 @@ def _confirm_merge(node: Target, path: TreePath, local: Path) -> None:
         f"{path} exists on the node already. {local} would be merged with it, and {readers}"
         " could read your files."
     )
-    if not (sys.stdin.isatty() and agrees(f"{text} Merge them?")):
+    if not (sys.stdin.isatty() and ask_yes_no(f"{text} Merge them?")):
         advice = "To keep them apart, rename the folder here first. To merge them, add --yes"
         raise CommandError(f"{text} Nothing was sent. {advice}", Exit.USAGE)
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.cli.node_call import CommandError, send_request
-from aeorsync.cli.output.confirm import agrees
+from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.sync.overlaps import remove_sign
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit, Target
@@ -40,7 +40,7 @@ def require_consent(local: Path, node: Target) -> None:
         f"{node.url} is not the node that {local} was synced with; it may have been reinstalled."
         " Whoever invited you could read and change everything in the folder."
     )
-    if not (sys.stdin.isatty() and agrees(f"{text} Merge it with the new node's folder?")):
+    if not (sys.stdin.isatty() and ask_yes_no(f"{text} Merge it with the new node's folder?")):
         raise CommandError(
             f"{text} Nothing was changed, and the code is used up. To merge the folder with the"
             " new node's, ask for a new code and run this command again with --yes",

@@ -13,7 +13,7 @@ from aeorsync.errors import StartupError
 YesOption = Annotated[bool, typer.Option("-y", "--yes", help="Do not ask for confirmation.")]
 
 
-def agrees(question: str) -> bool:
+def ask_yes_no(question: str) -> bool:
     """Ask a question at the terminal, and return whether the answer is yes."""
     width = shutil.get_terminal_size().columns - len(" [y/N]: ")
     lines = [
@@ -33,7 +33,7 @@ def confirm(question: str, *, is_agreed: bool) -> None:
         )
         # An error is one line: a line break would be shown as an escape sequence.
         raise StartupError(" ".join((*question.splitlines(), text)), Exit.USAGE)
-    if not agrees(question):
+    if not ask_yes_no(question):
         raise StartupError("nothing was changed", Exit.FAILED)
 
 

@@ -25,7 +25,7 @@ import msgspec
 import uvloop
 from msgspec.structs import replace
 
-from aeorsync.cli.output.confirm import agrees
+from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.sync.failures import (
     NotAFolderError,
     code_of,
@@ -389,7 +389,7 @@ class FolderKeeper:
             return False
         question = f"{self._name}: {error.question}"
         with self._screen.paused():
-            return await bridge.run(agrees, question)
+            return await bridge.run(ask_yes_no, question)
 
     async def _stopped(self, reason: str, code: int) -> None:
         self._status.stop(reason, code, is_offline=code == Exit.NODE_UNREACHABLE)
