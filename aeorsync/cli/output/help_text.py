@@ -19,7 +19,7 @@ _FLAGS: Final = 26
 """Width of the column of flags; the help of a longer flag begins on the next line."""
 
 
-class _Explained:
+class _HelpFormatMixin:
     """A mixin that formats a command's help with this module."""
 
     def format_help(self, ctx: Any, formatter: Any) -> None:  # noqa: ANN401  # typer hides what they are
@@ -32,11 +32,11 @@ class _Explained:
         return usage(self, ctx)
 
 
-class Command(_Explained, TyperCommand):
+class Command(_HelpFormatMixin, TyperCommand):
     """A command."""
 
 
-class Group(_Explained, TyperGroup):
+class Group(_HelpFormatMixin, TyperGroup):
     """A group of commands."""
 
 
