@@ -57,9 +57,9 @@ def _lines(command: Any, ctx: Any, width: int) -> Iterator[str]:  # noqa: ANN401
         yield from _wrapped(paragraph, width)
     shown = [one for one in command.get_params(ctx) if not one.hidden]
     arguments = [one for one in shown if one.param_type_name == "argument" and one.help]
-    yield from _listed("Arguments", ((metavar(one), explained(one)) for one in arguments), width)
+    yield from _listed("Arguments", ((metavar(one), parameter_help(one)) for one in arguments), width)
     options = [one for one in shown if one.param_type_name == "option"]
-    yield from _listed("Options", ((flags(one), explained(one)) for one in options), width)
+    yield from _listed("Options", ((flags(one), parameter_help(one)) for one in options), width)
     if hasattr(command, "list_commands"):
         below = [command.commands[name] for name in command.list_commands(ctx)]
         for title, some in groupby(
@@ -82,7 +82,7 @@ def flags(option: Any) -> str:  # noqa: ANN401
     return names if option.is_flag else f"{names} {option.metavar or 'VALUE'}"
 
 
-def explained(one: Any) -> str:  # noqa: ANN401
+def parameter_help(one: Any) -> str:  # noqa: ANN401
     """Return the help of an argument or option, with its default."""
     text = " ".join((one.help or "").split())
     is_told = one.show_default and isinstance(one.default, str | int) and one.default != ""

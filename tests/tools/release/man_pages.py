@@ -160,7 +160,7 @@ def arguments(context: typer.Context) -> list[tuple[str, str]]:
     """Return the arguments of a command that have a help, each with it."""
     shown = [one for one in context.command.get_params(context) if not one.hidden]
     return [
-        (help_text.metavar(one), help_text.explained(one))
+        (help_text.metavar(one), help_text.parameter_help(one))
         for one in shown
         if one.param_type_name == "argument" and one.help
     ]
@@ -170,7 +170,7 @@ def options(context: typer.Context) -> list[tuple[str, str]]:
     """Return the options of a command, each with its help."""
     shown = [one for one in context.command.get_params(context) if not one.hidden]
     return [
-        (help_text.flags(one), help_text.explained(one))
+        (help_text.flags(one), help_text.parameter_help(one))
         for one in shown
         if one.param_type_name == "option" and one.name != "help"
     ]
