@@ -26,7 +26,7 @@ def unknown_authority(node: Target) -> str:
     )
 
 
-def shut_out(node: Target) -> str:
+def access_revoked(node: Target) -> str:
     """Return advice for a key that the server used to accept and now rejects."""
     return (
         "This computer's access was revoked. Your files are kept. To reconnect, ask for a "

@@ -93,7 +93,7 @@ def explain(error: Exception, folder: SyncFolder, node: Target | None) -> str:
     reason = describe(error)
     if node is not None:
         if isinstance(error, UnauthorizedError) and is_stored(node):
-            return hints.shut_out(node)
+            return hints.access_revoked(node)
         if isinstance(error, UnauthorizedError | DeniedError):
             return hints.refusal(node, error, reason)
         if isinstance(error, UntrustedError) and error.is_unknown:

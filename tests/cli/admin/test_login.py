@@ -91,9 +91,9 @@ def test_going_back_and_forth_sets_a_key_aside_once_and_logout_tells_of_the_copy
 
 def test_the_advice_for_a_refused_key_renews_the_login_that_has_it(aeorsync: Call) -> None:
     aeorsync("login", B, give=b"second")
-    assert hints.shut_out(target(B, None)).endswith(f"aeorsync login {B}")
+    assert hints.access_revoked(target(B, None)).endswith(f"aeorsync login {B}")
     node = target(A, None)
-    for advice in (hints.shut_out(node), hints.refusal(node, UnauthorizedError("no"), "no")):
+    for advice in (hints.access_revoked(node), hints.refusal(node, UnauthorizedError("no"), "no")):
         assert advice.endswith(f"aeorsync login {A} --profile a.example")
 
 
