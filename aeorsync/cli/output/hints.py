@@ -16,12 +16,12 @@ def unknown_authority(node: Target) -> str:
     if Profiles.find().authority_of(node.url) is None:
         return (
             f"{node.url} has a certificate from an untrusted certificate authority, so "
-            f"nothing was sent. To review its fingerprint: {_renewing(node)}"
+            f"nothing was sent. To review its fingerprint: {_login_command(node)}"
         )
     return (
         f"{node.url} does not prove that it belongs to the cluster that you logged in to, so "
         "nothing was sent. If the node joined another cluster, or the signing key was "
-        f"replaced, log in again: {_renewing(node)}. Otherwise, someone may be impersonating "
+        f"replaced, log in again: {_login_command(node)}. Otherwise, someone may be impersonating "
         "it"
     )
 
@@ -30,11 +30,11 @@ def access_revoked(node: Target) -> str:
     """Return advice for a key that the server used to accept and now rejects."""
     return (
         "This computer's access was revoked. Your files are kept. To reconnect, ask for a "
-        f"new code, or log in again: {_renewing(node)}"
+        f"new code, or log in again: {_login_command(node)}"
     )
 
 
-def _renewing(node: Target) -> str:
+def _login_command(node: Target) -> str:
     """Return the command that replaces a login, in the profile that has its key."""
     names = Profiles.find().names_of(node.url, node.key)
     flags = (f" --profile {name}" for name in names if name != DEFAULT_PROFILE)
@@ -51,7 +51,7 @@ def refusal(node: Target, error: Exception, message: str) -> str:
             f"{KEY_VARIABLE} or --key"
         )
     if node.key is not None:
-        return f"{message}. Log in again with a valid key: {_renewing(node)}"
+        return f"{message}. Log in again with a valid key: {_login_command(node)}"
     stored = [profile.url for profile in Profiles.find().all()]
     others = f"; you are logged in to {', '.join(stored)}" if stored else ""
     wants = f"{node.url} requires a key, and none is stored for it{others}"
