@@ -10,7 +10,7 @@ import gc
 import os
 import sys
 
-from aeorsync.cli.output.streams import print_whatever_it_is
+from aeorsync.cli.output.streams import escape_unencodable_output
 
 _UTF_8_MODE = ("-X", "utf8")
 
@@ -19,7 +19,7 @@ def main() -> int:
     """Run the command of ``sys.argv``; return the exit code, or exit with it."""
     _open_all_streams()
     _read_names_as_utf8()
-    print_whatever_it_is()
+    escape_unencodable_output()
     # Imported here: most of the time that a command takes goes into loading it.
     from aeorsync.cli.run import run  # noqa: PLC0415
     from aeorsync.config import service_environment  # noqa: PLC0415

@@ -5,7 +5,7 @@ import os
 import sys
 
 
-def print_whatever_it_is() -> None:
+def escape_unencodable_output() -> None:
     """Escape what the encoding of the output lacks (``PYTHONIOENCODING``), instead of failing."""
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
