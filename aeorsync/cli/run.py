@@ -8,7 +8,7 @@ from typing import Final
 
 from aeorsync.cli.main import app
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.streams import write_nowhere
+from aeorsync.cli.output.streams import discard_stdout
 from aeorsync.config import settings
 from aeorsync.config.settings import Exit
 from aeorsync.errors import AeorError, StartupError
@@ -49,7 +49,7 @@ def _flush() -> None:
     try:
         sys.stdout.flush()
     except BrokenPipeError:
-        write_nowhere()
+        discard_stdout()
 
 
 def _report(error: Exception, *, as_json: bool) -> int:
@@ -64,7 +64,7 @@ def _report(error: Exception, *, as_json: bool) -> int:
             "command again"
         )
         if error.filename is None:
-            write_nowhere()
+            discard_stdout()
     elif isinstance(error, OSError) and error.filename:
         message = f"{error.filename}: {error.strerror}"
     else:
@@ -80,7 +80,7 @@ def _print_json_error(message: str, code: int) -> None:
     try:
         print(json.dumps({"error": problem}), flush=True)  # noqa: T201 - this line is the product
     except OSError:
-        write_nowhere()
+        discard_stdout()
 
 
 def _print_error(message: str) -> None:

@@ -28,7 +28,7 @@ from rich.console import Console
 from rich.text import Text
 
 from aeorsync.api.state.sign_in_links import LIFE_S
-from aeorsync.cli.output.streams import write_nowhere
+from aeorsync.cli.output.streams import discard_stdout
 from aeorsync.config.settings import Exit, is_journaled, is_loopback
 from aeorsync.errors import StartupError
 from aeorsync.runtime.disk.durable import write_once
@@ -68,7 +68,7 @@ def show(ready: Ready, *, as_json: bool) -> None:
         sys.stdout.write(text)
         sys.stdout.flush()
     except OSError as error:  # the terminal was closed, or the reader ended
-        write_nowhere()
+        discard_stdout()
         if ready.root_key:
             kept = _keep_key(ready)
         log.warning(

@@ -12,7 +12,7 @@ def escape_unencodable_output() -> None:
             stream.reconfigure(errors="backslashreplace")
 
 
-def write_nowhere() -> None:
+def discard_stdout() -> None:
     """Drop all further output, since its reader is gone; the interpreter writes when it exits."""
     nowhere = os.open(os.devnull, os.O_WRONLY)
     try:

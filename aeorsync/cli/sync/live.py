@@ -23,7 +23,7 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
-from aeorsync.cli.output.streams import write_nowhere
+from aeorsync.cli.output.streams import discard_stdout
 from aeorsync.cli.sync import messages
 from aeorsync.cli.sync.messages import Words
 from aeorsync.cli.sync.screen import REDRAWS, LineScreen, Screen
@@ -48,7 +48,7 @@ class _LastingConsole(Console):
     def on_broken_pipe(self) -> None:
         """Write nothing more."""
         self.quiet = True
-        write_nowhere()
+        discard_stdout()
 
 
 def terminal_screen(*, quiet: bool, is_named: bool) -> Screen:

@@ -12,7 +12,7 @@ from typing import Final, Self
 
 import msgspec
 
-from aeorsync.cli.output.streams import write_nowhere
+from aeorsync.cli.output.streams import discard_stdout
 from aeorsync.cli.sync import messages
 from aeorsync.cli.sync.held import with_command_lines
 from aeorsync.cli.sync.messages import Words
@@ -102,7 +102,7 @@ class _UnlessRefused:
         """Suppress these errors; for a reader that is gone, nothing more is written."""
         self._turn.release()
         if isinstance(error, BrokenPipeError):
-            write_nowhere()
+            discard_stdout()
             return True
         return isinstance(error, OSError) and error.errno in _FULL
 
