@@ -16,7 +16,7 @@ from aeorsync.cli.admin.node_names import complete_peer, find_node
 from aeorsync.cli.admin.stated_paths import warn_of_unmatched
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.node_call import CommandError, Reply
-from aeorsync.cli.output.tables import cycles_table, missed, peers_table
+from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles, peers_table
 from aeorsync.cli.output.text import count
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.settings import Exit, Target
@@ -221,7 +221,7 @@ def _cycle(caller: Caller, peer: str | None, direction: str) -> None:
         query["peer"] = find_node(caller.node, peer)["node_id"]
     reply = caller.request("POST", f"/sync/trigger?{urlencode(query)}", deadline_s=_CYCLE_S)
     caller.show(reply, lambda answer: [cycles_table(answer, direction)])
-    if text := missed(reply, direction):
+    if text := describe_failed_cycles(reply, direction):
         raise CommandError(text, is_told=True)
     if not reply["peers_synced"]:
         text = f"there are no peers to {direction} with; add one: {_example_link(caller.node)}"

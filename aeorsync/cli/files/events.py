@@ -9,7 +9,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import resolve_path, run_with_client
 from aeorsync.cli.node_call import CommandError, Reply
-from aeorsync.cli.output.tables import cycles_table, missed
+from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles
 from aeorsync.cli.output.text import joined, say, say_json, when
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit
@@ -114,7 +114,7 @@ def trigger(
 
     report = run_with_client(caller.node, ask)
     caller.show(report, lambda answer: [cycles_table(answer, direction)])
-    if text := missed(report, direction):
+    if text := describe_failed_cycles(report, direction):
         raise CommandError(text, is_told=True)
 
 

@@ -65,7 +65,7 @@ def cycles_table(report: dict[str, Any], direction: str) -> Group:
     return Group(rows, *remarks)
 
 
-def missed(report: dict[str, Any], direction: str) -> str | None:
+def describe_failed_cycles(report: dict[str, Any], direction: str) -> str | None:
     """Return a sentence if some cycles failed to update their peers; None if none failed."""
     bad = report["peers_failed"] + report["peers_skipped"]
     return f"{bad} of {bad + report['peers_synced']} peers did not {direction}" if bad else None
