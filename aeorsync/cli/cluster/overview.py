@@ -8,7 +8,7 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from aeorsync.cli.node_call import Reply, send_request
-from aeorsync.cli.output.tables import lasting, peer_name
+from aeorsync.cli.output.tables import format_duration, peer_name
 from aeorsync.cli.output.text import count, size, table
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.settings import Target
@@ -189,7 +189,7 @@ def name_cell(name: str) -> Text:
 def lag(node: Reply) -> str:
     """Format a node's lag behind the queried node. Empty if they are in sync."""
     late_ms = max(node["behind_ms"], node["lag_ms"])
-    return "" if late_ms < _BRIEF_MS else lasting(late_ms // 1000)
+    return "" if late_ms < _BRIEF_MS else format_duration(late_ms // 1000)
 
 
 def role(node: Reply) -> str:
@@ -204,7 +204,7 @@ def _work(node: Reply) -> Iterator[str]:
         yield describe_leaving(leaving)
     if moves and moves["lacking"]:
         rate, left = moves["bytes_per_s"], moves["lacking_bytes"]
-        time = f", about {lasting(left // rate)} left" if rate and left > rate else ""
+        time = f", about {format_duration(left // rate)} left" if rate and left > rate else ""
         some = f", first {moves['paths'][0]}" if moves.get("paths") else ""
         yield f"fetching {count(moves['lacking'], 'file')} ({size(left)}{some}){time}"
     if moves and moves["problem"]:

@@ -73,10 +73,10 @@ def describe_failed_cycles(report: dict[str, Any], direction: str) -> str | None
 
 def ago(ms: int) -> str:
     """Return how long ago a time was, in words; 0 stands for never."""
-    return f"{lasting(max(0, SystemClock().now_ms() - ms) // 1000)} ago" if ms else "never"
+    return f"{format_duration(max(0, SystemClock().now_ms() - ms) // 1000)} ago" if ms else "never"
 
 
-def lasting(seconds: int) -> str:
+def format_duration(seconds: int) -> str:
     """Return a length of time in its largest unit."""
     word, size = next((one for one in _UNITS if seconds >= one[1]), ("s", 1))
     return f"{seconds // size} {word}"
