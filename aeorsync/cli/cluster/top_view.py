@@ -23,7 +23,7 @@ from aeorsync.cli.cluster.overview import COLOURS, THIS, display_name, lag, name
 from aeorsync.cli.conflicts.work import describe_conflict, version_line
 from aeorsync.cli.files.events import event_lines
 from aeorsync.cli.node_call import Reply, error_text
-from aeorsync.cli.output.tables import terms
+from aeorsync.cli.output.tables import describe_peer_settings
 from aeorsync.cli.output.text import count
 from aeorsync.client import AsyncClient
 from aeorsync.client.call import Backoff
@@ -60,7 +60,7 @@ class Row:
         self.name = printable(display_name(node))
         self.link = link
         presence = node["presence"]
-        limits = [*filter(None, [role(node)]), *(terms(link) if link else [])]
+        limits = [*filter(None, [role(node)]), *(describe_peer_settings(link) if link else [])]
         self.cells = (
             name_cell(self.name),
             Text(presence, COLOURS.get(presence, "")),

@@ -110,10 +110,10 @@ def _notes(peer: dict[str, Any]) -> list[str]:
     notes = list(dict.fromkeys(text for text in errors if text))
     if peer.get("last_offer_at") and peer["state"] != "active":
         notes.append(f"it pushes to this node, last {ago(peer['last_offer_at'])}")
-    return notes + terms(peer)
+    return notes + describe_peer_settings(peer)
 
 
-def terms(peer: dict[str, Any]) -> list[str]:
+def describe_peer_settings(peer: dict[str, Any]) -> list[str]:
     """Return the settings of the link to a peer that differ from the defaults."""
     notes: list[str] = []
     if peer.get("direction", "both") != "both":
