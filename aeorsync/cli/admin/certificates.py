@@ -12,7 +12,7 @@ from aeorsync.cli.admin.node_names import MEMBERS, MemberArgument, find_node
 from aeorsync.cli.commands import Caller, Commands, Server
 from aeorsync.cli.node_call import JsonOption, Reply, UrlOption, to_command_error
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
-from aeorsync.cli.output.text import listed, say_json, when
+from aeorsync.cli.output.text import aligned_lines, say_json, when
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import AeorError, StartupError
 
@@ -84,5 +84,5 @@ def _drawn(reply: Reply) -> list[RenderableType]:
         )
         for item in reply["items"]
     ]
-    lines = listed(("NODE", "SIGNED", "REVOKED", "SERIAL"), rows)
+    lines = aligned_lines(("NODE", "SIGNED", "REVOKED", "SERIAL"), rows)
     return [Text.assemble("authority ", (reply["fingerprint"], "bold")), Text(), *lines]

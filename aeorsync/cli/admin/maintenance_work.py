@@ -18,7 +18,7 @@ from rich.filesize import decimal
 from rich.progress import BarColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 from rich.text import Text
 
-from aeorsync.cli.output.text import count, listed, say, say_json
+from aeorsync.cli.output.text import count, aligned_lines, say, say_json
 from aeorsync.config.settings import Exit, load
 from aeorsync.errors import BadRequestError, CorruptError, NotFoundError, StartupError
 from aeorsync.runtime import log
@@ -205,7 +205,7 @@ def _print_verify_result(found: Verified, *, repair: bool) -> None:
         )
         for one in found.findings[:_MAX_SHOWN]
     ]
-    say(*listed(("KIND", "PROBLEM", "PATH"), rows))
+    say(*aligned_lines(("KIND", "PROBLEM", "PATH"), rows))
     rest = found.count - min(len(found.findings), _MAX_SHOWN)
     if rest:
         _print(f"... and {rest} more; --json lists up to {len(found.findings)}")

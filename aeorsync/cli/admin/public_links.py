@@ -22,7 +22,7 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import explaining_unsynced, resolve_path
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, Reply, send_request
-from aeorsync.cli.output.text import count, listed, say
+from aeorsync.cli.output.text import count, aligned_lines, say
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit
 from aeorsync.core.text import decode_text
@@ -204,7 +204,7 @@ def _draw_list(reply: Reply) -> list[RenderableType]:
         path = f"into {one['path']}" if one["hand_in"] else str(one["path"])
         link = str(one["url"] or f"key {one['key_id']}")
         rows.append((str(one["title"]), path, Text(until, "" if is_open else "red"), used, link))
-    return [*listed(("TITLE", "PATH", "UNTIL", "USED", "LINK"), rows)]
+    return [*aligned_lines(("TITLE", "PATH", "UNTIL", "USED", "LINK"), rows)]
 
 
 def _day(ms: int) -> str:

@@ -12,7 +12,7 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
-from aeorsync.cli.output.text import joined, left_private, listed, when
+from aeorsync.cli.output.text import joined, left_private, aligned_lines, when
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import printable
@@ -123,7 +123,7 @@ def _draw_list(reply: Reply) -> Iterable[RenderableType]:
         )
         for one in reply["items"]
     ]
-    return listed(("NAME", "MADE", "KIND", "ID"), rows)
+    return aligned_lines(("NAME", "MADE", "KIND", "ID"), rows)
 
 
 def _draw_created(reply: Reply) -> Iterable[RenderableType]:

@@ -13,7 +13,7 @@ from aeorsync.cli.conflicts.local_paths import version_shown
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.comparing import MAX_COMPARED, say_difference
 from aeorsync.cli.node_call import CommandError, error_text
-from aeorsync.cli.output.text import author_name, count, listed, name, say, say_json, size, when
+from aeorsync.cli.output.text import author_name, count, aligned_lines, name, say, say_json, size, when
 from aeorsync.cli.partial_results import report_progress_on_error
 from aeorsync.cli.private.opening import as_private, on_paths
 from aeorsync.cli.undo_commands import node_command, undo_command, undo_resolving_command
@@ -51,7 +51,7 @@ def print_conflicts(where: ServerPath, *, as_json: bool) -> None:
         return
     rows = [(when(one.created_at), describe_conflict(one), name(one.path)) for one in conflicts]
     say(
-        *listed(("SINCE", "WHAT", "PATH"), rows),
+        *aligned_lines(("SINCE", "WHAT", "PATH"), rows),
         Text("Show the versions: aeorsync conflicts show PATH", "dim"),
     )
 

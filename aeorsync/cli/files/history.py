@@ -25,7 +25,7 @@ from aeorsync.cli.node_call import CommandError, Reply, show
 from aeorsync.cli.output.text import (
     author_name,
     joined,
-    listed,
+    aligned_lines,
     say,
     say_json,
     size,
@@ -208,7 +208,7 @@ def history_lines(reply: Reply, limit: int) -> Iterator[Text]:
     found = msgspec.convert(reply, History)
     versions = merge_versions(found.history, found.kept)
     rows = [_row(one, before) for one, before in pairwise([*versions, None]) if one][:limit]
-    heading, *lines = listed(("WRITTEN", "STATUS", "SIZE", "CHANGE", "BY"), rows)
+    heading, *lines = aligned_lines(("WRITTEN", "STATUS", "SIZE", "CHANGE", "BY"), rows)
     yield heading
     for line, one in zip(lines, versions, strict=False):
         yield line

@@ -22,7 +22,7 @@ from aeorsync.cli.file_client import (
 )
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import count, joined, listed, name, say, say_json, size, when
+from aeorsync.cli.output.text import count, joined, aligned_lines, name, say, say_json, size, when
 from aeorsync.cli.private.opening import on_paths
 from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config.settings import Exit
@@ -306,7 +306,7 @@ def _list_deleted(where: ServerPath, *, as_json: bool) -> None:
     if deleted:
         rows = [(when(one.deleted_at), size(one.size), name(one.path)) for one in deleted]
         say(
-            *listed(("DELETED", "SIZE", "PATH"), rows),
+            *aligned_lines(("DELETED", "SIZE", "PATH"), rows),
             Text("To restore one: aeorsync restore PATH", "dim"),
         )
     else:
@@ -345,7 +345,7 @@ def entry_rows(entries: "Sequence[Entry]", *, whole: bool) -> list[Text]:
         )
         for entry in entries
     )
-    return listed(("SIZE", "MODIFIED", "NAME"), rows)
+    return aligned_lines(("SIZE", "MODIFIED", "NAME"), rows)
 
 
 def entry_name(entry: "Entry", *, whole: bool) -> Text:

@@ -12,7 +12,7 @@ from rich.text import Text
 from aeorsync.cli.amounts import name_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import count, left_private, listed, size
+from aeorsync.cli.output.text import count, left_private, aligned_lines, size
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
@@ -126,7 +126,7 @@ def preview_lines(where: ServerPath, moment: int, plan: "Restored") -> Iterable[
         )
         for one in plan.changes[:_SHOWN]
     ]
-    yield from listed(("WILL BE", "SIZE", "WRITTEN", "PATH"), rows)
+    yield from aligned_lines(("WILL BE", "SIZE", "WRITTEN", "PATH"), rows)
     if plan.changed > _SHOWN:
         yield Text(f"... and {plan.changed - _SHOWN:,} more; --dry-run --json lists all", "dim")
     if not plan.content_checked:

@@ -10,7 +10,7 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import ForkOption, SnapshotOption, resolve_path
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import Reply
-from aeorsync.cli.output.text import listed, name, size
+from aeorsync.cli.output.text import aligned_lines, name, size
 from aeorsync.cli.private.opening import on_paths
 
 if TYPE_CHECKING:
@@ -72,4 +72,4 @@ def _draw(reply: Reply) -> list[RenderableType]:
         )
         for one in (*reply["items"], total)
     )
-    return [*listed(("SIZE", "FILES", "NAME"), rows)]
+    return [*aligned_lines(("SIZE", "FILES", "NAME"), rows)]

@@ -8,7 +8,7 @@ from rich.text import Text
 
 from aeorsync.cli.amounts import name_moment
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.output.text import author_name, listed
+from aeorsync.cli.output.text import author_name, aligned_lines
 from aeorsync.cli.undo_commands import path_command
 from aeorsync.runtime.clock import exact_time
 from aeorsync.runtime.redact import printable
@@ -40,7 +40,7 @@ def timeline_lines(
         yield Text(f"No changes to files in {printable(timeline.path)} are known for that time.")
         return
     rows = [(name_moment(entry.began_at), _authors(entry), "") for entry in entries]
-    heading, *starts = listed(_HEADINGS, rows)
+    heading, *starts = aligned_lines(_HEADINGS, rows)
     yield heading
     for start, entry in zip(starts, entries, strict=True):
         first, *others = _changes(timeline.path, entry, _WIDTH - start.cell_len)

@@ -19,7 +19,7 @@ from aeorsync.cli.file_client import ServerPath, is_folder
 from aeorsync.cli.files.restore_report import RestoreFailures, command_lines, name_of
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import count, listed, say, say_json
+from aeorsync.cli.output.text import count, aligned_lines, say, say_json
 from aeorsync.cli.private import wholes
 from aeorsync.cli.private.opening import Look, as_private, on_paths
 from aeorsync.cli.undo_commands import path_command
@@ -91,7 +91,7 @@ def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
     if deleted:
         rows = [(name_moment(one.deleted_at), printable(one.path)) for one in deleted]
         say(Text(f"A restore of {name_of(where)} brings back {count(len(rows), 'path')}:"))
-        say(*listed(("DELETED", "PATH"), rows))
+        say(*aligned_lines(("DELETED", "PATH"), rows))
     else:
         say(Text(f"A restore of {name_of(where)} brings back nothing on the server."))
     if where.local is not None:

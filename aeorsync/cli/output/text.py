@@ -68,7 +68,7 @@ def table(*columns: str, whole: Container[str] = _WHOLE) -> Table:
     return made
 
 
-def listed(columns: Sequence[str], rows: Iterable[Sequence[str | Text]]) -> list[Text]:
+def aligned_lines(columns: Sequence[str], rows: Iterable[Sequence[str | Text]]) -> list[Text]:
     """Return aligned lines, whose last column is neither cut nor broken at the terminal's edge.
 
     So the names in it may have any length, and can be copied in one piece.

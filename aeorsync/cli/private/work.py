@@ -12,7 +12,7 @@ from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.transfer_report import progress_bar
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import count, joined, listed, say, say_json, size
+from aeorsync.cli.output.text import count, joined, aligned_lines, say, say_json, size
 from aeorsync.cli.passphrases import ask_new_passphrase, ask_passphrase
 from aeorsync.cli.private.opening import Look, as_private, on_paths
 from aeorsync.cli.private.routing import root_of
@@ -39,7 +39,7 @@ def tell_names(where: ServerPath, *, as_json: bool) -> None:
         say_json({"path": where.path, "items": [{"name": name} for name in names]})
         return
     rows = [(printable(name) or Text("(not made with this key)", "yellow"),) for name in names]
-    say(*listed(("NAME",), rows))
+    say(*aligned_lines(("NAME",), rows))
 
 
 def tell_path(where: ServerPath, *, as_json: bool) -> None:
@@ -180,7 +180,7 @@ def _tell_renewed(where: ServerPath, done: renewal.RenewalResult) -> None:
         "shown only once:"
     )
     rows = [(generated, printable(name)) for name, generated in done.passphrases.items()]
-    say(Text(""), *listed(("PASSPHRASE", "NAME"), rows), Text(""))
+    say(Text(""), *aligned_lines(("PASSPHRASE", "NAME"), rows), Text(""))
     say_wrapped("Machines that sync it stop with exit code 33, and keep their files. On each:")
     url = shlex.quote(f"{where.node.url}{where.path}")
     for line in ("sync forget FOLDER", f"sync FOLDER {url} --private"):
