@@ -9,7 +9,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.node_call import Reply
 from aeorsync.cli.output.tables import peers_table
-from aeorsync.cli.output.text import when
+from aeorsync.cli.output.text import format_time
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.settings import Target
 from aeorsync.runtime.redact import printable
@@ -61,7 +61,7 @@ def _draw_absence(absence: Reply | None, node: Target) -> list[RenderableType]:
     """Render the decision that a node needs after a long absence before it exchanges files."""
     if absence is None:
         return []
-    day = when(absence["since"]).partition(" ")[0]
+    day = format_time(absence["since"]).partition(" ")[0]
     since = "was in a cluster of its own" if absence.get("apart") else f"offline since {day}"
     if absence["files"] is None:
         text = f"{since}: waiting for another node to report deletions"

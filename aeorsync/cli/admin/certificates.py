@@ -12,7 +12,7 @@ from aeorsync.cli.admin.node_names import MEMBERS, MemberArgument, find_node
 from aeorsync.cli.commands import Caller, Commands, Server
 from aeorsync.cli.node_call import JsonOption, Reply, UrlOption, to_command_error
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
-from aeorsync.cli.output.text import aligned_lines, say_json, when
+from aeorsync.cli.output.text import aligned_lines, say_json, format_time
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import AeorError, StartupError
 
@@ -78,8 +78,8 @@ def _drawn(reply: Reply) -> list[RenderableType]:
     rows = [
         (
             Text(item["name"] or str(item["node_id"]), "bold"),
-            when(item["signed_at"] or 0)[:10],
-            Text(when(item["revoked_at"] or 0), "yellow"),
+            format_time(item["signed_at"] or 0)[:10],
+            Text(format_time(item["revoked_at"] or 0), "yellow"),
             item["serial"] or Text("not seen since startup", "dim"),
         )
         for item in reply["items"]

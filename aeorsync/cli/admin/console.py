@@ -7,7 +7,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands, Server
 from aeorsync.cli.node_call import CommandError, JsonOption, KeyOption, ProfileOption, send_request
-from aeorsync.cli.output.text import say, say_json, when
+from aeorsync.cli.output.text import say, say_json, format_time
 from aeorsync.config.settings import DEFAULT_URL, Exit, has_screen
 from aeorsync.runtime.redact import printable
 
@@ -57,7 +57,7 @@ def console(
         return
     say(Text(link))
     if "#" in link:
-        say(Text(f"single-use sign-in link, valid until {when(made['expires_at'])}", "dim"))
+        say(Text(f"single-use sign-in link, valid until {format_time(made['expires_at'])}", "dim"))
     if has_screen() and not no_open:
         typer.launch(link)
 

@@ -12,7 +12,7 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
-from aeorsync.cli.output.text import joined, left_private, aligned_lines, when
+from aeorsync.cli.output.text import joined, left_private, aligned_lines, format_time
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import printable
@@ -117,7 +117,7 @@ def _draw_list(reply: Reply) -> Iterable[RenderableType]:
     rows = [
         (
             Text(printable(str(one["name"])), "bold"),
-            when(int(one["created_at"])),
+            format_time(int(one["created_at"])),
             str(one["metadata"].get("type", "")),
             str(one["id"]) + ("" if one["available"] else " (not all on this node yet)"),
         )

@@ -15,7 +15,7 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import (
     say,
     size,
-    when,
+    format_time,
 )
 from aeorsync.cli.private.opening import on_paths
 from aeorsync.config.settings import Exit
@@ -115,4 +115,4 @@ async def _sides(
 def _named(one: "Version | None") -> str:
     if one is None:
         return "nothing (the file was deleted)"
-    return f"the {'present ' if one.end is None else ''}version of {when(one.written_at)}"
+    return f"the {'present ' if one.end is None else ''}version of {format_time(one.written_at)}"

@@ -10,7 +10,7 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import resolve_path, run_with_client
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles
-from aeorsync.cli.output.text import joined, say, say_json, when
+from aeorsync.cli.output.text import joined, say, say_json, format_time
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit
 from aeorsync.core.suggestions import no_such
@@ -131,7 +131,7 @@ def _print_event(event: "Event", *, as_json: bool) -> None:
 def event_lines(event: "Event") -> list[Text]:
     """Return an event for people: a line for each path that it is about, or one for all."""
     sign, colour = _SIGNS.get(event.kind, ("*", "dim"))
-    head = Text.assemble((when(event.timestamp)[11:], "dim"), (f" {sign} ", colour))
+    head = Text.assemble((format_time(event.timestamp)[11:], "dim"), (f" {sign} ", colour))
     entries = event.payload.get("entries")
     if not isinstance(entries, list):
         facts = joined(f"{word} {value}" for word, value in event.payload.items())

@@ -22,7 +22,7 @@ from aeorsync.cli.file_client import (
 )
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import count, joined, aligned_lines, name, say, say_json, size, when
+from aeorsync.cli.output.text import count, joined, aligned_lines, name, say, say_json, size, format_time
 from aeorsync.cli.private.opening import on_paths
 from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config.settings import Exit
@@ -269,9 +269,9 @@ def stat(
         ("mode", printable(entry.mode or "")),
         ("size", f"{size(entry.size)} ({entry.size:,})" if entry.kind == "file" else ""),
         ("type", printable(entry.content_type or "")),
-        ("modified", when(entry.mtime)),
-        ("stored", when(entry.updated_at)),
-        ("created", when(entry.created_at)),
+        ("modified", format_time(entry.mtime)),
+        ("stored", format_time(entry.updated_at)),
+        ("created", format_time(entry.created_at)),
         ("version", printable(entry.version or "")),
         ("etag", printable(entry.etag or "")),
         ("blake3", printable(entry.content_hash or "")),
@@ -304,7 +304,7 @@ def _list_deleted(where: ServerPath, *, as_json: bool) -> None:
         return
     deleted = [one for one in found if one.moved_to is None]
     if deleted:
-        rows = [(when(one.deleted_at), size(one.size), name(one.path)) for one in deleted]
+        rows = [(format_time(one.deleted_at), size(one.size), name(one.path)) for one in deleted]
         say(
             *aligned_lines(("DELETED", "SIZE", "PATH"), rows),
             Text("To restore one: aeorsync restore PATH", "dim"),
@@ -340,7 +340,7 @@ def entry_rows(entries: "Sequence[Entry]", *, whole: bool) -> list[Text]:
     rows = (
         (
             size(entry.size) if entry.kind == "file" else "-",
-            when(entry.mtime or entry.updated_at),
+            format_time(entry.mtime or entry.updated_at),
             entry_name(entry, whole=whole),
         )
         for entry in entries

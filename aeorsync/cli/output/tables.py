@@ -5,7 +5,7 @@ from typing import Any, Final
 from rich.console import Group
 from rich.text import Text
 
-from aeorsync.cli.output.text import count, table, when
+from aeorsync.cli.output.text import count, table, format_time
 from aeorsync.core.globs import Glob
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable
@@ -123,7 +123,7 @@ def describe_peer_settings(peer: dict[str, Any]) -> list[str]:
     if peer.get("excludes"):
         notes.append("without " + _globs(peer["excludes"]))
     if peer.get("start_time"):
-        notes.append(f"skips files last written before {when(peer['start_time'])}")
+        notes.append(f"skips files last written before {format_time(peer['start_time'])}")
     if peer.get("given_paths"):
         notes.append("sends only " + _globs(peer["given_paths"]))
     if peer.get("given_excludes"):

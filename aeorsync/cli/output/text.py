@@ -88,7 +88,7 @@ def aligned_lines(columns: Sequence[str], rows: Iterable[Sequence[str | Text]]) 
     return lines
 
 
-def when(ms: int) -> str:
+def format_time(ms: int) -> str:
     """Return a time as text; empty for 0."""
     if not ms:
         return ""

@@ -35,8 +35,8 @@ def test_numbers_are_for_people() -> None:
     assert words.count(1, "file") == "1 file"
     assert words.count(2_000, "file") == "2,000 files"
     assert words.count(0, "path", "paths there") == "0 paths there"
-    assert words.when(0) == ""
-    assert len(words.when(1_700_000_000_000)) == 19
+    assert words.format_time(0) == ""
+    assert len(words.format_time(1_700_000_000_000)) == 19
     assert words.size(30_000_000) == "30.0 MB"
 
 
