@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import joined
+from aeorsync.cli.output.text import join_printable
 
 
 @contextmanager
@@ -16,5 +16,5 @@ def report_progress_on_error(verb: str) -> Iterator[list[str]]:
     except CommandError as error:
         if not paths:
             raise
-        text = f"{error.message}; already {verb}: {joined(paths)}"
+        text = f"{error.message}; already {verb}: {join_printable(paths)}"
         raise CommandError(text, error.exit_code) from error

@@ -6,7 +6,7 @@ from rich.text import Text
 
 from aeorsync.cli.node_call import CommandError, send_request
 from aeorsync.cli.output.tables import peer_name
-from aeorsync.cli.output.text import joined, say
+from aeorsync.cli.output.text import join_printable, say
 from aeorsync.config.settings import Target
 
 
@@ -22,7 +22,7 @@ def warn_of_disconnected_peers(node: Target, *, besides: int | None = None) -> N
         away = [one for one in peers if one["state"] != "active" or not one.get("enabled", True)]
         if away:
             text = (
-                f"warning: this node is not connected to {joined(map(peer_name, away))}. The"
+                f"warning: this node is not connected to {join_printable(map(peer_name, away))}. The"
                 " change takes effect there only after the nodes have synced"
             )
             say(Text(text, "yellow"), err=True)

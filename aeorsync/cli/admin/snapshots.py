@@ -12,7 +12,7 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
-from aeorsync.cli.output.text import joined, left_private, aligned_lines, format_time
+from aeorsync.cli.output.text import join_printable, left_private, aligned_lines, format_time
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import printable
@@ -93,7 +93,7 @@ def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: Call
     caller.show(reply, _draw_restored)
     if private := reply.get("private"):
         command = node_command(caller.node, "restore", "PATH", "--snapshot", snapshot)
-        text = f"not restored: {joined(private)}. Restore each with {command}"
+        text = f"not restored: {join_printable(private)}. Restore each with {command}"
         raise CommandError(text, is_told=True)
 
 

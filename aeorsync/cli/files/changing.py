@@ -20,7 +20,7 @@ from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
 from aeorsync.cli.node_call import CommandError, error_text
 from aeorsync.cli.output.confirm import YesOption, confirm
-from aeorsync.cli.output.text import count, joined, say, say_json
+from aeorsync.cli.output.text import count, join_printable, say, say_json
 from aeorsync.cli.partial_results import report_progress_on_error
 from aeorsync.cli.private.opening import Look, on_paths
 from aeorsync.config.settings import Exit
@@ -146,7 +146,7 @@ async def _require_files(client: "AsyncClient", goals: Sequence[str]) -> None:
     for goal in goals:
         await wholes.refuse_sign(client, goal)
         if await is_folder(client, goal):
-            raise CommandError(f"{joined([goal])} is a folder; nothing was moved")
+            raise CommandError(f"{join_printable([goal])} is a folder; nothing was moved")
 
 
 @commands.command("cp", epilog=CP_EPILOG)
@@ -198,7 +198,7 @@ def cp(
     if done.errors:
         is_there = on_paths(sources, lambda client: _are_there(client, sources), Look.ABOVE)
         code = Exit.FAILED if is_there else Exit.NOT_FOUND
-        raise CommandError(f"not copied: {joined(done.errors)}", code, is_told=True)
+        raise CommandError(f"not copied: {join_printable(done.errors)}", code, is_told=True)
 
 
 async def _are_there(client: "AsyncClient", some: Sequence[ServerPath]) -> bool:
@@ -240,7 +240,7 @@ def rm(
     """
     wanted = resolve_paths(paths, caller)
     if recursive:
-        shown = joined(one.path for one in wanted)
+        shown = join_printable(one.path for one in wanted)
         confirm(f"Delete {shown} and all contents on {wanted[0].node.url}?", is_agreed=yes)
 
     with report_progress_on_error("deleted") as gone:
@@ -253,7 +253,7 @@ def rm(
         say_json({"deleted": gone, "errors": failed})
     say_pending([one for one in wanted if fork is None and one.path in gone])
     if failed:
-        text = f"{count(len(failed), 'path')} not deleted: {joined(failed)}"
+        text = f"{count(len(failed), 'path')} not deleted: {join_printable(failed)}"
         raise CommandError(text, is_told=True)
 
 

@@ -10,7 +10,7 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import resolve_path, run_with_client
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles
-from aeorsync.cli.output.text import joined, say, say_json, format_time
+from aeorsync.cli.output.text import join_printable, say, say_json, format_time
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit
 from aeorsync.core.suggestions import no_such
@@ -134,7 +134,7 @@ def event_lines(event: "Event") -> list[Text]:
     head = Text.assemble((format_time(event.timestamp)[11:], "dim"), (f" {sign} ", colour))
     entries = event.payload.get("entries")
     if not isinstance(entries, list):
-        facts = joined(f"{word} {value}" for word, value in event.payload.items())
+        facts = join_printable(f"{word} {value}" for word, value in event.payload.items())
         return [Text.assemble(head, printable(event.kind), (f"  {facts}", "dim"))]
     paths = (entry.get("path", "?") if isinstance(entry, dict) else "?" for entry in entries)
     return [Text.assemble(head, printable(str(path))) for path in paths]

@@ -24,7 +24,7 @@ from aeorsync.cli.files.timeline import timeline_lines
 from aeorsync.cli.node_call import CommandError, Reply, show
 from aeorsync.cli.output.text import (
     author_name,
-    joined,
+    join_printable,
     aligned_lines,
     say,
     say_json,
@@ -228,7 +228,7 @@ def history_lines(reply: Reply, limit: int) -> Iterator[Text]:
         yield Text("Compare: aeorsync diff PATH --version ID", "dim")
         yield Text("Restore: aeorsync restore PATH --version ID", "dim")
     if found.unavailable:
-        names = joined(found.unavailable)
+        names = join_printable(found.unavailable)
         yield Text(f"snapshots not checked, because they are not fully on this node yet: {names}")
 
 

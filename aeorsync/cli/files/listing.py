@@ -22,7 +22,7 @@ from aeorsync.cli.file_client import (
 )
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import count, joined, aligned_lines, name, say, say_json, size, format_time
+from aeorsync.cli.output.text import count, join_printable, aligned_lines, name, say, say_json, size, format_time
 from aeorsync.cli.private.opening import on_paths
 from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config.settings import Exit
@@ -185,10 +185,10 @@ def _require_complete(past: "PastListing") -> None:
     problems = []
     if unknown := past.unknown:
         more = f" and {len(unknown) - _NAMED:,} more" if len(unknown) > _NAMED else ""
-        names = joined(unknown[:_NAMED]) + more
+        names = join_printable(unknown[:_NAMED]) + more
         problems.append(f"not listed, because no version of that time is kept: {names}")
     if past.private:
-        text = f"private folders that have changed since are not listed: {joined(past.private)}"
+        text = f"private folders that have changed since are not listed: {join_printable(past.private)}"
         problems.append(f"{text}. List each by its own path")
     if problems:
         raise CommandError("; ".join(problems), Exit.PROBLEMS, is_told=True)

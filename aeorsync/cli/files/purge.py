@@ -14,7 +14,7 @@ from aeorsync.cli.file_client import ServerPath, resolve_path, run_with_client
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, Reply, send_request, show
 from aeorsync.cli.output.confirm import YesOption, confirm
-from aeorsync.cli.output.text import console, count, joined, aligned_lines, say, format_time
+from aeorsync.cli.output.text import console, count, join_printable, aligned_lines, say, format_time
 from aeorsync.cli.private.opening import Look, as_private, on_paths
 from aeorsync.cli.undo_commands import path_command
 from aeorsync.config.settings import Exit, Target
@@ -264,7 +264,7 @@ def _left_elsewhere(where: ServerPath, found: Reply, *, is_private: bool) -> Ite
 
 def _some(names: Sequence[str]) -> str:
     more = len(names) - _SHOWN
-    return joined(names[:_SHOWN]) + (f" and {more} more" if more > 0 else "")
+    return join_printable(names[:_SHOWN]) + (f" and {more} more" if more > 0 else "")
 
 
 def await_nodes(node: Target, name: str) -> Reply:

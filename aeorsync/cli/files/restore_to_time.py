@@ -23,7 +23,7 @@ from aeorsync.cli.files.restore_report import (
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import count, joined, say, say_json
+from aeorsync.cli.output.text import count, join_printable, say, say_json
 from aeorsync.cli.private.opening import on_paths
 from aeorsync.cli.undo_commands import path_command
 from aeorsync.client import AsyncClient
@@ -165,7 +165,7 @@ def _preview_lines(
     elif not expected:
         yield Text(f"{name_of(target.where)} is as it was {name_moment(moment)}")
     if plan.changed and plan.unversioned:
-        text = f"Old versions are not kept in {joined(plan.unversioned)}: changes there are final."
+        text = f"Old versions are not kept in {join_printable(plan.unversioned)}: changes there are final."
         yield Text(text, "yellow")
     if unsaved := len(target.changes_in(["/"]) - target.changes_in(plan.unversioned)):
         yield Text(f"Uploaded first, so that nothing is lost: {count(unsaved, 'local change')}")

@@ -105,7 +105,7 @@ def count(number: int, noun: str, many: str | None = None) -> str:
     return f"{number:,} {noun if number == 1 else many or noun + 's'}"
 
 
-def joined(texts: Iterable[str]) -> str:
+def join_printable(texts: Iterable[str]) -> str:
     """Return untrusted texts, escaped and joined on one line."""
     return ", ".join(map(printable, texts))
 

@@ -12,7 +12,7 @@ from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.transfer_report import progress_bar
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import count, joined, aligned_lines, say, say_json, size
+from aeorsync.cli.output.text import count, join_printable, aligned_lines, say, say_json, size
 from aeorsync.cli.passphrases import ask_new_passphrase, ask_passphrase
 from aeorsync.cli.private.opening import Look, as_private, on_paths
 from aeorsync.cli.private.routing import root_of
@@ -216,7 +216,7 @@ async def _members(store: EncryptedStore, name: str) -> tuple[list[StoredSlot], 
     _, members = await vault.read_keys(store.node, store.root)
     named = [one for one in members if one.label(store.key) == name]
     if not named:
-        names = joined(sorted(one.label(store.key) for one in members))
+        names = join_printable(sorted(one.label(store.key) for one in members))
         raise NotFoundError(f"{store.root} has no passphrase named {name}; it has: {names}")
     return named, [one for one in members if one not in named]
 

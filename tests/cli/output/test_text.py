@@ -13,7 +13,7 @@ from aeorsync.cli.output import text as words
 @pytest.mark.parametrize("text", ["\x1b[31mred", "a\nb", "\u202egnp.exe", "\x07", "\udc80"])
 def test_names_from_servers_are_shown_escaped(text: str) -> None:
     assert words.name(text).plain.isprintable()
-    assert words.joined([text, "b"]).isprintable()
+    assert words.join_printable([text, "b"]).isprintable()
 
 
 def test_nothing_that_a_node_tells_acts_on_a_terminal(capsys: pytest.CaptureFixture[str]) -> None:
