@@ -10,7 +10,7 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
-from aeorsync.cli.output.text import count, join_printable, left_private, table, format_time
+from aeorsync.cli.output.text import count, join_printable, skipped_private_lines, table, format_time
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.runtime.redact import printable
 
@@ -81,7 +81,7 @@ def promote(fork: ForkArgument, *, caller: Caller) -> None:
         text += f", {count(done.conflicts, 'conflict')}: {command}"
     if done.private:
         text += "; the fork is kept because it has changes in private folders"
-    caller.show(_plain(done), lambda _: [Text(text), *left_private(done.private)])
+    caller.show(_plain(done), lambda _: [Text(text), *skipped_private_lines(done.private)])
     if done.private:
         raise CommandError(f"changes not applied: {join_printable(done.private)}", is_told=True)
 

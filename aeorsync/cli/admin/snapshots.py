@@ -12,7 +12,7 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
-from aeorsync.cli.output.text import join_printable, left_private, aligned_lines, format_time
+from aeorsync.cli.output.text import join_printable, skipped_private_lines, aligned_lines, format_time
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import printable
@@ -132,7 +132,7 @@ def _draw_created(reply: Reply) -> Iterable[RenderableType]:
 
 
 def _draw_restored(reply: Reply) -> Iterable[RenderableType]:
-    private = left_private(reply.get("private", ()))
+    private = skipped_private_lines(reply.get("private", ()))
     if not reply["changed"]:
         return [
             Text(f"nothing to do: everything {'else ' * bool(private)}matches the snapshot"),

@@ -12,7 +12,7 @@ from rich.text import Text
 from aeorsync.cli.amounts import name_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import count, left_private, aligned_lines, size
+from aeorsync.cli.output.text import count, skipped_private_lines, aligned_lines, size
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
@@ -75,7 +75,7 @@ class RestoreFailures:
                 heading = f"{count(len(paths), 'path')} {verb}{place}: {printable(why)}"
                 yield Text(heading, "yellow")
                 yield from (Text(f"    {printable(path)}") for path in paths)
-        yield from left_private(self.private)
+        yield from skipped_private_lines(self.private)
         if self.private:
             yield Text("  Restore each private folder by its own path.")
         yield from (Text(printable(line)) for line in self.advice)

@@ -110,7 +110,7 @@ def join_printable(texts: Iterable[str]) -> str:
     return ", ".join(map(printable, texts))
 
 
-def left_private(roots: Iterable[str]) -> list[Text]:
+def skipped_private_lines(roots: Iterable[str]) -> list[Text]:
     """Return a line for each private folder that a node has left out of a restore."""
     return [
         Text(f"  {printable(root)} is private and was left unchanged", "yellow") for root in roots
