@@ -48,7 +48,7 @@ def decrypt_folder(folder: Path, output: Path, *, as_json: bool) -> None:
         key = _unlock(store)
         output.mkdir(mode=0o700, parents=True, exist_ok=True)
         with _opened(store) as source, _opened(output) as top:
-            _Run(key, top, report).walk(source, "")
+            _Decryptor(key, top, report).walk(source, "")
     except (OSError, AeorError) as error:
         code = getattr(error, "exit_code", None) or exit_code_of(error)
         raise CommandError(error_text(error), code) from error
@@ -103,7 +103,7 @@ def _opened(name: str | Path, above: int | None = None) -> Iterator[int]:
         os.close(handle)
 
 
-class _Run:
+class _Decryptor:
     """Decrypts one folder. Blocking."""
 
     def __init__(self, key: FolderKey, top: int, report: TransferReport) -> None:
