@@ -20,7 +20,7 @@ from aeorsync.cli.files.source_folder import SourceFolder
 from aeorsync.cli.files.transfer_report import ProgressBar, Job, TransferReport, progress_bar, run_jobs
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.private.local import private_folder_of, private_folder_test, require_not_private
-from aeorsync.cli.private.opening import Look, as_private, on_paths
+from aeorsync.cli.private.opening import PrivateCheck, as_private, on_paths
 from aeorsync.cli.private.routing import unshown_roots
 from aeorsync.client import AsyncClient
 from aeorsync.client.calls.writing import WriteOptions
@@ -69,7 +69,7 @@ def put(  # one parameter a flag
         on_paths(
             [replace(to, is_folder=is_into)],
             lambda client: run.all(client, sources, to),
-            Look.KEYS,
+            PrivateCheck.KEYS,
             consistency=consistency,
         )
     report.end("stored", as_json=as_json, is_quiet=is_quiet)

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-class Look(Enum):
+class PrivateCheck(Enum):
     """How much to check about a path itself, in addition to its parent folders."""
 
     ABOVE = auto()
@@ -44,7 +44,7 @@ class LockedOutError(Exception):
 def on_paths(
     wanted: Sequence[ServerPath],
     work: "Callable[[AsyncClient], Awaitable[T]]",
-    look: Look = Look.SIGN,
+    look: PrivateCheck = PrivateCheck.SIGN,
     *,
     goal: ServerPath | None = None,
     consistency: str | None = None,
@@ -79,7 +79,7 @@ def on_plain(where: ServerPath, work: "Callable[[AsyncClient], Awaitable[T]]", w
         from aeorsync.cli.private.routing import root_of  # noqa: PLC0415  # loads HTTP
         from aeorsync.client.private.roots import PrivateRootFinder  # noqa: PLC0415
 
-        if root := await root_of(PrivateRootFinder(client), where, Look.SIGN):
+        if root := await root_of(PrivateRootFinder(client), where, PrivateCheck.SIGN):
             raise CommandError(f"{root} is private: {why}")
         return await work(client)
 

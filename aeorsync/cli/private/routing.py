@@ -9,7 +9,7 @@ from rich.text import Text
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
-from aeorsync.cli.private.opening import LockedOutError, Look
+from aeorsync.cli.private.opening import LockedOutError, PrivateCheck
 from aeorsync.client import AsyncClient
 from aeorsync.client.call import Caller
 from aeorsync.client.model import Entry
@@ -51,7 +51,7 @@ class _Asked(AsyncClient):
 
 
 async def route(
-    client: AsyncClient, wanted: Sequence[ServerPath], look: Look, goal: ServerPath | None
+    client: AsyncClient, wanted: Sequence[ServerPath], look: PrivateCheck, goal: ServerPath | None
 ) -> AsyncClient:
     """Return what has the calls for some paths.
 
@@ -61,7 +61,7 @@ async def route(
     roots = PrivateRootFinder(client)
     found = {await root_of(roots, one, look) for one in wanted}
     if goal is not None:
-        found.add(await root_of(roots, goal, Look.KEYS))
+        found.add(await root_of(roots, goal, PrivateCheck.KEYS))
     if len(found) > 1:
         raise _mixed(min(filter(None, found)), has_goal=goal is not None)
     root = found.pop()
@@ -79,16 +79,16 @@ async def route(
     return folder
 
 
-async def root_of(roots: PrivateRootFinder, where: ServerPath, look: Look) -> str | None:
+async def root_of(roots: PrivateRootFinder, where: ServerPath, look: PrivateCheck) -> str | None:
     """Return the root of the private folder that a path is in, or as ``look`` says, is."""
-    path, is_folder = where.path, where.is_folder and look is not Look.ABOVE
+    path, is_folder = where.path, where.is_folder and look is not PrivateCheck.ABOVE
     for note, kept in _homes():
         if not note.is_at(where.node.url) or not f"{path}/".startswith(f"{kept.root}/"):
             continue
         if (
             path != kept.root
             or is_folder
-            or (look is not Look.ABOVE and await roots.is_folder(path))
+            or (look is not PrivateCheck.ABOVE and await roots.is_folder(path))
         ):
             if await roots.has_keys(kept.root):
                 return kept.root
@@ -97,9 +97,9 @@ async def root_of(roots: PrivateRootFinder, where: ServerPath, look: Look) -> st
                 f"was sent. If it was permanently removed: {forget_command(note.local)}"
             )
     root = await roots.above(path, is_folder=is_folder)
-    if root is not None or look is Look.ABOVE or path == "/":
+    if root is not None or look is PrivateCheck.ABOVE or path == "/":
         return root
-    return path if await (roots.is_root if look is Look.KEYS else roots.is_marker)(path) else None
+    return path if await (roots.is_root if look is PrivateCheck.KEYS else roots.is_marker)(path) else None
 
 
 async def unshown_roots(client: AsyncClient, folder: str) -> set[str]:
