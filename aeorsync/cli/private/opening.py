@@ -34,7 +34,7 @@ class PrivateCheck(Enum):
     """Also check for key files if the marker is missing, so no plaintext replaces it."""
 
 
-class LockedOutError(Exception):
+class PassphraseNeededError(Exception):
     """Aborts the work so that a passphrase can be prompted for outside the event loop."""
 
     def __init__(self, root: str) -> None:
@@ -66,7 +66,7 @@ def on_paths(
     with explaining_unsynced(first):
         try:
             return run_with_client(first.node, routed, consistency)
-        except LockedOutError as locked:
+        except PassphraseNeededError as locked:
             root = locked.root
         first.secrets.passphrase = ask_passphrase(root)
         return run_with_client(first.node, routed, consistency)

@@ -9,7 +9,7 @@ from rich.text import Text
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
-from aeorsync.cli.private.opening import LockedOutError, PrivateCheck
+from aeorsync.cli.private.opening import PassphraseNeededError, PrivateCheck
 from aeorsync.client import AsyncClient
 from aeorsync.client.call import Caller
 from aeorsync.client.model import Entry
@@ -135,7 +135,7 @@ async def _key(client: AsyncClient, root: str, where: ServerPath) -> "FolderKey"
         kept = (one.secret for _, one in _homes() if one.root == root)
         secrets.key = next((one for one in kept if FolderKey(one).id == kdf.key), None)
     if secrets.key is None:
-        raise LockedOutError(root)
+        raise PassphraseNeededError(root)
     return FolderKey(secrets.key)
 
 
