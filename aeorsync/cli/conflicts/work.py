@@ -15,7 +15,7 @@ from aeorsync.cli.files.comparing import MAX_COMPARED, say_difference
 from aeorsync.cli.node_call import CommandError, error_text
 from aeorsync.cli.output.text import author_name, count, aligned_lines, name, say, say_json, size, format_time
 from aeorsync.cli.partial_results import report_progress_on_error
-from aeorsync.cli.private.opening import as_private, on_paths
+from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.undo_commands import node_command, undo_command, undo_resolving_command
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import Conflict, ConflictVersion, Kept, Resolved, to_json
@@ -41,7 +41,7 @@ THIS: Final = "this"
 
 def print_conflicts(where: ServerPath, *, as_json: bool) -> None:
     """List the conflicts at and below a path."""
-    found, has_private = on_paths([where], lambda client: _conflicts(client, where))
+    found, has_private = run_on_paths([where], lambda client: _conflicts(client, where))
     conflicts = [one for one in found if _is_below(one.path, where)]
     if as_json:
         say_json({"items": to_json(conflicts), "count": len(conflicts)})
@@ -81,7 +81,7 @@ def _is_private(wanted: Sequence[ServerPath]) -> bool:
 
 def print_conflict(where: ServerPath, *, as_json: bool) -> None:
     """Show one conflict."""
-    conflict = on_paths([where], lambda client: client.conflict(where.path))
+    conflict = run_on_paths([where], lambda client: client.conflict(where.path))
     if as_json:
         say_json(to_json(conflict))
         return
@@ -95,7 +95,7 @@ def compare(where: ServerPath, old: str, new: str) -> None:
         conflict = await client.conflict(where.path)
         return [await _content(client, conflict, word, where) for word in (old, new)], conflict
 
-    [old_content, new_content], conflict = on_paths([where], look)
+    [old_content, new_content], conflict = run_on_paths([where], look)
     say_difference(conflict.path, old_content, new_content)
 
 
@@ -192,13 +192,13 @@ def _on_conflicts(
         return done, failed
 
     with report_progress_on_error("resolved") as resolved:
-        return on_paths(wanted, work)
+        return run_on_paths(wanted, work)
 
 
 def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) -> None:
     """Reopen the most recently resolved conflict at each path."""
     with report_progress_on_error("undone") as undone:
-        done, failed = on_paths(wanted, lambda client: _undo(client, wanted, version, undone))
+        done, failed = run_on_paths(wanted, lambda client: _undo(client, wanted, version, undone))
     if as_json:
         say_json({"undone": to_json(done), "errors": failed})
     else:

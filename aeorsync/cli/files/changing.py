@@ -22,7 +22,7 @@ from aeorsync.cli.node_call import CommandError, error_text
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import count, join_printable, say, say_json
 from aeorsync.cli.partial_results import report_progress_on_error
-from aeorsync.cli.private.opening import PrivateCheck, on_paths
+from aeorsync.cli.private.opening import PrivateCheck, run_on_paths
 from aeorsync.config.settings import Exit
 from aeorsync.core.paths import join, name
 from aeorsync.errors import AeorError, ConflictError, NotFoundError
@@ -84,7 +84,7 @@ def mkdir(paths: PathsArgument, *, caller: Caller) -> None:
     async def make(client: "AsyncClient") -> list[dict[str, object]]:
         return [{"path": one.path, "created": await client.mkdir(one.path)} for one in wanted]
 
-    made = on_paths([dataclasses.replace(one, is_folder=False) for one in wanted], make, PrivateCheck.KEYS)
+    made = run_on_paths([dataclasses.replace(one, is_folder=False) for one in wanted], make, PrivateCheck.KEYS)
     if caller.as_json:
         say_json({"items": made})
     say_pending(wanted)
@@ -127,7 +127,7 @@ def mv(
             finished.append(source.path)
 
     with report_progress_on_error("moved") as finished:
-        on_paths(sources, move, PrivateCheck.ABOVE, goal=to)
+        run_on_paths(sources, move, PrivateCheck.ABOVE, goal=to)
     say_pending([to, *sources])
     if caller.as_json:
         say_json({"items": moved})
@@ -190,13 +190,13 @@ def cp(
         with _naming_replace(replace):
             return await client.copy(sources[0].path, to.path, exact=True, replace=replace)
 
-    done = on_paths(sources, copy, PrivateCheck.ABOVE, goal=to)
+    done = run_on_paths(sources, copy, PrivateCheck.ABOVE, goal=to)
     if done.copied:
         say_pending([to])
     if caller.as_json:
         say_json({"copied": done.copied, "errors": done.errors})
     if done.errors:
-        is_there = on_paths(sources, lambda client: _are_there(client, sources), PrivateCheck.ABOVE)
+        is_there = run_on_paths(sources, lambda client: _are_there(client, sources), PrivateCheck.ABOVE)
         code = Exit.FAILED if is_there else Exit.NOT_FOUND
         raise CommandError(f"not copied: {join_printable(done.errors)}", code, is_told=True)
 
@@ -217,7 +217,7 @@ def ln(
 ) -> None:
     """Create a symbolic link. The target is relative to the link, or absolute on the server."""
     where = resolve_path(path, caller)
-    made = on_paths([where], lambda client: client.link(where.path, target), PrivateCheck.KEYS)
+    made = run_on_paths([where], lambda client: client.link(where.path, target), PrivateCheck.KEYS)
     if caller.as_json:
         say_json({"path": made.path, "target": target, "etag": made.etag})
     say_pending([where])
@@ -244,7 +244,7 @@ def rm(
         confirm(f"Delete {shown} and all contents on {wanted[0].node.url}?", is_agreed=yes)
 
     with report_progress_on_error("deleted") as gone:
-        failed = on_paths(
+        failed = run_on_paths(
             wanted,
             lambda client: _delete(client, wanted, fork, gone, recursive=recursive),
             PrivateCheck.ABOVE,

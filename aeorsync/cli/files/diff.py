@@ -17,7 +17,7 @@ from aeorsync.cli.output.text import (
     size,
     format_time,
 )
-from aeorsync.cli.private.opening import on_paths
+from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.config.settings import Exit
 from aeorsync.errors import NotFoundError
 
@@ -78,7 +78,7 @@ def diff(
             raise CommandError(f"{where.path} is too large to compare: {sizes}")
         return [(_named(one), await _text(client, where.path, one)) for one in sides]
 
-    old, new = on_paths([where], look)
+    old, new = run_on_paths([where], look)
     if old == new:
         say(Text(f"nothing changed: that is {old[0]}"))
         return

@@ -20,7 +20,7 @@ from aeorsync.cli.files.listing import (
 )
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say, say_json, format_time
-from aeorsync.cli.private.opening import on_paths, on_plain
+from aeorsync.cli.private.opening import run_on_paths, on_plain
 from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.clock import SystemClock
@@ -124,7 +124,7 @@ def find(  # noqa: PLR0913  # one parameter a flag
         )
         return await first_entries(found, limit)
 
-    entries, is_more = on_paths([where], look)
+    entries, is_more = run_on_paths([where], look)
     if caller.as_json:
         say_entries_json(where, entries, is_more=is_more)
     else:

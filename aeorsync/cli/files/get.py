@@ -19,7 +19,7 @@ from aeorsync.cli.files.target_folder import TargetFolder, create_target_folder
 from aeorsync.cli.files.transfer_report import ProgressBar, Job, TransferReport, progress_bar, run_jobs
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
-from aeorsync.cli.private.opening import PrivateCheck, as_private, on_paths
+from aeorsync.cli.private.opening import PrivateCheck, as_private, run_on_paths
 from aeorsync.client import AsyncClient
 from aeorsync.client.call import url_path
 from aeorsync.client.model import Entry
@@ -58,7 +58,7 @@ def cat(where: ServerPath, part: str | None, state: State, at: int | None) -> No
             async for piece in download:
                 await bridge.run(_write, sys.stdout.buffer, piece)
 
-    on_paths([where], work, PrivateCheck.ABOVE)
+    run_on_paths([where], work, PrivateCheck.ABOVE)
     sys.stdout.buffer.flush()
 
 
@@ -78,7 +78,7 @@ def get(  # one parameter a flag
     report = TransferReport()
     with progress_bar(is_quiet=is_quiet) as shown:
         run = _Downloader(state, report, shown, force=force)
-        on_paths(wanted, lambda client: run.all(client, wanted, output, at))
+        run_on_paths(wanted, lambda client: run.all(client, wanted, output, at))
     report.end("fetched", as_json=as_json, is_quiet=is_quiet)
 
 

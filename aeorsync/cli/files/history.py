@@ -30,7 +30,7 @@ from aeorsync.cli.output.text import (
     say_json,
     size,
 )
-from aeorsync.cli.private.opening import as_private, on_paths
+from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.undo_commands import path_command
 from aeorsync.config.settings import Exit
 from aeorsync.core.versions import Kind
@@ -93,7 +93,7 @@ def history(
     before_ms = None if before is None else parse_moment(before, "--before")
     try:
         with explaining_unsynced(where):
-            found = on_paths([where], lambda client: _read(client, where, limit, before_ms))
+            found = run_on_paths([where], lambda client: _read(client, where, limit, before_ms))
     except CommandError as error:
         if error.exit_code == Exit.NOT_FOUND and (hint := _hint(where)):
             raise CommandError(hint, Exit.NOT_FOUND) from error
@@ -186,11 +186,11 @@ async def _pages(client: "AsyncClient", where: ServerPath, limit: int) -> Reply:
 
 def _hint(where: ServerPath) -> str | None:
     """Return what happened to a path that has no versions; None if nothing is known."""
-    if on_paths([where], lambda client: is_folder(client, where.path)):
+    if run_on_paths([where], lambda client: is_folder(client, where.path)):
         command = path_command("restore", where, "--at", "yesterday", "--dry-run")
         reason = "the server is too old to show its timeline"
         return f"{where.path} is a folder, and {reason}. To see what has changed: {command}"
-    gone = on_paths([where], lambda client: client.trash(where.path, 1))
+    gone = run_on_paths([where], lambda client: client.trash(where.path, 1))
     if gone and gone[0].path == where.path and gone[0].moved_to:
         return f"{where.path} was moved to {gone[0].moved_to}"
     if gone:

@@ -23,7 +23,7 @@ from aeorsync.cli.file_client import (
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import count, join_printable, aligned_lines, name, say, say_json, size, format_time
-from aeorsync.cli.private.opening import on_paths
+from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import printable
@@ -154,7 +154,7 @@ def ls(  # noqa: PLR0913  # one parameter a flag
         )
         return await first_entries(listing, limit)
 
-    entries, is_more = on_paths([where], look)
+    entries, is_more = run_on_paths([where], look)
     if caller.as_json:
         say_entries_json(where, entries, is_more=is_more)
     else:
@@ -165,7 +165,7 @@ def ls(  # noqa: PLR0913  # one parameter a flag
 def _list_past(where: ServerPath, moment: int, *, recursive: bool) -> "PastListing":
     from aeorsync.cli.files.past_listing import list_at  # noqa: PLC0415  # loads HTTP
 
-    return on_paths(
+    return run_on_paths(
         [where], lambda client: list_at(client, where.path, moment, recursive=recursive)
     )
 
@@ -233,7 +233,7 @@ def tree(
         listing = client.walk(where.path, depth=depth, snapshot=snapshot, fork=fork)
         return [entry async for entry in listing]
 
-    entries = on_paths([where], look)
+    entries = run_on_paths([where], look)
     if caller.as_json:
         say_json({"path": where.path, "items": [entry_json(entry) for entry in entries]})
     else:
@@ -253,7 +253,7 @@ def stat(
 ) -> None:
     """Show the metadata of a path."""
     where = resolve_path(path, caller)
-    entry = on_paths(
+    entry = run_on_paths(
         [where],
         lambda client: client.stat(
             where.path, follow=follow, version=version, snapshot=snapshot, fork=fork
@@ -296,7 +296,7 @@ async def first_entries(
 
 
 def _list_deleted(where: ServerPath, *, as_json: bool) -> None:
-    found = on_paths([where], lambda client: client.trash(where.path, limit=None))
+    found = run_on_paths([where], lambda client: client.trash(where.path, limit=None))
     if as_json:
         from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 

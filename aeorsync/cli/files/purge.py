@@ -15,7 +15,7 @@ from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, Reply, send_request, show
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import console, count, join_printable, aligned_lines, say, format_time
-from aeorsync.cli.private.opening import PrivateCheck, as_private, on_paths
+from aeorsync.cli.private.opening import PrivateCheck, as_private, run_on_paths
 from aeorsync.cli.undo_commands import path_command
 from aeorsync.config.settings import Exit, Target
 from aeorsync.core.paths import TreePath
@@ -110,7 +110,7 @@ def purge(
     what += printable(where.path)
     confirm(f"Permanently remove {what} from all nodes of {where.node.url}?", is_agreed=yes)
     if is_inside and not old_versions:
-        on_paths([where], lambda client: _delete(client, where.path), PrivateCheck.ABOVE)
+        run_on_paths([where], lambda client: _delete(client, where.path), PrivateCheck.ABOVE)
         before, found = found, preview(where, there)
         if not yes and any(found[fact] > before[fact] for fact in ("files", "contents")):
             raise CommandError(f"{where.path} has changed; it was deleted but not purged")
@@ -182,7 +182,7 @@ def _located(where: ServerPath) -> tuple[str, bool]:
             return private.store.server.hide(where.path), False
         return where.path, await wholes.is_whole(client, where.path)
 
-    return on_paths([where], locate, PrivateCheck.ABOVE)
+    return run_on_paths([where], locate, PrivateCheck.ABOVE)
 
 
 def _was_root(where: ServerPath) -> bool:

@@ -20,7 +20,7 @@ from aeorsync.cli.files.source_folder import SourceFolder
 from aeorsync.cli.files.transfer_report import ProgressBar, Job, TransferReport, progress_bar, run_jobs
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.private.local import private_folder_of, private_folder_test, require_not_private
-from aeorsync.cli.private.opening import PrivateCheck, as_private, on_paths
+from aeorsync.cli.private.opening import PrivateCheck, as_private, run_on_paths
 from aeorsync.cli.private.routing import unshown_roots
 from aeorsync.client import AsyncClient
 from aeorsync.client.calls.writing import WriteOptions
@@ -66,7 +66,7 @@ def put(  # one parameter a flag
     with progress_bar(is_quiet=is_quiet) as shown:
         run = _Uploader(options, report, shown)
         is_into = to.is_folder or len(sources) > 1 or sources[0].is_dir()
-        on_paths(
+        run_on_paths(
             [replace(to, is_folder=is_into)],
             lambda client: run.all(client, sources, to),
             PrivateCheck.KEYS,

@@ -24,7 +24,7 @@ from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import count, join_printable, say, say_json
-from aeorsync.cli.private.opening import on_paths
+from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.undo_commands import path_command
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import MomentChange, Restored, to_json
@@ -46,7 +46,7 @@ def restore_to_time(
     # A directory that was not there then is usually synced by now: do not advise to sync it.
     is_directory = where.local is not None and where.local.is_dir()
     named = dataclasses.replace(where, local=None) if is_directory else where
-    on_server = on_paths([named], lambda client: _preview(client, where, moment))
+    on_server = run_on_paths([named], lambda client: _preview(client, where, moment))
     target = RestoreTarget(where)
     plan, expected = _with_local_changes(on_server, target)
     if is_dry:
@@ -61,7 +61,7 @@ def restore_to_time(
         target.save(on_server.unversioned)
         done, after = on_server, on_server
         if on_server.changed or target.folder is not None:
-            done, after = on_paths([where], lambda client: _restore(client, where.path, moment))
+            done, after = run_on_paths([where], lambda client: _restore(client, where.path, moment))
         shortfall = _shortfall(after)
         undo = _undo_lines(where, done)
         target.apply(shortfall, undo)

@@ -9,7 +9,7 @@ from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.restore_report import RestoreFailures, command_lines, name_of
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.output.text import say, say_json
-from aeorsync.cli.private.opening import on_paths
+from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.undo_commands import path_command
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import Restored
@@ -33,10 +33,10 @@ def restore_version(
 
     target = RestoreTarget(where)
     if target.folder is not None:  # a mistyped name must not upload anything
-        on_paths([where], lambda client: _require_source(client, where.path, snapshot, version))
+        run_on_paths([where], lambda client: _require_source(client, where.path, snapshot, version))
     with target.locked():
         target.save()
-        done, existed = on_paths([where], restore)
+        done, existed = run_on_paths([where], restore)
         shortfall = RestoreFailures(private=done.private)
         undo = _undo_lines(where, done) if existed else []
         target.apply(shortfall, undo)

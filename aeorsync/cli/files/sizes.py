@@ -11,7 +11,7 @@ from aeorsync.cli.file_client import ForkOption, SnapshotOption, resolve_path
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import Reply
 from aeorsync.cli.output.text import aligned_lines, name, size
-from aeorsync.cli.private.opening import on_paths
+from aeorsync.cli.private.opening import run_on_paths
 
 if TYPE_CHECKING:
     from aeorsync.client import AsyncClient
@@ -59,7 +59,7 @@ def du(
         total = [sum(column) for column in zip(*sums.values(), strict=True)] or [0, 0]
         return {"path": where.path, "size": total[0], "files": total[1], "items": items}
 
-    caller.show(on_paths([where], add_up), _draw)
+    caller.show(run_on_paths([where], add_up), _draw)
 
 
 def _draw(reply: Reply) -> list[RenderableType]:

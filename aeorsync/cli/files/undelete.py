@@ -21,7 +21,7 @@ from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import count, aligned_lines, say, say_json
 from aeorsync.cli.private import wholes
-from aeorsync.cli.private.opening import PrivateCheck, as_private, on_paths
+from aeorsync.cli.private.opening import PrivateCheck, as_private, run_on_paths
 from aeorsync.cli.undo_commands import path_command
 from aeorsync.client import AsyncClient
 from aeorsync.client.model import Trashed, Undeleted
@@ -82,9 +82,9 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
 def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
     """List the deletions on the server that `undelete` would undo, the latest first."""
     path = where.path
-    deleted = on_paths(
+    deleted = run_on_paths(
         [replace(where, is_folder=False)], lambda client: _deleted_at(client, path), PrivateCheck.KEYS
-    ) or on_paths([where], lambda client: _emptied(client, path))
+    ) or run_on_paths([where], lambda client: _emptied(client, path))
     if as_json:
         say_json({"path": path, "dry_run": True, "paths": [one.path for one in deleted]})
         return
@@ -139,11 +139,11 @@ def _on_server(where: ServerPath) -> Undeleted | _NotDeleted:
         except ConflictError as error:
             return _NotDeleted(error)
 
-    found = on_paths([replace(where, is_folder=False)], bring_back, PrivateCheck.KEYS)
+    found = run_on_paths([replace(where, is_folder=False)], bring_back, PrivateCheck.KEYS)
     if isinstance(found, Undeleted):
         return found
     error = found.error
-    return on_paths([where], lambda client: _in_directory(client, where.path, error))
+    return run_on_paths([where], lambda client: _in_directory(client, where.path, error))
 
 
 async def _in_directory(

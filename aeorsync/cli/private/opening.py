@@ -41,7 +41,7 @@ class PassphraseNeededError(Exception):
         self.root = root
 
 
-def on_paths(
+def run_on_paths(
     wanted: Sequence[ServerPath],
     work: "Callable[[AsyncClient], Awaitable[T]]",
     look: PrivateCheck = PrivateCheck.SIGN,

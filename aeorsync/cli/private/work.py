@@ -14,7 +14,7 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import count, join_printable, aligned_lines, say, say_json, size
 from aeorsync.cli.passphrases import ask_new_passphrase, ask_passphrase
-from aeorsync.cli.private.opening import PrivateCheck, as_private, on_paths
+from aeorsync.cli.private.opening import PrivateCheck, as_private, run_on_paths
 from aeorsync.cli.private.routing import root_of
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.client import AsyncClient
@@ -232,7 +232,7 @@ def _opened(
             raise _no_root(where, folder and folder.root)
         return await act(folder.store)
 
-    return on_paths([where], work, PrivateCheck.KEYS)
+    return run_on_paths([where], work, PrivateCheck.KEYS)
 
 
 def _require_root(where: ServerPath) -> None:

@@ -35,13 +35,13 @@ def test_the_command_that_undoes_names_its_moment_also_when_clocks_are_put_back(
 
 def test_a_folder_in_which_nothing_came_back_is_not_said_to_be_back(aeorsync, monkeypatch) -> None:
     answer = Undeleted(path="/docs", changed=0, missing=["/docs/a"])
-    monkeypatch.setattr(undelete, "on_paths", Mock(return_value=answer))
+    monkeypatch.setattr(undelete, "run_on_paths", Mock(return_value=answer))
     done = aeorsync("restore", f"{NOBODY}/docs", code=1)
     assert ("is back" in done.out, "/docs/a" in done.out) == (False, True)
 
 
 def test_a_restore_of_a_part_prints_one_object(aeorsync, monkeypatch) -> None:
     answer = Undeleted(path="/docs", paths=["/docs"], missing=["/docs/a"])
-    monkeypatch.setattr(undelete, "on_paths", Mock(return_value=answer))
+    monkeypatch.setattr(undelete, "run_on_paths", Mock(return_value=answer))
     done = aeorsync("restore", f"{NOBODY}/docs", "--json", code=1)
     assert json.loads(done.out)["missing"] == ["/docs/a"]
