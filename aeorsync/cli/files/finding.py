@@ -20,7 +20,7 @@ from aeorsync.cli.files.listing import (
 )
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say, say_json, format_time
-from aeorsync.cli.private.opening import run_on_paths, on_plain
+from aeorsync.cli.private.opening import run_on_paths, run_unless_private
 from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.clock import SystemClock
@@ -150,7 +150,7 @@ def _watch(where: ServerPath, asked: dict[str, Any], *, as_json: bool) -> None:
             sys.stdout.flush()  # a pipe gets each line at once
 
     try:
-        on_plain(where, listen, "nodes cannot watch its names")
+        run_unless_private(where, listen, "nodes cannot watch its names")
     except CommandError as error:
         # Ctrl-C is the normal end of this command.
         if error.exit_code != Exit.INTERRUPTED:

@@ -9,7 +9,7 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import resolve_path
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.output.text import name, say, say_json
-from aeorsync.cli.private.opening import on_plain
+from aeorsync.cli.private.opening import run_unless_private
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ def search(
 ) -> None:
     """Search files by name and content."""
     where = resolve_path(folder, caller)
-    found = on_plain(
+    found = run_unless_private(
         where,
         lambda client: client.search_texts(
             " ".join(words),

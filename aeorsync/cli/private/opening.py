@@ -72,7 +72,7 @@ def run_on_paths(
         return run_with_client(first.node, routed, consistency)
 
 
-def on_plain(where: ServerPath, work: "Callable[[AsyncClient], Awaitable[T]]", why: str) -> T:
+def run_unless_private(where: ServerPath, work: "Callable[[AsyncClient], Awaitable[T]]", why: str) -> T:
     """Run work that cannot be done in a private folder; there, say ``why`` not."""
 
     async def checked(client: "AsyncClient") -> T:
@@ -92,7 +92,7 @@ def require_plain(where: ServerPath, why: str) -> None:
     async def nothing(_client: "AsyncClient") -> None:
         pass
 
-    on_plain(where, nothing, why)
+    run_unless_private(where, nothing, why)
 
 
 def as_private(client: "AsyncClient") -> "AsyncPrivateFolder | None":
