@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from aeorsync.folder.ledger.registry import Note
 
 
-class _Asked(AsyncClient):
+class _StatCachingClient(AsyncClient):
     """A client that reuses the stat results obtained while routing a path."""
 
     def __init__(self, connection: Connection, patience_s: float) -> None:
@@ -66,7 +66,7 @@ async def route(
         raise _mixed(min(filter(None, found)), has_goal=goal is not None)
     root = found.pop()
     if root is None:
-        plain = client.beside(_Asked)
+        plain = client.beside(_StatCachingClient)
         first = (goal or wanted[0]).path
         plain.known = {first: roots.seen.get(first)}
         return plain
