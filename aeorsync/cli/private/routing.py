@@ -82,7 +82,7 @@ async def route(
 async def root_of(roots: PrivateRootFinder, where: ServerPath, look: PrivateCheck) -> str | None:
     """Return the root of the private folder that a path is in, or as ``look`` says, is."""
     path, is_folder = where.path, where.is_folder and look is not PrivateCheck.ABOVE
-    for note, kept in _homes():
+    for note, kept in _synced_private_folders():
         if not note.is_at(where.node.url) or not f"{path}/".startswith(f"{kept.root}/"):
             continue
         if (
@@ -108,7 +108,7 @@ async def unshown_roots(client: AsyncClient, folder: str) -> set[str]:
     These are the ones that this machine syncs, and deleted ones whose names nothing has taken.
     """
     top = f"{folder.rstrip('/')}/"
-    found = {kept.root for note, kept in _homes() if note.is_at(client.address)}
+    found = {kept.root for note, kept in _synced_private_folders() if note.is_at(client.address)}
     tail = f"{SUFFIX}/{KDF}"
     query: dict[str, str | int] = {"path": folder, "limit": MAX_PAGE}
     with suppress(NotFoundError, DeniedError):
@@ -132,14 +132,14 @@ async def _key(client: AsyncClient, root: str, where: ServerPath) -> "FolderKey"
         secrets.key = (await vault.unlock(client, root, secrets.passphrase))[0].secret
     if secrets.key is None:
         kdf = await vault.read_kdf(client, root)
-        kept = (one.secret for _, one in _homes() if one.root == root)
+        kept = (one.secret for _, one in _synced_private_folders() if one.root == root)
         secrets.key = next((one for one in kept if FolderKey(one).id == kdf.key), None)
     if secrets.key is None:
         raise PassphraseNeededError(root)
     return FolderKey(secrets.key)
 
 
-def _homes() -> "Iterator[tuple[Note, PrivateKey]]":
+def _synced_private_folders() -> "Iterator[tuple[Note, PrivateKey]]":
     """Yield the private folders that this machine syncs."""
     state = home("XDG_STATE_HOME")
     if not any(state.glob("folders/*/private.key")):
