@@ -63,7 +63,7 @@ async def route(
     if goal is not None:
         found.add(await root_of(roots, goal, PrivateCheck.KEYS))
     if len(found) > 1:
-        raise _mixed(min(filter(None, found)), has_goal=goal is not None)
+        raise _mixed_paths_error(min(filter(None, found)), has_goal=goal is not None)
     root = found.pop()
     if root is None:
         plain = client.beside(_StatCachingClient)
@@ -154,7 +154,7 @@ def _synced_private_folders() -> "Iterator[tuple[Note, PrivateKey]]":
                 yield note, kept
 
 
-def _mixed(root: str, *, has_goal: bool) -> CommandError:
+def _mixed_paths_error(root: str, *, has_goal: bool) -> CommandError:
     advice = "use a separate command for its paths"
     if has_goal:
         advice = (
