@@ -116,7 +116,7 @@ def mv(
         if replace:
             await _require_files(client, goals)
         for source, goal in zip(sources, goals, strict=True):
-            if await wholes.is_whole(client, source.path):
+            if await wholes.is_private_root(client, source.path):
                 links = await wholes.move(client, source.path, goal)
             else:
                 await wholes.require_none_split(client, source.path, "moved")
@@ -174,7 +174,7 @@ def cp(
         from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
         from aeorsync.client.model import Copied  # noqa: PLC0415
 
-        roots = [one.path for one in sources if await wholes.is_whole(client, one.path)]
+        roots = [one.path for one in sources if await wholes.is_private_root(client, one.path)]
         if await _is_into(client, sources, to):
             rest = [one.path for one in sources if one.path not in roots]
             for path in rest:
@@ -271,7 +271,7 @@ async def _delete(
     failed: list[str] = []
     for one in wanted:
         try:
-            if fork is None and await wholes.is_whole(client, one.path):
+            if fork is None and await wholes.is_private_root(client, one.path):
                 await wholes.delete(client, one.path, recursive=recursive)
             else:
                 if one.is_folder and not (await client.stat(one.path, fork=fork)).is_folder:

@@ -180,7 +180,7 @@ def _located(where: ServerPath) -> tuple[str, bool]:
     async def locate(client: "AsyncClient") -> tuple[str, bool]:
         if private := as_private(client):
             return private.store.server.hide(where.path), False
-        return where.path, await wholes.is_whole(client, where.path)
+        return where.path, await wholes.is_private_root(client, where.path)
 
     return run_on_paths([where], locate, PrivateCheck.ABOVE)
 

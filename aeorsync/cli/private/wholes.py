@@ -22,7 +22,7 @@ from aeorsync.core.undeleting import PAUSE_MS
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 
 
-async def is_whole(client: AsyncClient, path: str) -> bool:
+async def is_private_root(client: AsyncClient, path: str) -> bool:
     """Whether a path is the root of a private folder that has its keys."""
     if path == "/" or as_private(client):
         return False
