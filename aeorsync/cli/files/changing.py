@@ -144,7 +144,7 @@ async def _require_files(client: "AsyncClient", goals: Sequence[str]) -> None:
     if len(set(goals)) < len(goals):
         raise CommandError("two sources have the same name; nothing was moved", Exit.USAGE)
     for goal in goals:
-        await wholes.refuse_sign(client, goal)
+        await wholes.refuse_marker_overwrite(client, goal)
         if await is_folder(client, goal):
             raise CommandError(f"{join_printable([goal])} is a folder; nothing was moved")
 
@@ -178,7 +178,7 @@ def cp(
         if await _is_into(client, sources, to):
             rest = [one.path for one in sources if one.path not in roots]
             for path in rest:
-                await wholes.refuse_sign(client, join(to.path, name(path)))
+                await wholes.refuse_marker_overwrite(client, join(to.path, name(path)))
             done = await client.copy(rest, to.path) if rest else Copied([], [])
             for root in roots:
                 done.copied.extend(

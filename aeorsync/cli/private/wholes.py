@@ -30,7 +30,7 @@ async def is_private_root(client: AsyncClient, path: str) -> bool:
     return await roots.has_keys(path) and await roots.is_root(path)
 
 
-async def refuse_sign(client: AsyncClient, path: str) -> None:
+async def refuse_marker_overwrite(client: AsyncClient, path: str) -> None:
     """Raise `ConflictError` if writing to a path would replace a marker file."""
     if not as_private(client) and await PrivateRootFinder(client).is_marker(path):
         raise ConflictError(f"{path} is a private folder; nothing was changed")
