@@ -119,7 +119,7 @@ def purge(
     if is_root:
         from aeorsync.cli.private import wholes  # noqa: PLC0415  # loaded by now
 
-        run_with_client(where.node, lambda client: wholes.put_sign(client, where.path))
+        run_with_client(where.node, lambda client: wholes.put_marker(client, where.path))
     state = await_nodes(where.node, str(done["id"]))
     # The marker file of a private folder was put back on purpose.
     entries = 0 if old_versions or is_root else state["entries"]

@@ -43,7 +43,7 @@ async def move(client: AsyncClient, root: str, goal: str) -> int:
     steps = ["mv", root + SUFFIX, goal + SUFFIX], ["rm", root], ["private", "list", goal]
     await _require_all_of_it(client, root, "moved", *steps)
     links = await client.move(root + SUFFIX, goal + SUFFIX)
-    await put_sign(client, goal)
+    await put_marker(client, goal)
     if await PrivateRootFinder(client).is_marker(root):
         await client.delete(root)
     return links
@@ -78,7 +78,7 @@ async def copy(client: AsyncClient, root: str, goal: str) -> Copied:
     """Make a second private folder with the same key, passphrases and files."""
     await _require_room(client, goal)
     await client.copy(root + SUFFIX, goal + SUFFIX, exact=True)
-    await put_sign(client, goal)
+    await put_marker(client, goal)
     return Copied([goal])
 
 
@@ -130,7 +130,7 @@ async def undelete(client: AsyncClient, root: str) -> Undeleted | None:
         await map_concurrently(bring, some)
     if kdf in steps:
         await bring(kdf)
-    await put_sign(client, root)
+    await put_marker(client, root)
     return done
 
 
@@ -164,7 +164,7 @@ async def _require_room(client: AsyncClient, goal: str) -> None:
             raise ConflictError(f"{path} exists; a private folder cannot replace it")
 
 
-async def put_sign(client: AsyncClient, root: str) -> None:
+async def put_marker(client: AsyncClient, root: str) -> None:
     """Write the marker file of a private folder, unless another client already has."""
     with suppress(PreconditionError):
         await client.put(root, SIGN, content_type=SIGN_TYPE, on_conflict="refuse")
