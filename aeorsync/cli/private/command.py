@@ -53,7 +53,7 @@ def list_passphrases(root: RootArgument, *, caller: Caller) -> None:
     """List the names of a private folder's passphrases."""
     from aeorsync.cli.private import work  # noqa: PLC0415
 
-    work.tell_names(resolve_path(root, caller), as_json=caller.as_json)
+    work.print_passphrase_names(resolve_path(root, caller), as_json=caller.as_json)
 
 
 @private.command("passphrase")

@@ -32,7 +32,7 @@ T = TypeVar("T")
 _MAX_NAME: Final = 100
 
 
-def tell_names(where: ServerPath, *, as_json: bool) -> None:
+def print_passphrase_names(where: ServerPath, *, as_json: bool) -> None:
     """List the slots of a folder."""
     names = _opened(where, _names)
     if as_json:
