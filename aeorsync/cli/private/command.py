@@ -181,7 +181,7 @@ def path(path: PathArgument, *, caller: Caller) -> None:
     """Print the encrypted form of a path, for use in policies and key rules."""
     from aeorsync.cli.private import work  # noqa: PLC0415
 
-    work.tell_path(resolve_path(path, caller), as_json=caller.as_json)
+    work.print_encrypted_path(resolve_path(path, caller), as_json=caller.as_json)
 
 
 @private.command("decrypt")

@@ -42,7 +42,7 @@ def print_passphrase_names(where: ServerPath, *, as_json: bool) -> None:
     say(*aligned_lines(("NAME",), rows))
 
 
-def tell_path(where: ServerPath, *, as_json: bool) -> None:
+def print_encrypted_path(where: ServerPath, *, as_json: bool) -> None:
     """Print the path that nodes have for one in a private folder."""
 
     async def hide(store: EncryptedStore) -> str:
