@@ -160,7 +160,7 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
             facts = {"files": done.files, "bytes": done.size, "passphrases": done.passphrases}
             say_json({"path": root, **facts})
         else:
-            _tell_renewed(where, done)
+            _print_renewed(where, done)
 
     with progress_bar(is_quiet=as_json, again="run the same command to start over") as shown:
 
@@ -173,7 +173,7 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
         )
 
 
-def _tell_renewed(where: ServerPath, done: renewal.RenewalResult) -> None:
+def _print_renewed(where: ServerPath, done: renewal.RenewalResult) -> None:
     say_wrapped(
         f"{where.path} has a new key; {count(done.files, 'file')} re-encrypted, "
         f"{size(done.size)}. Your new passphrase opens it, and so do the following, which are "
