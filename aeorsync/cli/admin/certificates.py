@@ -12,7 +12,7 @@ from aeorsync.cli.admin.node_names import MEMBERS, MemberArgument, find_node
 from aeorsync.cli.commands import Caller, Commands, Server
 from aeorsync.cli.node_call import JsonOption, Reply, UrlOption, to_command_error
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
-from aeorsync.cli.output.text import aligned_lines, say_json, format_time
+from aeorsync.cli.output.text import aligned_lines, format_time, say_json
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import AeorError, StartupError
 

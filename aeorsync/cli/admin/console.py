@@ -7,7 +7,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands, Server
 from aeorsync.cli.node_call import CommandError, JsonOption, KeyOption, ProfileOption, send_request
-from aeorsync.cli.output.text import say, say_json, format_time
+from aeorsync.cli.output.text import format_time, say, say_json
 from aeorsync.config.settings import DEFAULT_URL, Exit, has_screen
 from aeorsync.runtime.redact import printable
 

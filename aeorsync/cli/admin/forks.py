@@ -10,7 +10,13 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
-from aeorsync.cli.output.text import count, join_printable, skipped_private_lines, table, format_time
+from aeorsync.cli.output.text import (
+    count,
+    format_time,
+    join_printable,
+    skipped_private_lines,
+    table,
+)
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.runtime.redact import printable
 
@@ -102,7 +108,10 @@ def _draw_list(reply: Reply) -> list[RenderableType]:
     rows = table("NAME", "MADE", "FROM", "ID")
     for one in reply["items"]:
         rows.add_row(
-            Text(one["name"]), format_time(one["created_at"]), one["base"] or "the main tree", one["id"]
+            Text(one["name"]),
+            format_time(one["created_at"]),
+            one["base"] or "the main tree",
+            one["id"],
         )
     return [rows]
 

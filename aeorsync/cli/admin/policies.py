@@ -13,7 +13,7 @@ from aeorsync.cli.admin.stated_paths import warn_of_unmatched
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, Reply
-from aeorsync.cli.output.text import count, table, format_time
+from aeorsync.cli.output.text import count, format_time, table
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.settings import Exit
 
@@ -160,7 +160,9 @@ def _names(text: str, advice: str) -> list[str] | None:
 def _drawn_diverged(reply: Reply) -> Iterable[RenderableType]:
     if not reply["items"]:
         return [Text("No changes on this node are held back by a policy.")]
-    rows = [(format_time(one["updated_at"]), one["deleted"], one["path"]) for one in reply["items"]]
+    rows = [
+        (format_time(one["updated_at"]), one["deleted"], one["path"]) for one in reply["items"]
+    ]
     lines = [Text(f"{at}  {path}{' (deleted here)' * gone}") for at, gone, path in rows]
     return [*lines, Text(f"{count(reply['count'], 'path')} only on this node", "dim")]
 

@@ -22,7 +22,7 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import explaining_unsynced, resolve_path
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, Reply, send_request
-from aeorsync.cli.output.text import count, aligned_lines, say
+from aeorsync.cli.output.text import aligned_lines, count, say
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit
 from aeorsync.core.text import decode_text

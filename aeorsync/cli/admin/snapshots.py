@@ -12,7 +12,12 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
-from aeorsync.cli.output.text import join_printable, skipped_private_lines, aligned_lines, format_time
+from aeorsync.cli.output.text import (
+    aligned_lines,
+    format_time,
+    join_printable,
+    skipped_private_lines,
+)
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import printable

@@ -13,7 +13,16 @@ from aeorsync.cli.conflicts.local_paths import version_shown
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.comparing import MAX_COMPARED, say_difference
 from aeorsync.cli.node_call import CommandError, error_text
-from aeorsync.cli.output.text import author_name, count, aligned_lines, name, say, say_json, size, format_time
+from aeorsync.cli.output.text import (
+    aligned_lines,
+    author_name,
+    count,
+    format_time,
+    name,
+    say,
+    say_json,
+    size,
+)
 from aeorsync.cli.partial_results import report_progress_on_error
 from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.undo_commands import node_command, undo_command, undo_resolving_command
@@ -49,7 +58,9 @@ def print_conflicts(where: ServerPath, *, as_json: bool) -> None:
     if not conflicts:
         say(Text("no other conflicts") if has_private else Text("no conflicts", "green"))
         return
-    rows = [(format_time(one.created_at), describe_conflict(one), name(one.path)) for one in conflicts]
+    rows = [
+        (format_time(one.created_at), describe_conflict(one), name(one.path)) for one in conflicts
+    ]
     say(
         *aligned_lines(("SINCE", "WHAT", "PATH"), rows),
         Text("Show the versions: aeorsync conflicts show PATH", "dim"),
@@ -374,7 +385,10 @@ async def _base(client: AsyncClient, conflict: Conflict) -> tuple[str, bytes]:
         is_base = is_before and (base is None or row.content_hash == base.content_hash)
         if is_base and not row.conflict and row.size <= MAX_COMPARED:
             body = await client.read(conflict.path, version=row.version)
-            return f"base ({format_time(row.updated_at)}, snapshot {printable(row.snapshot)})", body
+            return (
+                f"base ({format_time(row.updated_at)}, snapshot {printable(row.snapshot)})",
+                body,
+            )
     if base is not None and base.href is not None:
         [version] = parse_qs(urlsplit(base.href).query)["version"]
         return "base", await client.read(conflict.path, version=version)
@@ -390,7 +404,9 @@ def version_line(version: ConflictVersion) -> Text:
     author = version.author
     who = "" if author is None else f" by {author_name(*astuple(author))}"
     shown = "  shown" if version.is_winner else ""
-    return Text.assemble(f"{what}, {format_time(version.updated_at)},{who} on {node}", (shown, "green"))
+    return Text.assemble(
+        f"{what}, {format_time(version.updated_at)},{who} on {node}", (shown, "green")
+    )
 
 
 def _drawn(conflict: Conflict) -> Iterable[Text]:

@@ -73,7 +73,12 @@ class BatchTransfer:
     """Carries out plans between a local folder and a folder on a server."""
 
     def __init__(
-        self, client: AsyncClient, root: SafeRoot, scope: RemoteScope, report: TransferReport, shown: ProgressBar
+        self,
+        client: AsyncClient,
+        root: SafeRoot,
+        scope: RemoteScope,
+        report: TransferReport,
+        shown: ProgressBar,
     ) -> None:
         """Prepare for one call of `carry`; the caller closes ``root``."""
         self._client = client

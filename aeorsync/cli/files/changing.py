@@ -84,7 +84,9 @@ def mkdir(paths: PathsArgument, *, caller: Caller) -> None:
     async def make(client: "AsyncClient") -> list[dict[str, object]]:
         return [{"path": one.path, "created": await client.mkdir(one.path)} for one in wanted]
 
-    made = run_on_paths([dataclasses.replace(one, is_folder=False) for one in wanted], make, PrivateCheck.KEYS)
+    made = run_on_paths(
+        [dataclasses.replace(one, is_folder=False) for one in wanted], make, PrivateCheck.KEYS
+    )
     if caller.as_json:
         say_json({"items": made})
     say_pending(wanted)
@@ -196,7 +198,9 @@ def cp(
     if caller.as_json:
         say_json({"copied": done.copied, "errors": done.errors})
     if done.errors:
-        is_there = run_on_paths(sources, lambda client: _are_there(client, sources), PrivateCheck.ABOVE)
+        is_there = run_on_paths(
+            sources, lambda client: _are_there(client, sources), PrivateCheck.ABOVE
+        )
         code = Exit.FAILED if is_there else Exit.NOT_FOUND
         raise CommandError(f"not copied: {join_printable(done.errors)}", code, is_told=True)
 

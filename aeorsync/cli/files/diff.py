@@ -13,9 +13,9 @@ from aeorsync.cli.file_client import (
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import (
+    format_time,
     say,
     size,
-    format_time,
 )
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.config.settings import Exit

@@ -10,7 +10,7 @@ from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import resolve_path, run_with_client
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles
-from aeorsync.cli.output.text import join_printable, say, say_json, format_time
+from aeorsync.cli.output.text import format_time, join_printable, say, say_json
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit
 from aeorsync.core.suggestions import no_such

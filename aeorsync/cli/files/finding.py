@@ -19,7 +19,7 @@ from aeorsync.cli.files.listing import (
     say_entries_json,
 )
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import say, say_json, format_time
+from aeorsync.cli.output.text import format_time, say, say_json
 from aeorsync.cli.private.opening import run_on_paths, run_unless_private
 from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config.settings import Exit
@@ -162,4 +162,6 @@ def _line(change: "Change", entry: "Entry", *, is_new: bool) -> Text:
     if not is_new:
         return shown
     sign, colour = _SIGNS[change.kind]
-    return Text.assemble((format_time(SystemClock().now_ms())[11:], "dim"), (f" {sign} ", colour), shown)
+    return Text.assemble(
+        (format_time(SystemClock().now_ms())[11:], "dim"), (f" {sign} ", colour), shown
+    )

@@ -16,7 +16,13 @@ from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_r
 from aeorsync.cli.files.hashes import hash_of
 from aeorsync.cli.files.past_folder import PastFolder, folder_at, state_of
 from aeorsync.cli.files.target_folder import TargetFolder, create_target_folder
-from aeorsync.cli.files.transfer_report import ProgressBar, Job, TransferReport, progress_bar, run_jobs
+from aeorsync.cli.files.transfer_report import (
+    Job,
+    ProgressBar,
+    TransferReport,
+    progress_bar,
+    run_jobs,
+)
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.cli.private.opening import PrivateCheck, as_private, run_on_paths
@@ -85,7 +91,9 @@ def get(  # one parameter a flag
 class _Downloader:
     """Carries out one ``aeorsync get``."""
 
-    def __init__(self, state: State, report: TransferReport, shown: ProgressBar, *, force: bool) -> None:
+    def __init__(
+        self, state: State, report: TransferReport, shown: ProgressBar, *, force: bool
+    ) -> None:
         self._state = state
         self._report = report
         self._shown = shown

@@ -23,9 +23,9 @@ from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.files.timeline import timeline_lines
 from aeorsync.cli.node_call import CommandError, Reply, show
 from aeorsync.cli.output.text import (
+    aligned_lines,
     author_name,
     join_printable,
-    aligned_lines,
     say,
     say_json,
     size,

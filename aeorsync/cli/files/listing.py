@@ -22,7 +22,16 @@ from aeorsync.cli.file_client import (
 )
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import count, join_printable, aligned_lines, name, say, say_json, size, format_time
+from aeorsync.cli.output.text import (
+    aligned_lines,
+    count,
+    format_time,
+    join_printable,
+    name,
+    say,
+    say_json,
+    size,
+)
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config.settings import Exit

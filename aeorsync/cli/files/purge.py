@@ -14,7 +14,14 @@ from aeorsync.cli.file_client import ServerPath, resolve_path, run_with_client
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, Reply, send_request, show
 from aeorsync.cli.output.confirm import YesOption, confirm
-from aeorsync.cli.output.text import console, count, join_printable, aligned_lines, say, format_time
+from aeorsync.cli.output.text import (
+    aligned_lines,
+    console,
+    count,
+    format_time,
+    join_printable,
+    say,
+)
 from aeorsync.cli.private.opening import PrivateCheck, as_private, run_on_paths
 from aeorsync.cli.undo_commands import path_command
 from aeorsync.config.settings import Exit, Target
@@ -330,7 +337,9 @@ def _draw_done(where: ServerPath, reply: Reply, subject: str) -> Iterable[Text]:
 def _draw_all(reply: Reply) -> Iterable[Text]:
     if not reply["items"]:
         return [Text("nothing was purged")]
-    rows = [(format_time(int(one["purged_at"])), printable(str(one["path"]))) for one in reply["items"]]
+    rows = [
+        (format_time(int(one["purged_at"])), printable(str(one["path"]))) for one in reply["items"]
+    ]
     head, *lines = aligned_lines(("PURGED", "PATH"), rows)
     drawn = [head]
     for one, line in zip(reply["items"], lines, strict=True):

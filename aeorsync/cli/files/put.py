@@ -17,7 +17,13 @@ from typing import Final
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_root
 from aeorsync.cli.files.source_folder import SourceFolder
-from aeorsync.cli.files.transfer_report import ProgressBar, Job, TransferReport, progress_bar, run_jobs
+from aeorsync.cli.files.transfer_report import (
+    Job,
+    ProgressBar,
+    TransferReport,
+    progress_bar,
+    run_jobs,
+)
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.private.local import private_folder_of, private_folder_test, require_not_private
 from aeorsync.cli.private.opening import PrivateCheck, as_private, run_on_paths

@@ -12,7 +12,7 @@ from rich.text import Text
 from aeorsync.cli.amounts import name_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import count, skipped_private_lines, aligned_lines, size
+from aeorsync.cli.output.text import aligned_lines, count, size, skipped_private_lines
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:

@@ -61,7 +61,9 @@ def restore_to_time(
         target.save(on_server.unversioned)
         done, after = on_server, on_server
         if on_server.changed or target.folder is not None:
-            done, after = run_on_paths([where], lambda client: _restore(client, where.path, moment))
+            done, after = run_on_paths(
+                [where], lambda client: _restore(client, where.path, moment)
+            )
         shortfall = _shortfall(after)
         undo = _undo_lines(where, done)
         target.apply(shortfall, undo)
@@ -172,7 +174,9 @@ def _preview_lines(
     yield from expected.lines("cannot be restored")
 
 
-def _confirm_restore(target: RestoreTarget, moment: int, plan: Restored, expected: RestoreFailures) -> None:
+def _confirm_restore(
+    target: RestoreTarget, moment: int, plan: Restored, expected: RestoreFailures
+) -> None:
     """Ask at a terminal, unless only one file changes."""
     where = target.where
     if [one.path for one in plan.changes] == [where.path]:
@@ -184,7 +188,9 @@ def _confirm_restore(target: RestoreTarget, moment: int, plan: Restored, expecte
         confirm(f"Restore {name_of(where)} to {name_moment(moment)}?", is_agreed=False)
 
 
-def _summary(target: RestoreTarget, moment: int, done: Restored, shortfall: RestoreFailures) -> Text:
+def _summary(
+    target: RestoreTarget, moment: int, done: Restored, shortfall: RestoreFailures
+) -> Text:
     where = target.where
     name, at = name_of(where), name_moment(moment)
     changed = f"{count(done.changed, 'path')} changed"

@@ -33,7 +33,9 @@ def restore_version(
 
     target = RestoreTarget(where)
     if target.folder is not None:  # a mistyped name must not upload anything
-        run_on_paths([where], lambda client: _require_source(client, where.path, snapshot, version))
+        run_on_paths(
+            [where], lambda client: _require_source(client, where.path, snapshot, version)
+        )
     with target.locked():
         target.save()
         done, existed = run_on_paths([where], restore)

@@ -19,7 +19,7 @@ from aeorsync.cli.file_client import ServerPath, is_folder
 from aeorsync.cli.files.restore_report import RestoreFailures, command_lines, name_of
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.output.text import count, aligned_lines, say, say_json
+from aeorsync.cli.output.text import aligned_lines, count, say, say_json
 from aeorsync.cli.private import wholes
 from aeorsync.cli.private.opening import PrivateCheck, as_private, run_on_paths
 from aeorsync.cli.undo_commands import path_command
@@ -83,7 +83,9 @@ def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
     """List the deletions on the server that `undelete` would undo, the latest first."""
     path = where.path
     deleted = run_on_paths(
-        [replace(where, is_folder=False)], lambda client: _deleted_at(client, path), PrivateCheck.KEYS
+        [replace(where, is_folder=False)],
+        lambda client: _deleted_at(client, path),
+        PrivateCheck.KEYS,
     ) or run_on_paths([where], lambda client: _emptied(client, path))
     if as_json:
         say_json({"path": path, "dry_run": True, "paths": [one.path for one in deleted]})

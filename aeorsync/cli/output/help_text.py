@@ -57,7 +57,9 @@ def _lines(command: Any, ctx: Any, width: int) -> Iterator[str]:  # noqa: ANN401
         yield from _wrapped(paragraph, width)
     shown = [one for one in command.get_params(ctx) if not one.hidden]
     arguments = [one for one in shown if one.param_type_name == "argument" and one.help]
-    yield from _listed("Arguments", ((metavar(one), parameter_help(one)) for one in arguments), width)
+    yield from _listed(
+        "Arguments", ((metavar(one), parameter_help(one)) for one in arguments), width
+    )
     options = [one for one in shown if one.param_type_name == "option"]
     yield from _listed("Options", ((flags(one), parameter_help(one)) for one in options), width)
     if hasattr(command, "list_commands"):

@@ -5,7 +5,7 @@ from typing import Any, Final
 from rich.console import Group
 from rich.text import Text
 
-from aeorsync.cli.output.text import count, table, format_time
+from aeorsync.cli.output.text import count, format_time, table
 from aeorsync.core.globs import Glob
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable

@@ -72,7 +72,9 @@ def run_on_paths(
         return run_with_client(first.node, routed, consistency)
 
 
-def run_unless_private(where: ServerPath, work: "Callable[[AsyncClient], Awaitable[T]]", why: str) -> T:
+def run_unless_private(
+    where: ServerPath, work: "Callable[[AsyncClient], Awaitable[T]]", why: str
+) -> T:
     """Run work that cannot be done in a private folder; there, say ``why`` not."""
 
     async def checked(client: "AsyncClient") -> T:

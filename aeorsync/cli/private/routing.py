@@ -99,7 +99,11 @@ async def root_of(roots: PrivateRootFinder, where: ServerPath, look: PrivateChec
     root = await roots.above(path, is_folder=is_folder)
     if root is not None or look is PrivateCheck.ABOVE or path == "/":
         return root
-    return path if await (roots.is_root if look is PrivateCheck.KEYS else roots.is_marker)(path) else None
+    return (
+        path
+        if await (roots.is_root if look is PrivateCheck.KEYS else roots.is_marker)(path)
+        else None
+    )
 
 
 async def unshown_roots(client: AsyncClient, folder: str) -> set[str]:

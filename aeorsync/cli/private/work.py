@@ -12,7 +12,7 @@ from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.transfer_report import progress_bar
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import count, join_printable, aligned_lines, say, say_json, size
+from aeorsync.cli.output.text import aligned_lines, count, join_printable, say, say_json, size
 from aeorsync.cli.passphrases import ask_new_passphrase, ask_passphrase
 from aeorsync.cli.private.opening import PrivateCheck, as_private, run_on_paths
 from aeorsync.cli.private.routing import root_of
@@ -34,7 +34,7 @@ _MAX_NAME: Final = 100
 
 def print_passphrase_names(where: ServerPath, *, as_json: bool) -> None:
     """List the slots of a folder."""
-    names = _opened(where, _names)
+    names = _run_on_store(where, _names)
     if as_json:
         say_json({"path": where.path, "items": [{"name": name} for name in names]})
         return
@@ -48,7 +48,7 @@ def print_encrypted_path(where: ServerPath, *, as_json: bool) -> None:
     async def hide(store: EncryptedStore) -> str:
         return store.server.hide(where.path)
 
-    hidden = _opened(where, hide, is_root=False)
+    hidden = _run_on_store(where, hide, is_root=False)
     if as_json:
         say_json({"path": where.path, "encrypted": hidden})
     else:
@@ -68,7 +68,7 @@ def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
             )
         await vault.add_slot(store.node, store.root, store.key, generated, name)
 
-    _opened(where, add)
+    _run_on_store(where, add)
     store = _glob(vault.store_of(where.path))
     rules = [f"{_glob(where.path)}=-r--l---", f"{store}=crudl---", f"{store}/**=crudl---"]
     if as_json:
@@ -97,9 +97,9 @@ def remove(where: ServerPath, name: str, *, is_agreed: bool, as_json: bool) -> N
     async def take_back(store: EncryptedStore) -> None:
         await vault.remove_slots(store.node, await chosen(store))
 
-    _opened(where, chosen)
+    _run_on_store(where, chosen)
     confirm(printable(f"Remove {name}'s passphrase for {where.path}?"), is_agreed=is_agreed)
-    _opened(where, take_back)
+    _run_on_store(where, take_back)
     if as_json:
         say_json({"path": where.path, "removed": name})
         return
@@ -122,7 +122,7 @@ def change_passphrase(where: ServerPath, name: str | None, *, as_json: bool) -> 
         where.secrets.key = key.secret
         name = vault.owner(member.label(key))
     else:
-        _opened(where, lambda store: _members(store, name))
+        _run_on_store(where, lambda store: _members(store, name))
     new = ask_new_passphrase(where.path)
 
     async def change(store: EncryptedStore) -> None:
@@ -130,7 +130,7 @@ def change_passphrase(where: ServerPath, name: str | None, *, as_json: bool) -> 
         named = [one for one in members if one.label(store.key) == name]
         await vault.add_slot(store.node, store.root, store.key, new, name, named)
 
-    _opened(where, change)
+    _run_on_store(where, change)
     if as_json:
         say_json({"path": where.path, "name": name})
         return
@@ -221,7 +221,7 @@ async def _members(store: EncryptedStore, name: str) -> tuple[list[StoredSlot], 
     return named, [one for one in members if one not in named]
 
 
-def _opened(
+def _run_on_store(
     where: ServerPath, act: Callable[[EncryptedStore], Awaitable[T]], *, is_root: bool = True
 ) -> T:
     """Do something with the private folder that a path is, or else is in."""

@@ -52,4 +52,7 @@ def test_texts_of_a_server_do_not_act_on_the_terminal() -> None:
 def test_cycles_that_were_skipped_count_as_missed() -> None:
     report = {"peers_synced": 1, "peers_failed": 0, "peers_skipped": 0}
     assert describe_failed_cycles(report, "pull") is None
-    assert describe_failed_cycles({**report, "peers_skipped": 1}, "pull") == "1 of 2 peers did not pull"
+    assert (
+        describe_failed_cycles({**report, "peers_skipped": 1}, "pull")
+        == "1 of 2 peers did not pull"
+    )
