@@ -111,17 +111,17 @@ def mv(
     moved: list[dict[str, str | int]] = []
 
     async def move(client: "AsyncClient") -> None:
-        from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
+        from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
 
         into = await _is_into(client, sources, to)
         goals = [join(to.path, name(source.path)) if into else to.path for source in sources]
         if replace:
             await _require_files(client, goals)
         for source, goal in zip(sources, goals, strict=True):
-            if await wholes.is_private_root(client, source.path):
-                links = await wholes.move(client, source.path, goal)
+            if await whole_folders.is_private_root(client, source.path):
+                links = await whole_folders.move(client, source.path, goal)
             else:
-                await wholes.require_none_split(client, source.path, "moved")
+                await whole_folders.require_none_split(client, source.path, "moved")
                 with _naming_replace(replace):
                     links = await client.move(source.path, goal, replace=replace)
             told: dict[str, str | int] = {"public_links": links} if links else {}
@@ -141,12 +141,12 @@ def mv(
 
 async def _require_files(client: "AsyncClient", goals: Sequence[str]) -> None:
     """Refuse to replace a whole folder, or what the same command has just moved."""
-    from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
+    from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
 
     if len(set(goals)) < len(goals):
         raise CommandError("two sources have the same name; nothing was moved", Exit.USAGE)
     for goal in goals:
-        await wholes.refuse_marker_overwrite(client, goal)
+        await whole_folders.refuse_marker_overwrite(client, goal)
         if await is_folder(client, goal):
             raise CommandError(f"{join_printable([goal])} is a folder; nothing was moved")
 
@@ -173,22 +173,24 @@ def cp(
     *sources, to = _resolve_sources_and_target(paths, caller)
 
     async def copy(client: "AsyncClient") -> "Copied":
-        from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
+        from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
         from aeorsync.client.model import Copied  # noqa: PLC0415
 
-        roots = [one.path for one in sources if await wholes.is_private_root(client, one.path)]
+        roots = [
+            one.path for one in sources if await whole_folders.is_private_root(client, one.path)
+        ]
         if await _is_into(client, sources, to):
             rest = [one.path for one in sources if one.path not in roots]
             for path in rest:
-                await wholes.refuse_marker_overwrite(client, join(to.path, name(path)))
+                await whole_folders.refuse_marker_overwrite(client, join(to.path, name(path)))
             done = await client.copy(rest, to.path) if rest else Copied([], [])
             for root in roots:
                 done.copied.extend(
-                    (await wholes.copy(client, root, join(to.path, name(root)))).copied
+                    (await whole_folders.copy(client, root, join(to.path, name(root)))).copied
                 )
             return done
         if roots:
-            return await wholes.copy(client, roots[0], to.path)
+            return await whole_folders.copy(client, roots[0], to.path)
         with _naming_replace(replace):
             return await client.copy(sources[0].path, to.path, exact=True, replace=replace)
 
@@ -270,18 +272,18 @@ async def _delete(
     recursive: bool,
 ) -> list[str]:
     """Delete each path and add it to ``gone``; return why others were not deleted."""
-    from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
+    from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
 
     failed: list[str] = []
     for one in wanted:
         try:
-            if fork is None and await wholes.is_private_root(client, one.path):
-                await wholes.delete(client, one.path, recursive=recursive)
+            if fork is None and await whole_folders.is_private_root(client, one.path):
+                await whole_folders.delete(client, one.path, recursive=recursive)
             else:
                 if one.is_folder and not (await client.stat(one.path, fork=fork)).is_folder:
                     raise NotFoundError(f"{one.path} is not a folder")
                 if recursive and fork is None:
-                    await wholes.require_none_split(client, one.path, "deleted")
+                    await whole_folders.require_none_split(client, one.path, "deleted")
                 # Only ``-r`` asks the user, so only that counts as a confirmation.
                 await client.delete(one.path, recursive=recursive, fork=fork, confirmed=recursive)
         except AeorError as error:

@@ -124,9 +124,9 @@ def purge(
     # A confirmation applies only to the content that was previewed.
     done = start(where.node, there, None if yes else found["seen"], old_versions=old_versions)
     if is_root:
-        from aeorsync.cli.private import wholes  # noqa: PLC0415  # loaded by now
+        from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loaded by now
 
-        run_with_client(where.node, lambda client: wholes.put_marker(client, where.path))
+        run_with_client(where.node, lambda client: whole_folders.put_marker(client, where.path))
     state = await_nodes(where.node, str(done["id"]))
     # The marker file of a private folder was put back on purpose.
     entries = 0 if old_versions or is_root else state["entries"]
@@ -182,12 +182,12 @@ def _earlier_path_lines(where: ServerPath, reply: Reply, *, old_versions: bool) 
 
 def _located(where: ServerPath) -> tuple[str, bool]:
     """Return a path as nodes have it, and whether a private folder is there."""
-    from aeorsync.cli.private import wholes  # noqa: PLC0415  # loads HTTP
+    from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
 
     async def locate(client: "AsyncClient") -> tuple[str, bool]:
         if private := as_private(client):
             return private.store.server.hide(where.path), False
-        return where.path, await wholes.is_private_root(client, where.path)
+        return where.path, await whole_folders.is_private_root(client, where.path)
 
     return run_on_paths([where], locate, PrivateCheck.ABOVE)
 

@@ -20,7 +20,7 @@ from aeorsync.cli.files.restore_report import RestoreFailures, command_lines, na
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import aligned_lines, count, say, say_json
-from aeorsync.cli.private import wholes
+from aeorsync.cli.private import whole_folders
 from aeorsync.cli.private.opening import PrivateCheck, as_private, run_on_paths
 from aeorsync.cli.undo_commands import path_command
 from aeorsync.client import AsyncClient
@@ -136,7 +136,7 @@ async def _emptied(client: AsyncClient, path: str) -> list[Trashed]:
 def _on_server(where: ServerPath) -> Undeleted | _NotDeleted:
     async def bring_back(client: AsyncClient) -> Undeleted | _NotDeleted:
         try:
-            whole = await wholes.undelete(client, where.path)
+            whole = await whole_folders.undelete(client, where.path)
             return whole or await client.undelete(where.path, recursive=True)
         except ConflictError as error:
             return _NotDeleted(error)
