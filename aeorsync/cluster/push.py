@@ -137,7 +137,7 @@ async def run_push(
         if push.must_restart(reply):
             has_more = True
         else:
-            await push.note(page, reply)
+            await push.record_page(page, reply)
     # The last page is offered even if it is empty, to learn whether the peer pulls by itself.
     if reply is None:
         return push.report
@@ -257,7 +257,7 @@ class _Push:
         self.report = PushReport()
         return True
 
-    async def note(self, page: Page, reply: OfferReply) -> None:
+    async def record_page(self, page: Page, reply: OfferReply) -> None:
         """Add an acknowledged page to the report, and record the peer's position."""
         if reply.receipt is None or len(reply.receipt) > _MAX_RECEIPT:
             raise BadRequestError(f"{self._context.link.address} sent no receipt")
