@@ -290,7 +290,7 @@ class Traffic:
 
     @property
     def has_arrived(self) -> bool:
-        """Whether there are paths to `take`."""
+        """Whether there are paths to `receive_offer`."""
         return bool(self._ready)
 
     async def arrived(self) -> None:
@@ -299,13 +299,13 @@ class Traffic:
             self.rung.clear()
             await self.rung.wait()
 
-    def take(self) -> frozenset[str]:
+    def receive_offer(self) -> frozenset[str]:
         """Return the paths whose transfers have ended since the last call."""
         ready, self._ready = frozenset(self._ready), set()
         return ready
 
     def put_back(self, paths: Iterable[str]) -> None:
-        """Have `take` return some paths again."""
+        """Have `receive_offer` return some paths again."""
         self._ready.update(paths)
 
     def forget(self, paths: Iterable[str]) -> None:
