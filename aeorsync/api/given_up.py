@@ -80,7 +80,7 @@ async def bring_here(node: Node, find: Callable[[], Iterable[Content]]) -> list[
     missing = await bridge.run(lambda: list(_lacking(node, find())))
     if missing:
         with suppress(UnavailableError):
-            await node.member.past.bring(missing)
+            await node.member.past.fetch_contents(missing)
         missing = await bridge.run(lambda: list(_lacking(node, missing)))
     return missing
 

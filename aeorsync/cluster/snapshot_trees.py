@@ -72,7 +72,7 @@ class SnapshotTrees:
             if self._is_alone and self._source.peers():
                 return
 
-    async def bring(self, contents: Sequence[Content]) -> None:
+    async def fetch_contents(self, contents: Sequence[Content]) -> None:
         """Fetch the contents of deleted and discarded versions, which are in no current tree.
 
         Raises UnavailableError if no reachable peer has all of them.

@@ -191,7 +191,7 @@ async def _fetch(node: Node, versions: Sequence[Version]) -> None:
     contents = list({one.content for one in versions if one.kind == Kind.FILE})
     if contents:
         with suppress(UnavailableError, CorruptError):
-            await node.member.past.bring(contents)
+            await node.member.past.fetch_contents(contents)
 
 
 def _reply(

@@ -131,7 +131,7 @@ async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Versi
     last = await bridge.run(_last_deleted, call.node, path)
     if last is not None and last.kind == Kind.FILE:
         with suppress(UnavailableError):
-            await call.node.member.past.bring([last.content])
+            await call.node.member.past.fetch_contents([last.content])
     held = await with_recovery(call.node, _held_content, call.node, path)
 
     def operation(draft: Draft) -> Version:
@@ -256,7 +256,7 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
         raise operations.nothing_deleted(path)
     contents = {version.content for _, version in wanted if version.kind == Kind.FILE}
     with suppress(UnavailableError):
-        await node.member.past.bring(list(contents))
+        await node.member.past.fetch_contents(list(contents))
     sound = {content for content in contents if await _is_intact(node, content)}
     missing: list[str] = []
     back: list[Deleted] = []

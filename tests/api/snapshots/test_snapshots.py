@@ -66,7 +66,7 @@ def test_what_comes_back_is_fetched_if_only_other_nodes_have_it(
     async def bring(_: object) -> None:
         repository.receive(kept)
 
-    monkeypatch.setattr(call.here.node.member.past, "bring", bring, raising=False)
+    monkeypatch.setattr(call.here.node.member.past, "fetch_contents", bring, raising=False)
     assert restore() == 200
     assert call.read("/d/a.txt") == b"first"
 

@@ -632,6 +632,6 @@ async def _undelete(run: Placed, at: int, path: str) -> None:
     if entry is None or not visible_versions(entry).winner.deleted:
         return
     content = last_of(entry).content
-    await SnapshotTrees(node.repository, node.source).bring([content])
+    await SnapshotTrees(node.repository, node.source).fetch_contents([content])
     if not node.repository.lacking([content])[0]:
         commit(node, lambda draft: restore(draft, parse(path)))
