@@ -137,7 +137,7 @@ class ContentFetcher:
 
     # Chunks that a reader is waiting for
 
-    async def bring(self, names: Collection[bytes], ahead: Sequence[bytes] = ()) -> bool:
+    async def fetch_chunks(self, names: Collection[bytes], ahead: Sequence[bytes] = ()) -> bool:
         """Fetch chunks that are missing locally; return whether all of them are now readable.
 
         The chunks in ``ahead`` will be needed next, and may already be present.

@@ -182,5 +182,5 @@ async def test_a_lost_chunk_is_read_where_peers_can_be_asked(both: Pair) -> None
         store.put_chunks(kept)
         return True
 
-    with patch.object(node.member.source, "bring", bring):
+    with patch.object(node.member.source, "fetch_chunks", bring):
         assert (await both.client.get("/files/a.bin")).content == data

@@ -49,9 +49,9 @@ async def test_the_first_peer_that_holds_a_chunk_and_does_not_lie_gives_it(
     damaged(ours)
     put(theirs, "/other", b"precious")
     liar = FakePeer(theirs, chunk=lambda chunk: encode_chunk(chunk.id, Codec.RAW, 4, b"lies"))
-    assert not await source(ours, liar).bring([NAME])
+    assert not await source(ours, liar).fetch_chunks([NAME])
     assert ours.missing([NAME]) == {NAME}
-    assert await source(ours, third, FakePeer(theirs, down=True), liar, peer).bring([NAME])
+    assert await source(ours, third, FakePeer(theirs, down=True), liar, peer).fetch_chunks([NAME])
     assert files(ours) == {"/a": b"precious"}
     assert peer.asked("/sync/chunks")[0].headers["x-aeorsync-chunks"] == "held"
 
@@ -63,11 +63,11 @@ def test_a_reader_does_not_wait_for_a_silent_peer_and_not_for_ever(
     monkeypatch.setattr(source_module, "TIMEOUT_S", 0.05)
     damaged(ours)
     peer.hang.add("/sync/chunks")
-    assert not run(source(ours, peer).bring([NAME]))
-    assert not run(source(ours).bring([NAME]))
+    assert not run(source(ours, peer).fetch_chunks([NAME]))
+    assert not run(source(ours).fetch_chunks([NAME]))
     monkeypatch.setattr(source_module, "TIMEOUT_S", 20)
     put(theirs, "/a", b"precious")
-    assert run(source(ours, peer, FakePeer(theirs)).bring([NAME]))
+    assert run(source(ours, peer, FakePeer(theirs)).fetch_chunks([NAME]))
 
 
 async def test_a_link_that_ends_while_another_peer_is_asked_for_files_is_passed_over(
@@ -163,9 +163,9 @@ async def test_what_came_before_a_connection_broke_is_read_and_the_next_node_giv
 ) -> None:
     first, second, *_ = BODIES
     async with borrowing(ours, lenders := [Lender(first)]) as borrower:
-        assert await borrower.bring([first])
+        assert await borrower.fetch_chunks([first])
         lenders.append(Lender(second))
-        assert all(await asyncio.gather(borrower.bring([second]), borrower.bring([first, second])))
+        assert all(await asyncio.gather(borrower.fetch_chunks([second]), borrower.fetch_chunks([first, second])))
     assert {one.id for one in ours.borrowed.chunks([first, second])} == {first, second}
 
 
@@ -174,7 +174,7 @@ async def test_what_is_read_next_is_on_its_way_before_it_is_missed_and_no_more_t
 ) -> None:
     lender, names = Lender(*BODIES), [*BODIES]
     async with borrowing(ours, [lender]) as borrower:
-        assert await borrower.bring(names[:1], names[1:])
+        assert await borrower.fetch_chunks(names[:1], names[1:])
         await asyncio.sleep(0.05)
         asked = lender.asked
         assert asked < 300
@@ -185,10 +185,10 @@ async def test_what_is_read_next_is_on_its_way_before_it_is_missed_and_no_more_t
 async def test_what_comes_damaged_is_borrowed_from_another_node(ours: Repository) -> None:
     name = next(iter(BODIES))
     async with borrowing(ours, [Lender(name, is_damaged=True), Lender(name)]) as borrower:
-        assert await borrower.bring([name])
+        assert await borrower.fetch_chunks([name])
         with pytest.raises(LostChunkError):
             ours.plain_chunk(name)
-        assert await borrower.bring([name])
+        assert await borrower.fetch_chunks([name])
     assert (ours.plain_chunk(name), LOST.all(ours)) == (BODIES[name], {})
 
 
@@ -199,5 +199,5 @@ async def test_what_was_damaged_here_stays_once_it_is_back_also_where_others_kee
     ours.store_small(BODIES[lost])
     lose(ours.store, [lost])
     async with borrowing(ours, [Lender(lost, other)]) as borrower:
-        assert await borrower.bring([lost, other])
+        assert await borrower.fetch_chunks([lost, other])
     assert (ours.missing([lost, other]), ours.plain_chunk(other)) == ({other}, BODIES[other])

@@ -242,10 +242,10 @@ class GeneratedBody:
 
     def borrow(self, chunks: Collection[bytes]) -> bool:
         """Fetch chunks that are not here; return whether all can be read now. Blocking."""
-        return self._wait(self._node.member.source.bring(chunks))
+        return self._wait(self._node.member.source.fetch_chunks(chunks))
 
     def _fetch(self, lost: LostChunkError) -> bool:
-        return self._wait(self._node.member.source.bring(lost.chunks, lost.ahead))
+        return self._wait(self._node.member.source.fetch_chunks(lost.chunks, lost.ahead))
 
     def _wait(self, fetching: Coroutine[Any, Any, bool]) -> bool:
         asked = asyncio.run_coroutine_threadsafe(fetching, self._loop)
@@ -299,7 +299,7 @@ async def recovered(node: Node, read: Callable[[], Awaitable[T]]) -> T:
         try:
             return await read()
         except LostChunkError as error:
-            bring = node.member.source.bring
+            bring = node.member.source.fetch_chunks
             if _is_vain(node, tried, error) or not await bring(error.chunks, error.ahead):
                 text = f"{error.message}, and no peer that can be reached could give it"
                 raise LostChunkError(text, error.chunks) from error

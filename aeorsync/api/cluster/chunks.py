@@ -242,7 +242,7 @@ async def _json(
     for at in range(0, len(pairs), step):
         some = pairs[at : at + step]
         if is_limited:
-            await node.member.source.bring([name for _, name in some])
+            await node.member.source.fetch_chunks([name for _, name in some])
         async for encoded in _batches(some, lambda part: _encode_batch(node.repository, part)):
             if encoded:
                 yield separator + b",".join(encoded)
@@ -315,7 +315,7 @@ async def _frames(
         for at in range(0, len(lost), _FETCHED):
             # Even if this fails for some chunks, others may be here now.
             part, ahead = lost[at : at + _FETCHED], lost[at + _FETCHED : at + 2 * _FETCHED]
-            await node.member.source.bring(part, ahead)
+            await node.member.source.fetch_chunks(part, ahead)
             async for (frames,) in _batches(part, joined):
                 yield bytes(frames)
     except AeorError as error:

@@ -135,7 +135,7 @@ async def look_for_damage(node: Node, control: Control) -> dict[str, Any]:
     lost = found.damaged_chunks
     if lost:
         control.tell("fetching", 0, len(lost))
-        await node.member.source.bring(lost)
+        await node.member.source.fetch_chunks(lost)
     missing = await bridge.run(node.repository.missing, lost)
     return {
         "chunks": found.chunks,

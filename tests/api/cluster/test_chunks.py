@@ -235,7 +235,7 @@ def test_a_base_that_may_not_be_read_is_as_good_as_none(held: Browser) -> None:
 def test_many_chunks_that_are_elsewhere_do_not_hold_up_the_node(call: Browser) -> None:
     """Under a second of work; minutes if it grows with the square of their number."""
     asked = [number.to_bytes(32) for number in range(60_000)]
-    call.here.node.member.source.bring = AsyncMock()
+    call.here.node.member.source.fetch_chunks = AsyncMock()
     began = time.process_time()
     with patch.object(chunks, "_lost", lambda _, lacking: list(lacking)):
         frames = chunks._frames(

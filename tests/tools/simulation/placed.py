@@ -161,7 +161,7 @@ class PlacedWire(Wire):
         bases: Bases | None = None,
     ) -> set[bytes]:
         if manner is None and self._to.placement.is_limited:
-            await self._to.source.bring(ids)
+            await self._to.source.fetch_chunks(ids)
         return await super().chunks(ids, take, None, bases)
 
     async def call(self, method: str, path: str, body: bytes, *, deadline_s: float) -> bytes:
@@ -372,7 +372,7 @@ class Placed(Small):
             try:
                 return super().read(node, content)
             except LostChunkError as error:
-                self.aside(source.bring(error.chunks))
+                self.aside(source.fetch_chunks(error.chunks))
         return super().read(node, content)
 
     def gone(self) -> set[Content]:
@@ -432,7 +432,7 @@ class Placed(Small):
         """A node fetches what it should have; return whether it has that now."""
         damaged = scrub(node.repository, quiet, lambda: None).damaged_chunks
         lost = {*damaged, *node.repository.damage.lost(100)}
-        await node.source.bring(lost)
+        await node.source.fetch_chunks(lost)
         node.repository.damage.lost(1)  # it forgets those that are here again
         trees = SnapshotTrees(node.repository, node.source)
         is_whole = await trees.complete() or len(self.up()) < len(self.nodes)
