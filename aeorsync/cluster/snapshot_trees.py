@@ -187,7 +187,7 @@ class SnapshotTrees:
         return list(dict.fromkeys(found))
 
     async def _fetch_files(self, contents: list[Content]) -> None:
-        left, _ = await self._source.files(contents)
+        left, _ = await self._source.fetch_files(contents)
         if left and (await bridge.run(self._repository.touch, left))[0]:
             raise UnavailableError(
                 f"{len(left)} files are not fully available from any reachable peer"

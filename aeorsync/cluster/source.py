@@ -112,7 +112,7 @@ class ContentFetcher:
 
     # Files to store locally
 
-    async def files(
+    async def fetch_files(
         self, contents: Collection[Content], *, is_own: bool = False
     ) -> tuple[list[Content], str | None]:
         """Fetch and store files, querying each node in turn for those that are still missing.

@@ -76,7 +76,7 @@ async def test_a_link_that_ends_while_another_peer_is_asked_for_files_is_passed_
     content = put(theirs, "/a", b"precious").content
     remotes = [one.remote() for one in (third, peer, FakePeer(theirs))]
     await remotes[1].close()
-    left, _ = await ContentFetcher(ours, lambda: remotes).files([content])
+    left, _ = await ContentFetcher(ours, lambda: remotes).fetch_files([content])
     assert (left, peer.requests) == ([], [])
 
 

@@ -217,7 +217,7 @@ class Keeper:
         """Fetch some files from whoever has them; return whether all are here."""
         now = asyncio.get_running_loop().time
         began = now()
-        left, problem = await self._source.files(contents, is_own=True)
+        left, problem = await self._source.fetch_files(contents, is_own=True)
         brought = len(contents) - len(left)
         size = sum(one.size for one in contents) - sum(one.size for one in left)
         moves = self.moves
@@ -266,7 +266,7 @@ class PastKeeper:
         for group in groups(lacking):
             if await bridge.run(self._is_overtaken, digest):
                 return
-            missing, problem = await self._source.files(group, is_own=True)
+            missing, problem = await self._source.fetch_files(group, is_own=True)
             left -= len(group) - len(missing)
             is_broken |= problem is not None
         await bridge.run(self._repository.flush)

@@ -111,7 +111,7 @@ async def fetch_past(
 ) -> FetchPastReply:
     """Fetch those of some versions that this node lists, for a node that is leaving."""
     contents = await bridge.run(_listed_contents, repository, files)
-    left, problem = await source.files(contents, is_own=True)
+    left, problem = await source.fetch_files(contents, is_own=True)
     if left and problem is None:
         problem = "no node that it can reach has them"
     return FetchPastReply(problem if left else None)

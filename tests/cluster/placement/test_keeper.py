@@ -213,7 +213,7 @@ async def test_what_one_look_does_not_find_the_next_one_does(
 async def test_a_node_that_leaves_hands_over_old_versions_and_deleted_files(
     it: Story, monkeypatch: pytest.MonkeyPatch, *, breaks: bool
 ) -> None:
-    tried, files = set[ContentFetcher](), ContentFetcher.files
+    tried, files = set[ContentFetcher](), ContentFetcher.fetch_files
 
     async def broken_once(
         self: ContentFetcher, contents: list[Content], *, is_own: bool = False
@@ -229,7 +229,7 @@ async def test_a_node_that_leaves_hands_over_old_versions_and_deleted_files(
     await it.run.collect(it.writer)
     first, second = it.keepers
     if breaks:
-        monkeypatch.setattr(ContentFetcher, "files", broken_once)
+        monkeypatch.setattr(ContentFetcher, "fetch_files", broken_once)
     for leaver in (first, second):
         tried.clear()
         await leaver.leaving.begin()
