@@ -82,7 +82,7 @@ class Guarantees:
         self._policies, self._roles = context.repository.policies, roles
         context.acknowledge, context.record_acknowledgement = self.vote.receive_offer, self.acknowledged
         self._times = CommitTimes(context.wall, context.repository.head.seq)
-        self._repository.listen(self._times.note)
+        self._repository.listen(self._times.record_commit)
 
     def _is_receiving(self, node_id: int, is_listening: bool) -> bool:  # noqa: FBT001  # called by name
         """Return whether a peer is currently receiving changes, by pull or by push."""
@@ -286,7 +286,7 @@ class CommitTimes:
         self._began = wall.monotonic()
         self._times = deque([(seq, self._began)], maxlen=_MAX_COMMITS)
 
-    def note(self, committed: Committed) -> None:
+    def record_commit(self, committed: Committed) -> None:
         """Add a commit."""
         if committed.changes:
             self._times.append((committed.head.seq, self._wall.monotonic()))
