@@ -632,7 +632,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        if gathered := self._rest.receive_offer():
+        if gathered := self._rest.acknowledge_pull():
             self._connection.on_body(gathered)
 
     def _end(self) -> None:

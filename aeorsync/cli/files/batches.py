@@ -149,7 +149,7 @@ class BatchTransfer:
             if not left:
                 # Large files are transferred separately, and put in place when they are complete.
                 await traffic.arrived()
-            arrived = traffic.receive_offer()
+            arrived = traffic.acknowledge_pull()
             plan = await bridge.run(planner, left | arrived)
 
     def _tidy(self, ledger: Ledger) -> None:
