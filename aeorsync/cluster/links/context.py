@@ -47,4 +47,4 @@ class LinkContext:
     # Records a peer's acknowledgement of pushed changes.
     record_acknowledgement: Callable[[int, Taken], Awaitable[None]] | None = None
     # Returns the nodes that this node pulls all changes from directly; set by `LinkRegistry`.
-    heard: Callable[[], set[int]] = set
+    direct_sources: Callable[[], set[int]] = set

@@ -86,7 +86,7 @@ class LinkRegistry:
         self.all: dict[int, Link] = {}  # by the id of their record, oldest first
         self.discovery = PeerDiscovery(context, helpers)
         self._context = context
-        context.heard = self.heard
+        context.direct_sources = self.heard
         self._roster = roster
         self._versionless = versionless
         self._book = LinkBook(context.repository)

@@ -293,7 +293,7 @@ class NodeSession:
                 if isinstance(event, RootMoved):
                     if event.awaited:
                         self._notes.hurry()
-                    elif event.via and context.heard().issuperset(event.via):
+                    elif event.via and context.direct_sources().issuperset(event.via):
                         self._relayed = event
                         self._has_relayed.set()
                         continue
@@ -317,7 +317,7 @@ class NodeSession:
             await self._has_relayed.wait()
             until = clock() + RELAY_S
             while not (has_all := self._has_all(self._relayed)) and clock() < until:
-                if not self._context.heard().issuperset(self._relayed.via):
+                if not self._context.direct_sources().issuperset(self._relayed.via):
                     break
                 await asyncio.sleep(RELAY_POLL_S)
             self._has_relayed.clear()
@@ -365,7 +365,7 @@ class NodeSession:
                 self._asks_at = asyncio.get_running_loop().time() + context.knowledge_s
         if ahead is None and context.acknowledge is not None and context.defaults.auto_sync:
             taken = await context.acknowledge(peer.link, report)
-            taken = msgspec.structs.replace(taken, hears=sorted(context.heard()))
+            taken = msgspec.structs.replace(taken, hears=sorted(context.direct_sources()))
             self._notes.acknowledge_pull(taken, is_awaited=is_awaited)
         return msgspec.structs.replace(report, is_comparable=not peer.link.is_filtered)
 
