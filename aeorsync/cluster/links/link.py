@@ -165,7 +165,7 @@ class Link:
         if self.context.roster is not None:
             self.context.roster.look_again()
 
-    async def note_given(self, given: Filters, *, kept_back: bool) -> None:
+    async def record_peer_filters(self, given: Filters, *, kept_back: bool) -> None:
         """Store the filters that the peer applies to its outgoing changes; durable on return.
 
         ``kept_back`` is whether the filters have just hidden a change. Raises BadRequestError if a
@@ -334,7 +334,7 @@ class Link:
             self.status.note_failure(report.complaint)
         elif ahead is None:
             self.status.note_success()
-        await self.note_given(report.given, kept_back=report.kept_back)
+        await self.record_peer_filters(report.given, kept_back=report.kept_back)
         return report
 
     def _reset_backoff(self) -> None:

@@ -143,7 +143,7 @@ class LinkRegistry:
     async def note_given(self, header: OfferHeader) -> None:
         """Store the filters that a pushing node applies to what it sends."""
         if link := self.by_node_id(header.node_id):
-            await link.note_given(header.link_filters, kept_back=header.kept_back)
+            await link.record_peer_filters(header.link_filters, kept_back=header.kept_back)
 
     def find(self, node_id: int) -> Link | None:
         """Return the link with this node id or placeholder id; None if there is none.
