@@ -370,7 +370,7 @@ class Member:
             if link.record.node_id in {None, node_id}:
                 link.wake()
                 if repair:
-                    link.repairs.ask()
+                    link.repairs.request_by_peer()
 
     async def repair(self, node_id: int | None = None) -> RepairSummary:
         """Compare trees with every active peer, or with one, now, and wait for the results."""

@@ -265,7 +265,7 @@ class RepairLoop:
         self._has_mismatch = True
         self._requested.set()
 
-    def ask(self) -> None:
+    def request_by_peer(self) -> None:
         """Request a repair because the peer asked for one."""
         self._peer_asks = True
         self._requested.set()

@@ -225,7 +225,7 @@ async def test_a_repair_runs_when_a_peer_asks_and_does_not_ask_back(
 ) -> None:
     put(ours, "/ours", b"x")
     async with linked(ours, peer) as link:
-        link.repairs.ask()
+        link.repairs.request_by_peer()
         await until(lambda: link.repairs.report)
         assert (link.repairs.report.is_ahead, link.repairs.report.asked_peer) == (True, False)
 
@@ -269,12 +269,12 @@ async def test_repairs_that_settle_nothing_come_ever_less_often(
             with suppress(BadRequestError):
                 await repairs.run(lambda: context(ours, peer))
 
-    repairs.ask()
+    repairs.request_by_peer()
     async with beside(connections()):
         while peer.count("/sync/nodes") < 5:
             if not fails:
                 repairs.report_mismatch()
-                repairs.ask()
+                repairs.request_by_peer()
             await asyncio.sleep(0.002)
     assert time.monotonic() - began > 0.14  # 10, 20, 40 and 80 ms, at the least
 
