@@ -297,7 +297,7 @@ class Link:
             except BaseException as error:
                 waiters.fail(error)
                 raise
-            waiters.tell(report)
+            waiters.set_result(report)
             if self.changes_reported.is_set() and not self._waiters:
                 await asyncio.sleep(DEBOUNCE_S)
 

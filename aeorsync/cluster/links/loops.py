@@ -201,7 +201,7 @@ class PushLoop:
                 if pushed.taken is not None and self._context.record_acknowledgement is not None:
                     await self._context.record_acknowledgement(peer.link.peer_id, pushed.taken)
             finally:
-                waiters.tell(pushed)
+                waiters.set_result(pushed)
 
     def _mark(self, peer: PeerContext) -> str | None:
         """Return the cursor a partial cycle reached; None if the link's record changed since."""
@@ -335,7 +335,7 @@ class RepairLoop:
             )
         if report.pulled.complaint is not None:
             self._note_failure(report.pulled.complaint)
-        request.waiters.tell(report)
+        request.waiters.set_result(report)
 
     async def _until_due(self, began: float) -> None:
         while (seconds := self._due_in_s(began)) > 0:
@@ -387,7 +387,7 @@ class Waiters(Generic[R]):
         taken._futures, self._futures = self._futures, []
         return taken
 
-    def tell(self, report: R) -> None:
+    def set_result(self, report: R) -> None:
         """Give the report of the run to all waiting callers."""
         for waiter in self._futures:
             if not waiter.done():
