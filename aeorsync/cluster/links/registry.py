@@ -86,7 +86,7 @@ class LinkRegistry:
         self.all: dict[int, Link] = {}  # by the id of their record, oldest first
         self.discovery = PeerDiscovery(context, helpers)
         self._context = context
-        context.direct_sources = self.heard
+        context.direct_sources = self.direct_sources
         self._roster = roster
         self._versionless = versionless
         self._book = LinkBook(context.repository)
@@ -114,7 +114,7 @@ class LinkRegistry:
         """Return the link whose recorded node id this is; None without one."""
         return next((x for x in self.all.values() if x.record.node_id == node_id), None)
 
-    def heard(self) -> set[int]:
+    def direct_sources(self) -> set[int]:
         """Return the nodes that this node pulls all changes from directly, over active links."""
         return {
             link.record.peer_id
