@@ -40,7 +40,7 @@ async def take_offer(call: Call) -> Json[OfferReply]:
     node = call.node
     sender = offer.header.node_id
     policy = node.member.push_policy(sender)
-    await node.member.links.note_given(offer.header)
+    await node.member.links.record_peer_filters(offer.header)
     reply = await node.offers.acknowledge_pull(node.repository, offer, policy)
     link = node.member.links.by_node_id(sender)
     if link is not None and reply.receipt is not None and not reply.problem_count:

@@ -140,7 +140,7 @@ class LinkRegistry:
         links = [link.record for link in self.all.values()]
         return self._context.rights.given(scope_of_links(node_id, links))
 
-    async def note_given(self, header: OfferHeader) -> None:
+    async def record_peer_filters(self, header: OfferHeader) -> None:
         """Store the filters that a pushing node applies to what it sends."""
         if link := self.by_node_id(header.node_id):
             await link.record_peer_filters(header.link_filters, kept_back=header.kept_back)

@@ -31,7 +31,7 @@ END = encode(Frame.END, pack({}))
 def node(call: Browser) -> Browser:
     """A node whose links a test chooses."""
     member = Mock(node_id=7, absence=NoMember.absence, guarantees=call.here.node.member.guarantees)
-    member.links.note_given, member.push_policy.return_value = AsyncMock(), PushPolicy()
+    member.links.record_peer_filters, member.push_policy.return_value = AsyncMock(), PushPolicy()
     object.__setattr__(call.here.node, "member", member)
     return call
 
