@@ -112,7 +112,7 @@ async def commit(call: Call) -> Json[CommitReply]:
         if call.request.headers.get("content-type", "").startswith(FRAMES_TYPE):
             request = await _framed(call, share, chunks)
         else:
-            body = await call.bytes(limits.MAX_BLOBS_JSON, share.acknowledge_pull)
+            body = await call.bytes(limits.MAX_BLOBS_JSON, share.queue_acknowledgement)
             share.take_parsed(body)
             request = await bridge.run(_parse_json, call, body, chunks)
             _name(call, request, body)
@@ -233,13 +233,13 @@ async def _framed(call: Call, share: Share, chunks: CommitChunks) -> CommitReque
     """Read a commit in frames, and store the chunks that come with it."""
     batches = read_frames(call, share, limits.MAX_BLOBS_JSON)
     first, rest = await _first(batches)
-    share.acknowledge_pull(_UNPACKED * len(first.payload))
+    share.queue_acknowledgement(_UNPACKED * len(first.payload))
     request = await bridge.run(_parse_header, first, chunks)
     _name(call, request, first.payload)
     async with ChunkReceiver(call, share, chunks.note, flushes=False) as receiver:
-        await receiver.acknowledge_pull(rest)
+        await receiver.queue_acknowledgement(rest)
         async for frames in batches:
-            await receiver.acknowledge_pull(frames)
+            await receiver.queue_acknowledgement(frames)
     return request
 
 

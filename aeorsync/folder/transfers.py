@@ -290,7 +290,7 @@ class Traffic:
 
     @property
     def has_arrived(self) -> bool:
-        """Whether there are paths to `acknowledge_pull`."""
+        """Whether there are paths to `queue_acknowledgement`."""
         return bool(self._ready)
 
     async def arrived(self) -> None:
@@ -299,13 +299,13 @@ class Traffic:
             self.rung.clear()
             await self.rung.wait()
 
-    def acknowledge_pull(self) -> frozenset[str]:
+    def queue_acknowledgement(self) -> frozenset[str]:
         """Return the paths whose transfers have ended since the last call."""
         ready, self._ready = frozenset(self._ready), set()
         return ready
 
     def put_back(self, paths: Iterable[str]) -> None:
-        """Have `acknowledge_pull` return some paths again."""
+        """Have `queue_acknowledgement` return some paths again."""
         self._ready.update(paths)
 
     def forget(self, paths: Iterable[str]) -> None:

@@ -67,7 +67,7 @@ class LongBody:
         self._size += size
         self.left -= size
 
-    def acknowledge_pull(self) -> bytes:
+    def queue_acknowledgement(self) -> bytes:
         """Return the gathered bytes, and begin anew."""
         size, self._size = self._size, 0
         return bytes(self._buffer[:size])

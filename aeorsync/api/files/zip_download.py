@@ -166,7 +166,7 @@ class _Plan:
             self._take(name, data, posixpath.relpath(to, paths.parent(path)))
 
     def _take(self, name: str, data: bytes | None, target: str | None = None) -> None:
-        self.share.acknowledge_pull(_MEMBER_COST + 2 * len(name) + len(data or b"") + len(target or ""))
+        self.share.queue_acknowledgement(_MEMBER_COST + 2 * len(name) + len(data or b"") + len(target or ""))
         self.members.append(_Member(name, data, target))
         if len(self.members) > limits.MAX_DOWNLOAD_ENTRIES:
             text = f"an archive has at most {limits.MAX_DOWNLOAD_ENTRIES} entries; ask for fewer"
@@ -223,7 +223,7 @@ async def archive(call: Call, texts: Sequence[str], shared: TreePath | None = No
     folders are left out, too.
     """
     chosen = await bridge.run(_distinct, texts)
-    call.share.acknowledge_pull(_STREAM_COST)
+    call.share.queue_acknowledgement(_STREAM_COST)
     members = await bridge.run(_plan, call, chosen, shared)
     made = _zip(members, GeneratedBody(call.node))
     fields = {
@@ -274,7 +274,7 @@ class _Unsent:
         self._data += data
         return len(data)
 
-    def acknowledge_pull(self) -> bytes:
+    def queue_acknowledgement(self) -> bytes:
         """Return what was written since the last call."""
         taken = bytes(self._data)
         self._data.clear()
@@ -295,11 +295,11 @@ def _zip(members: list[_Member], reader: GeneratedBody) -> Generator[bytes, None
             with archive.open(info, "w") as file:
                 for piece in content:
                     file.write(piece)
-                    yield unsent.acknowledge_pull()
-            yield unsent.acknowledge_pull()
+                    yield unsent.queue_acknowledgement()
+            yield unsent.queue_acknowledgement()
             # Two files may have one name here (`safe`); `zipfile` would warn about the second.
             archive.NameToInfo.clear()
-    yield unsent.acknowledge_pull()
+    yield unsent.queue_acknowledgement()
 
 
 def _member(member: _Member, reader: GeneratedBody) -> tuple[ZipInfo, Iterable[bytes]]:

@@ -143,7 +143,7 @@ def _rows(view: View, here: Visit, folder: TreePath, after: str) -> Iterator[Sha
     figures = cache(partial(_Figures.of, view, here, folder))
     for child in view.children(folder, after=key_of(f"{folder}/{after}") if after else b""):
         wait_for_end()
-        here.call.share.acknowledge_pull(_ROW_COST)
+        here.call.share.queue_acknowledgement(_ROW_COST)
         item = _shown(view, here, child, figures)
         if item is not None:
             yield item

@@ -231,14 +231,14 @@ async def import_(call: Call) -> Json[ImportReply]:
 async def _receive(call: Call, path: Path) -> None:
     """Write the body to a file."""
     room = call.node.repository.store.room
-    call.share.acknowledge_pull(2 * _PIECE)
+    call.share.queue_acknowledgement(2 * _PIECE)
     length = call.request.headers.get("content-length", "")
     await bridge.run(room.require, int(length) if length.isdecimal() else 0)
     await bridge.run(partial(path.parent.mkdir, exist_ok=True, mode=0o700))
     size, waiting = 0, bytearray()
 
     def write(data: bytes) -> None:
-        room.acknowledge_pull(len(data))
+        room.queue_acknowledgement(len(data))
         file.write(data)
 
     file = await bridge.run(path.open, "xb")

@@ -542,7 +542,7 @@ async def _descend(
             if not bodies:
                 take(view, descent.begin(ours))
             for name, body in bodies.items():
-                take(view, descent.acknowledge_pull(name, body, ours))
+                take(view, descent.queue_acknowledgement(name, body, ours))
 
     await bridge.run(compare, {})
     async for bodies in _nodes(remote, descent):

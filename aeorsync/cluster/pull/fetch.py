@@ -383,7 +383,7 @@ def receive(
     ]
     if proofs is not None:
         for chunk, data in zip(stored, plain, strict=True):
-            proofs.acknowledge_pull(chunk.id, data)
+            proofs.queue_acknowledgement(chunk.id, data)
         proofs.advance()
     return Received(proven, bad)
 

@@ -71,7 +71,7 @@ class FileHashes:
         for name in dict.fromkeys(track.names):
             self._by_chunk.setdefault(name, []).append(track)
 
-    def acknowledge_pull(self, name: bytes, plain: Buffer) -> None:
+    def queue_acknowledgement(self, name: bytes, plain: Buffer) -> None:
         """Take a chunk that was checked and stored, for all files that contain it."""
         for track in self._by_chunk.get(name, ()):
             with self._lock:

@@ -212,7 +212,7 @@ class Planner:
             case Verb.FORGET:
                 plan.state_updates[path] = None
             case Verb.DOWNLOAD:
-                plan.take.append(facts.acknowledge_pull(path))
+                plan.take.append(facts.queue_acknowledgement(path))
             case Verb.UPLOAD if path in self._not_to_upload:
                 self.skipped.add(path)
             case Verb.UPLOAD:
@@ -273,7 +273,7 @@ class _Facts(NamedTuple):
             fingerprint, None if self.found is None else self.found.content
         )
 
-    def acknowledge_pull(self, path: str) -> Download:
+    def queue_acknowledgement(self, path: str) -> Download:
         reported = self.reported
         assert reported is not None, "the plan wants to fetch what is not there"  # noqa: S101
         held = (

@@ -41,8 +41,8 @@ async def test_that_a_folder_stands_otherwise_is_noted_at_once(place: FolderReco
             ((PROBLEM,), State.PROBLEMS),
             ((), State.SYNCED),
         ):
-            keeping.acknowledge_pull(PassStarted("start", is_full=True))
-            keeping.acknowledge_pull(PassEnded(Outcome(problems=problems)))
+            keeping.queue_acknowledgement(PassStarted("start", is_full=True))
+            keeping.queue_acknowledgement(PassEnded(Outcome(problems=problems)))
             assert state(place) is expected
 
 
@@ -55,7 +55,7 @@ async def test_a_note_never_takes_the_place_of_a_later_one(
     async with keeping.writing(Status):
         for number in range(50):
             problems = (PROBLEM,) if number % 2 else ()
-            keeping.acknowledge_pull(PassEnded(Outcome(problems=problems)))
+            keeping.queue_acknowledgement(PassEnded(Outcome(problems=problems)))
             await keeping.write()
             assert state(place) is keeping.note.state
 
@@ -68,8 +68,8 @@ async def test_a_disk_problem_of_the_whole_folder_is_not_listed_after_it_has_pas
     keeping = noter(place)
     async with keeping.writing(Status):
         for event in (limited, unreadable, PassEnded(Outcome(problems=(unreadable,)))):
-            keeping.acknowledge_pull(event)
-        keeping.acknowledge_pull(PassEnded(Outcome()))
+            keeping.queue_acknowledgement(event)
+        keeping.queue_acknowledgement(PassEnded(Outcome()))
         assert [problem.message for problem in keeping.note.problems] == [limited.message]
 
 
@@ -78,10 +78,10 @@ async def test_what_waited_counts_no_more_once_it_has_come(place: FolderRecord) 
 
     keeping = noter(place)
     async with keeping.writing(lambda: standing):
-        keeping.acknowledge_pull(PassStarted("start", is_full=True))
-        keeping.acknowledge_pull(PassEnded(Outcome(problems=(PROBLEM,))))
+        keeping.queue_acknowledgement(PassStarted("start", is_full=True))
+        keeping.queue_acknowledgement(PassEnded(Outcome(problems=(PROBLEM,))))
         assert keeping.note.waiting == 3
         standing = Status()
-        keeping.acknowledge_pull(PassStarted("retry", is_full=False))
-        keeping.acknowledge_pull(PassEnded(Outcome(downloaded=3)))
+        keeping.queue_acknowledgement(PassStarted("retry", is_full=False))
+        keeping.queue_acknowledgement(PassEnded(Outcome(downloaded=3)))
         assert keeping.note.waiting == 0
