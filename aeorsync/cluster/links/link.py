@@ -106,7 +106,7 @@ class Link:
 
     def peer_state(self) -> PeerState:
         """Return the state of this link as the API shows it."""
-        state, auto_sync = self.status.tell(self.record), self.context.defaults.auto_sync
+        state, auto_sync = self.status.to_peer_state(self.record), self.context.defaults.auto_sync
         is_waiting, silence = self.is_active and not auto_sync, self.presence.silence_s
         now_ms = self.context.wall.now_ms()
         return msgspec.structs.replace(

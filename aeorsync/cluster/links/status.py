@@ -154,7 +154,7 @@ class LinkStatus:
             total_failures=self.cycles.total_failures + 1,
         )
 
-    def tell(self, record: LinkRecord) -> PeerState:
+    def to_peer_state(self, record: LinkRecord) -> PeerState:
         """Return status and record together, as the API shows them."""
         is_known = self.clock.samples > 0
         is_paused = self.state is LinkState.PAUSED

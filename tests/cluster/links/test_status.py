@@ -34,28 +34,28 @@ def active() -> LinkStatus:
 def test_a_peer_that_pushes_keeps_us_in_step_until_it_falls_silent() -> None:
     wall = FakeClock()
     status = LinkStatus(wall, is_paused=False)
-    assert status.tell(RECORD).behind_since is not None
+    assert status.to_peer_state(RECORD).behind_since is not None
     status.note_offer()
     taken_at = wall.now
     status.note_failure("cannot reach it")
     wall.now += OFFER_MS - 100
-    assert status.tell(RECORD).behind_since is None
-    assert status.tell(RECORD).last_offer_at == taken_at
+    assert status.to_peer_state(RECORD).behind_since is None
+    assert status.to_peer_state(RECORD).last_offer_at == taken_at
     wall.now += 200
-    assert status.tell(RECORD).behind_since == taken_at
+    assert status.to_peer_state(RECORD).behind_since == taken_at
 
 
 def test_earlier_pushes_hide_neither_the_lag_of_an_active_link_nor_that_it_broke() -> None:
     status = active()
     status.record_remote_change()
-    assert status.tell(RECORD).behind_since is not None
+    assert status.to_peer_state(RECORD).behind_since is not None
     status.note_attempt()
     status.note_success()
-    assert status.tell(RECORD).behind_since is None
+    assert status.to_peer_state(RECORD).behind_since is None
     status.step(RECORD, LinkEvent.LOST)
-    assert status.tell(RECORD).behind_since is not None
+    assert status.to_peer_state(RECORD).behind_since is not None
     status.note_offer()
-    assert status.tell(RECORD).behind_since is None
+    assert status.to_peer_state(RECORD).behind_since is None
 
 
 def test_news_that_comes_during_a_cycle_is_not_forgotten_when_it_ends() -> None:
