@@ -134,7 +134,9 @@ async def check(call: Call) -> Json[CheckReply] | Response:
     with node.limits.budget.share(caller.payer) as share:
         body = await call.bytes(limits.MAX_BLOBS_JSON, share.queue_acknowledgement)
         if call.request.headers.get("content-type", "").startswith(IDS_TYPE):
-            share.queue_acknowledgement(2 * len(body))  # each is an object of its own once it is read
+            share.queue_acknowledgement(
+                2 * len(body)
+            )  # each is an object of its own once it is read
             ids = list(dict.fromkeys(await bridge.run(parse_ids, body)))
             held = await _hold(call, set(ids))
             needed = b"".join(name for name in ids if name not in held)

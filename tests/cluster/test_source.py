@@ -165,7 +165,11 @@ async def test_what_came_before_a_connection_broke_is_read_and_the_next_node_giv
     async with borrowing(ours, lenders := [Lender(first)]) as borrower:
         assert await borrower.fetch_chunks([first])
         lenders.append(Lender(second))
-        assert all(await asyncio.gather(borrower.fetch_chunks([second]), borrower.fetch_chunks([first, second])))
+        assert all(
+            await asyncio.gather(
+                borrower.fetch_chunks([second]), borrower.fetch_chunks([first, second])
+            )
+        )
     assert {one.id for one in ours.borrowed.chunks([first, second])} == {first, second}
 
 

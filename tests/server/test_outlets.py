@@ -145,7 +145,10 @@ def test_what_a_socket_does_not_take_is_left_and_others_have_their_turn() -> Non
     with patch.object(socket_writer, "TURN", 10):
         ours, client = socket.socketpair()
         with SocketWriter(ours.fileno()) as basin:
-            assert [basin.queue_acknowledgement(b"12345"), basin.queue_acknowledgement(b"67890")] == [True, False]
+            assert [
+                basin.queue_acknowledgement(b"12345"),
+                basin.queue_acknowledgement(b"67890"),
+            ] == [True, False]
             assert not basin.rest
         ours.close()
         client.close()

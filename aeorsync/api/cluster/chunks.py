@@ -183,7 +183,9 @@ async def _wanted(call: Call) -> tuple[dict[str, bytes], Bases]:
         # Not counted in the memory budget, so that large uploads do not stop nodes from syncing.
         return await bridge.run(read, await call.bytes(limits.MAX_CHUNKS_BODY, lambda _: None))
     with call.node.limits.budget.share(call.caller.payer) as share:
-        return await bridge.run(read, await call.bytes(limits.MAX_CHUNKS_BODY, share.queue_acknowledgement))
+        return await bridge.run(
+            read, await call.bytes(limits.MAX_CHUNKS_BODY, share.queue_acknowledgement)
+        )
 
 
 def _hex_ids(call: Call, body: bytes) -> tuple[dict[str, bytes], Bases]:

@@ -166,7 +166,9 @@ class _Plan:
             self._take(name, data, posixpath.relpath(to, paths.parent(path)))
 
     def _take(self, name: str, data: bytes | None, target: str | None = None) -> None:
-        self.share.queue_acknowledgement(_MEMBER_COST + 2 * len(name) + len(data or b"") + len(target or ""))
+        self.share.queue_acknowledgement(
+            _MEMBER_COST + 2 * len(name) + len(data or b"") + len(target or "")
+        )
         self.members.append(_Member(name, data, target))
         if len(self.members) > limits.MAX_DOWNLOAD_ENTRIES:
             text = f"an archive has at most {limits.MAX_DOWNLOAD_ENTRIES} entries; ask for fewer"

@@ -80,7 +80,10 @@ class Guarantees:
         self._roster = roster
         self._links = links
         self._policies, self._roles = context.repository.policies, roles
-        context.acknowledge, context.record_acknowledgement = self.vote.queue_acknowledgement, self.acknowledged
+        context.acknowledge, context.record_acknowledgement = (
+            self.vote.queue_acknowledgement,
+            self.acknowledged,
+        )
         self._times = CommitTimes(context.wall, context.repository.head.seq)
         self._repository.listen(self._times.record_commit)
 

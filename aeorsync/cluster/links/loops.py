@@ -300,7 +300,9 @@ class RepairLoop:
                 await self._serve(request, current)
 
     def _take(self) -> "_Request":
-        request = _Request(self._has_mismatch, self._peer_asks, self._waiters.queue_acknowledgement())
+        request = _Request(
+            self._has_mismatch, self._peer_asks, self._waiters.queue_acknowledgement()
+        )
         self._has_mismatch = self._peer_asks = False
         return request
 

@@ -557,4 +557,4 @@ class PresenceWatch:
             late_s = took_s - self._heartbeat_s
             missed_s = late_s if late_s > self._heartbeat_s else 0.0
             for link in self._links():
-                link.presence.look(missed_s, is_connected=link.is_active)
+                link.presence.evaluate(missed_s, is_connected=link.is_active)

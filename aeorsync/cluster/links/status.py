@@ -244,7 +244,7 @@ class PeerPresence:
         """Record an incoming request from the peer."""
         self._called_at = self._now()
 
-    def look(self, missed_s: float, *, is_connected: bool) -> None:
+    def evaluate(self, missed_s: float, *, is_connected: bool) -> None:
         """Update the peer's presence from the time since its last heartbeat.
 
         This node was not listening during the last ``missed_s``. A connected peer sends regular

@@ -37,7 +37,7 @@ def test_an_aeordb_node_is_there_until_it_misses_three_intervals() -> None:
         async def pass_by(seconds: int) -> None:
             for _ in range(seconds):
                 await asyncio.sleep(1)
-                presence.look(0, is_connected=True)
+                presence.evaluate(0, is_connected=True)
 
         await asyncio.sleep(1)
         for _ in range(40):

@@ -110,7 +110,9 @@ def test_a_code_works_once_and_the_same_request_again_gets_the_same_key(call: Br
 def test_three_wrong_codes_end_one_and_a_repeated_one_counts_once(call: Browser) -> None:
     text = invite(call, path="/notes")["code"]
     guests = (Guest(call, wrong(text)) for _ in range(TRIES))
-    left = [guest.queue_acknowledgement().json()["tries_left"] for guest in guests for _ in range(2)]
+    left = [
+        guest.queue_acknowledgement().json()["tries_left"] for guest in guests for _ in range(2)
+    ]
     assert left == [2, 2, 1, 1, 0, 0]
     assert Guest(call, text).hello.status_code == 401
     assert call.json("GET", f"/invitations/{text[0]}")["state"] == "ended"
@@ -226,7 +228,10 @@ def test_many_exchanges_of_one_code_end_its_oldest(call: Browser) -> None:
     text = invite(call, path="/notes")["code"]
     with patch("aeorsync.api.state.invitations._MAX_EXCHANGES", 2):
         oldest, second, _ = (Guest(call, text) for _ in range(3))
-    assert (oldest.queue_acknowledgement().json()["code"], second.come()["label"]) == ("STALE", "laptop")
+    assert (oldest.queue_acknowledgement().json()["code"], second.come()["label"]) == (
+        "STALE",
+        "laptop",
+    )
 
 
 def test_many_codes_of_one_key_end_its_oldest_and_none_of_others(call: Browser) -> None:

@@ -44,7 +44,9 @@ def test_a_rate_is_that_of_the_last_seconds() -> None:
     row = Row("x")
     for second in range(10):
         size = second * 1_000_000 if second < 5 else 5_000_000
-        row.queue_acknowledgement(events.Progress(Phase.PULL, second, 10, size, 50_000_000), second)
+        row.queue_acknowledgement(
+            events.Progress(Phase.PULL, second, 10, size, 50_000_000), second
+        )
     assert "MB/s" not in shown(row, 9)
 
 

@@ -92,7 +92,10 @@ def test_what_is_wanted_at_a_time_bounds_what_is_remembered() -> None:
 def test_a_node_that_is_gone_costs_what_is_below_it_and_nothing_else() -> None:
     theirs = (shelf := Shelf()).grow(dict.fromkeys(KEYS[:2000], b""))
     tree, descent = Ours(EMPTY, shelf.read), Descent(theirs)
-    found = [*descent.begin(tree), *descent.queue_acknowledgement(theirs, shelf.nodes[theirs], tree)]
+    found = [
+        *descent.begin(tree),
+        *descent.queue_acknowledgement(theirs, shelf.nodes[theirs], tree),
+    ]
     lost = children(TreePosition(theirs), shelf.read(theirs))[0]
     assert descent.wanted(10)[0] == lost.name
     descent.forget(lost.name)
