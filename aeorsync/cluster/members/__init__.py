@@ -1,1 +1,1 @@
-"""The nodes of the cluster: joining, leaving, long absence, forgotten deletions."""
+"""Cluster membership: joining, leaving, long absences and tombstone expiry."""

@@ -1,40 +1,44 @@
-"""Keeps a node that was away for long from bringing deleted files back to the cluster.
+"""Prevents a node that was offline for a long time from resurrecting deleted files.
 
 The members drop a tombstone when all have acknowledged it and it is older than the retention time
-(`core.replication.knowledge`). A node that was restored from an older backup may still hold files
-whose tombstones have been dropped, and its first cycle would bring these files back on all nodes.
-A node cannot know that it was restored, but it knows when it last ran:
+(`core.replication.knowledge`). A node that was restored from an older backup may still have files
+whose tombstones were dropped, and its first cycle would recreate these files on all nodes. A node
+cannot know that it was restored, but it knows when it last ran:
 
-    it ran within the retention time        every tombstone that it lacks still exists: it goes on
-    else, while no peer has answered        it exchanges nothing, neither with nodes nor with
-                                            folder clients
-    a peer has dropped no tombstone of      it goes on
+    situation                               result
+    ---------                               ------
+    it ran within the retention time        it syncs: every tombstone that it lacks still exists
+    otherwise, until a peer responds        it syncs neither with nodes nor with folder clients
+    the peer dropped no tombstone of        it syncs
     its files
-    a peer has                              it waits until a person decides (`decide`)
+    the peer dropped such a tombstone       it waits for a user's decision (`decide`)
 
-A restored node may also run alone until those tombstones are gone. So if it meets the first node
-after a start only when the retention time has passed, it asks that one, too. Until then it serves
-folder clients. Nodes that call have to wait, but at most `PATIENCE_S`: it may reach none of them.
+A restored node may also run alone until those tombstones are gone. If the retention time passes
+between its start and its first contact with a peer, it therefore checks with that peer too. Until
+then it serves folder clients. Requests from other nodes must wait, but for at most
+`RELIABLE_PEER_WAIT_S`, because this node may be unable to reach any of them.
 
-A node that joins another cluster with its files is in the same place: each side has tidied up by
-itself, and the deletions of one were never meant for the other. So it looks before it exchanges
-anything, however short it was away. Files that it has deleted and the cluster still has come back.
-For those that the cluster has deleted and that are still here, a person decides, as above.
+A node that joins another cluster with its files has the same problem. Each side has dropped
+tombstones independently, and the deletions of one side were never meant for the other. The node
+therefore compares its files before it syncs, however briefly it was offline. Files that it deleted
+and the cluster still has come back. For local files that the cluster deleted, a user decides, as
+above.
 
-The list of these files is stored, so the decision stays open after a restart, or when another peer
-would find fewer.
+The list of these files is stored, so the decision stays pending after a restart, or if another
+peer would find fewer files.
 
-Meanwhile the node serves files and accepts writes, which are exchanged afterwards in any case.
-Records of the system (keys, snapshots) that the others deleted are deleted here without asking, so
+In the meantime the node serves files and accepts writes, which sync afterwards in either case.
+System records (keys, snapshots) that the other nodes deleted are deleted without confirmation, so
 that no revoked key becomes valid again.
 
-A peer that was away for long itself, or does not know all versions of this node, may lack the same
-tombstones. Its answer is accepted only if all other members are no better, or none of them answers
-within `PATIENCE_S`: for example when a whole cluster was restored.
+A peer that was offline for a long time itself, or that does not know all versions of this node,
+may lack the same tombstones. Its response is accepted only if all other members are equally
+unreliable, or if none responds within `RELIABLE_PEER_WAIT_S`. This happens, for example, when a
+whole cluster was restored.
 
-The clock may be wrong when a node starts, and may be set later. So it is checked again before
-anything is exchanged (`review`): the wall clock must not have moved by the retention time or more
-beyond the time for which the node ran.
+The clock may be wrong when a node starts, and may be corrected later. It is therefore checked
+again before any sync (`recheck_clock`): the wall clock must not differ from the elapsed run time
+by the retention time or more.
 """
 
 import asyncio
@@ -73,13 +77,13 @@ from aeorsync.storage.tree.views import View, is_system_key
 from aeorsync.wire.tree_nodes import NodesHeader
 
 PATIENCE_S: Final = 60.0
-"""Seconds to wait for a peer with a reliable answer."""
+"""Seconds to wait for a peer whose response is reliable."""
 EXAMPLES: Final = 100
-"""Most paths that are listed of those that a person has to decide about."""
+"""Maximum number of listed paths that need a user's decision."""
 APART: Final = Note("life", "apart", FLAG)
-"""Local record of a node that joins another cluster with its files, until it has looked there."""
+"""Local flag of a node that joins another cluster with its files, until it has compared them."""
 UNMET: Final = Note("life", "unmet", packed(int))
-"""Local record of when a node last ran before a start, until it has met another node since."""
+"""Local record of when the node last ran before a start, until it has contacted a peer."""
 _FOUND: Final = Note("life", "found", packed(dict[bytes, tuple[Dot, ...]]))
 _LAST: Final = Note("life", "last", packed(int))
 _DELETIONS: Final = Note("life", "deletions", packed(dict[bytes, Vector]))
@@ -88,7 +92,7 @@ _BATCH: Final = 1000
 Entries: TypeAlias = dict[bytes, tuple[Dot, ...]]
 """Dots of the versions of this node, by tree key."""
 _Judge: TypeAlias = Callable[[Entry, Entry | None, Knowledge], Fate]
-"""`fate_of`, where it is known whether the two were apart."""
+"""`fate_of`, with its ``apart`` argument already bound."""
 _NODES: Final = 128
 _PASSES: Final = 10
 _BREATH_S: Final = 0.05
@@ -98,14 +102,14 @@ _log = get_logger(__name__)
 
 
 class Return(msgspec.Struct, frozen=True):
-    """What a node found when it came back, as long as that is not settled.
+    """The pending check for missed deletions on a node that has returned to the cluster.
 
     Attributes:
-        since: When it ran last, or joined the cluster, in milliseconds since the Unix epoch.
-        files: How many files, links and folders it has that the others deleted and forgot; None
-            while no other node has answered.
-        examples: The first of their paths.
-        apart: Whether it was not away, but in another cluster.
+        since: When the node last ran or joined the cluster, in milliseconds since the Unix epoch.
+        files: The number of its files, symlinks and folders that the other nodes deleted and no
+            longer keep tombstones for; None until another node has responded.
+        examples: The first of those paths.
+        apart: Whether the node comes from another cluster, rather than having been offline.
     """
 
     since: int
@@ -120,20 +124,20 @@ class Found:
 
     # Entries that are live here, and that the peer deleted.
     entries: Entries = field(default_factory=dict)
-    # For those whose deletion it still has, what the author of that had seen.
+    # The version vector of each deletion for which the peer still has a tombstone.
     deletions: dict[bytes, Vector] = field(default_factory=dict)
-    # Tombstones here that do not count, since the peer was in another cluster and has the files.
+    # Local tombstones to discard, because the peer was in another cluster and has the files.
     outlived: list[tuple[bytes, Entry]] = field(default_factory=list)
-    # Whether the answer is reliable: the peer knows every version of this node, and was not away
-    # for long itself.
+    # Whether the result is reliable: the peer knows every version of this node, and was not
+    # offline for a long time itself.
     is_sure: bool = True
 
 
 class Absence:
-    """Checks whether this node was away for long. Belongs to one event loop."""
+    """Checks whether this node was offline for a long time. Belongs to one event loop."""
 
     def __init__(self, repository: Repository, wall: WallClock, retention_s: float | None) -> None:
-        """Prepare; `begin` checks. Without ``retention_s``, tombstones are never dropped."""
+        """`begin` runs the check. Without ``retention_s``, tombstones are never dropped."""
         self._repository = repository
         self._wall = wall
         self._retention_s = retention_s
@@ -144,12 +148,12 @@ class Absence:
         self._found: Entries | None = None
         self._is_apart = False
         self._unmet: int | None = None
-        self._held_since: float | None = None  # when a calling node first had to wait
+        self._held_since: float | None = None  # when a peer's request was first held back
         self._began = wall.monotonic()
         self.is_over = True  # whether this node may exchange files
 
     async def begin(self) -> None:
-        """Read when this node last ran and which decision is open, and check the clock."""
+        """Load the time of the last run and any pending decision, and check the clock."""
         self._is_apart = bool(await bridge.run(APART.read, self._repository))
         if self._retention_s is not None or self._is_apart:
             self._since = await bridge.run(self._last)
@@ -159,9 +163,9 @@ class Absence:
             await self.review()
 
     async def review(self) -> None:
-        """Check by the present clock whether this node was away for long."""
+        """Check against the current clock whether this node was offline for a long time."""
         if self._found is not None or self._is_apart or self._is_late() != self.is_over:
-            return  # nothing has changed, or a decision is open that no clock can make
+            return  # nothing has changed, or a decision is pending regardless of the clock
         if not self.is_over:
             await self._end("it only seemed so, by a wrong clock")
             return
@@ -174,7 +178,7 @@ class Absence:
             _log.warning("away for long: others are asked before anything is exchanged")
 
     async def run(self) -> None:
-        """Store at intervals that this node is running; runs until cancelled."""
+        """Periodically record that this node is running; runs until cancelled."""
         while self._retention_s is not None:
             await self.review()
             if self.is_over:
@@ -182,7 +186,7 @@ class Absence:
             await asyncio.sleep(interval_s(self._retention_s))
 
     def tell(self) -> Return | None:
-        """Return what keeps this node from exchanging files; None if nothing does."""
+        """Return the pending check that blocks syncing; None if there is none."""
         if self.is_over:
             return None
         since = self._unmet or self._since
@@ -192,9 +196,9 @@ class Absence:
         return Return(since, len(paths), tuple(sorted(paths)[:EXAMPLES]), self._is_apart)
 
     async def require_over(self, *, for_node: bool = False) -> None:
-        """Raise AwayError if this node may not exchange files yet, with a client or another node.
+        """Raise AwayError if this node may not sync yet with a client or another node.
 
-        The text names no path, since the caller may not be allowed to see all of them.
+        The message names no paths, because the caller may not be allowed to see all of them.
         """
         await self.review()
         if not self.is_over:
@@ -211,9 +215,9 @@ class Absence:
             await self.meet()
 
     async def look(self, node_id: int, dial: Callable[[], Remote]) -> None:
-        """If this node was away, ask a peer which files it deleted, before any exchange with it.
+        """If this node was offline, check a peer for missed deletions before syncing with it.
 
-        AwayError if a person has to decide first, or another node has to answer.
+        Raises AwayError if a user must decide first, or if another node must respond.
         """
         await self.review()
         if self.is_over and not self._is_overdue():
@@ -232,17 +236,17 @@ class Absence:
             raise AwayError(_meaning(told))
 
     async def decide(self, *, deletes: bool, author: int = NOBODY) -> int:
-        """Carry out a person's decision and go on; return how many files were deleted.
+        """Apply a user's decision and resume syncing; return the number of deleted files.
 
-        Files that the others deleted are deleted here, too, or else come back on all nodes.
-        ConflictError if there is nothing to decide, or not yet.
+        Files that the other nodes deleted are either deleted locally too, or restored on all
+        nodes. Raises ConflictError if there is nothing to decide, or not yet.
         """
         if self.is_over:
             raise ConflictError("there is nothing to decide: this node exchanges files already")
         if deletes and self._found is None:
             raise ConflictError("no other node has answered yet, so nobody knows what was deleted")
         if self._is_apart and self._found is None:
-            # Without the comparison, the deletions of each side would take files of the other.
+            # Without the comparison, the deletions of each side would remove files of the other.
             raise ConflictError(f"no node of the cluster has answered yet; {_ALONE}")
         if self._found is not None:
             await self.meet()
@@ -255,16 +259,16 @@ class Absence:
 
     async def _weigh(self, node_id: int, found: Found) -> None:
         if self._found is not None or (self.is_over and not self._is_overdue()):
-            return  # another peer answered first
+            return  # another peer responded first
         system = {key: dots for key, dots in found.entries.items() if is_system_key(key)}
         files = {key: dots for key, dots in found.entries.items() if key not in system}
-        self._found = files or None  # at once, so that no other peer's answer ends the absence
+        self._found = files or None  # set now, so that no other peer's response ends the absence
         self.is_over = self.is_over and not files
         try:
             await bridge.run(self._take_in, found, system, files)
         except BaseException:
             if files:
-                self._found = None  # the next connection looks again
+                self._found = None  # the next connection checks again
             raise
         if self._found is None:
             await self.meet()
@@ -290,18 +294,18 @@ class Absence:
     async def _live(self) -> None:
         """Store that this node is running now."""
         self._since, self._since_s = self._wall.now_ms(), self._wall.monotonic()
-        with suppress(AeorError):  # a full disk; `run` notes it later
+        with suppress(AeorError):  # the disk is full; `run` retries later
             await bridge.run(_LAST.write, self._repository, self._since)
 
     async def meet(self) -> None:
-        """Store that this node has met another one, and so hears of what was deleted."""
+        """Record that this node has contacted a peer, and so receives its deletions."""
         if self._unmet is not None:
             self._unmet = None
-            with suppress(AeorError):  # a full disk; at worst it asks once more
+            with suppress(AeorError):  # the disk is full; at worst the check runs once more
                 await bridge.run(UNMET.remove, self._repository)
 
     def _is_overdue(self) -> bool:
-        """Return whether this node was started, and has met nobody for the retention time."""
+        """Return whether this node has had no peer contact for the retention time."""
         if self._retention_s is None or self._unmet is None:
             return False
         return self._wall.now_ms() - self._unmet >= self._retention_s * 1000
@@ -323,9 +327,9 @@ class Absence:
         return last
 
     def _note_start(self) -> None:
-        """Store that this node has yet to meet one of the others, if there are any."""
+        """Record that this node has not contacted a peer yet, if it has any."""
         self._unmet = UNMET.read(self._repository)
-        with suppress(AeorError):  # a full disk, or a damaged record that a peer will mend
+        with suppress(AeorError):  # a full disk, or a damaged record that a peer will repair
             if self._unmet is None and self._since and self._other_members():
                 self._unmet = self._since
                 UNMET.write(self._repository, self._since)
@@ -340,7 +344,7 @@ class Absence:
         return frozenset(others) - {self._repository.head.node}
 
     def _take_in(self, found: Found, system: Entries, files: Entries) -> None:
-        """Do what needs no decision. Store the ``files`` last: after that, no peer is asked."""
+        """Apply the changes that need no decision. Storing ``files`` comes last and is final."""
         for at in range(0, len(found.outlived), _BATCH):
             self._repository.forget(found.outlived[at : at + _BATCH]).result()
         self._delete(system)
@@ -358,7 +362,7 @@ class Absence:
         return count
 
     def _keep(self, entries: Entries) -> None:
-        """Let entries outlive the deletions that were found elsewhere."""
+        """Rewrite entries so that they supersede the deletions found on a peer."""
         seen = _DELETIONS.read(self._repository) or {}
         items = [(key, seen[key]) for key in entries if key in seen]
         for at in range(0, len(items), _BATCH):
@@ -366,7 +370,7 @@ class Absence:
 
 
 def end_absence(repository: Repository) -> None:
-    """Forget what a node found, and that it has to look; durable on return. Blocking."""
+    """Remove the stored findings and the pending check; durable on return. Blocking."""
     for note in (APART, _FOUND, _DELETIONS):
         note.remove(repository)
 
@@ -397,7 +401,7 @@ def _delete(items: Sequence[tuple[bytes, tuple[Dot, ...]]], draft: Draft) -> int
 
 
 def _meaning(told: Return) -> str:
-    """Return the sentences that tell a person what to decide, and how."""
+    """Return the message that explains the pending decision and how to make it."""
     day = datetime.fromtimestamp(told.since / 1000, UTC).date()
     away = f"this node was away since {day}, longer than deletions are remembered"
     if told.apart:
@@ -418,7 +422,7 @@ def _meaning(told: Return) -> str:
 
 
 class _MovedError(Exception):
-    """The peer's trees changed meanwhile; the comparison begins again."""
+    """The peer's trees changed during the comparison, which must restart."""
 
 
 async def find_deleted(repository: Repository, remote: Remote, *, apart: bool = False) -> Found:
@@ -441,7 +445,7 @@ async def find_deleted(repository: Repository, remote: Remote, *, apart: bool = 
         except _MovedError:
             continue
         except NotFoundError:
-            return Found(is_sure=False)  # the peer has no tree nodes to give, or filters them
+            return Found(is_sure=False)  # the peer serves no tree nodes, or filters them
     raise UnavailableError(f"{remote.address} writes faster than can be read here")
 
 
@@ -479,7 +483,7 @@ def _roots(header: NodesHeader) -> tuple[bytes, bytes]:
     return parse_hash(header.root_hash), parse_hash(header.graves_hash)
 
 
-def _add(  # bound one after the other
+def _add(  # arguments are bound with `partial`
     found: Found,
     known: Knowledge,
     ours: Knowledge,
@@ -487,9 +491,9 @@ def _add(  # bound one after the other
     view: View,
     differences: Iterable[Difference],
 ) -> None:
-    """Add the entries that only one of the two has, as if the other had no tombstones.
+    """Add the entries that only one node has, assuming that the peer has no tombstones.
 
-    Only of this node's tombstones is it known already whether they count.
+    At this point, only the local tombstones can be evaluated.
     """
     for key, here, there in differences:
         if here is not None and there is None:

@@ -1,9 +1,9 @@
-"""Joins this node to a cluster: one of its members hands over the cluster's signing key.
+"""Joins this node to a cluster by obtaining the cluster's signing key from a member.
 
-All files and keys of a node replicate to the cluster that it joins, and those of the cluster to
-the node. That cannot be undone. So a node with files, other members, users or keys of its own
-joins another cluster only if a person agreed (``--merge``). Until then nothing changes on either
-side: the other cluster is only asked for its name.
+All files and keys of the node replicate to the cluster, and those of the cluster replicate to the
+node. This cannot be undone. A node that has its own files, members, users or keys therefore joins
+another cluster only with the user's consent (``--merge``). Until then nothing changes on either
+side, and only the name of the other cluster is requested.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -53,14 +53,14 @@ from aeorsync.wire.peers import JoinReply, JoinRequest
 REFUSED: Final = 7
 """Exit code: the cluster refused."""
 UNREACHABLE: Final = 8
-"""Exit code: the cluster did not answer."""
+"""Exit code: the cluster did not respond."""
 Dial = Callable[[str, Mint | None], Remote]
 _traded: Final[dict[tuple[str, str], tuple[str, str | None]]] = {}
-"""What codes stood for, by address: each works once, and a start may begin anew, as after a
-question whether to merge."""
+"""Redeemed codes, by address and code. A code works only once, but startup may be repeated, for
+example after a merge prompt."""
 
 WOULD_MERGE: Final = 13
-"""Exit code: joining would merge two clusters, and no person has agreed to that."""
+"""Exit code: joining would merge two clusters, and the user has not agreed to that."""
 _MOST_NAMED: Final = 3
 _SYSTEM_KEYS: Final = (to_key(SYSTEM), below(to_key(SYSTEM))[1])
 
@@ -71,14 +71,14 @@ class Joining:
 
     node_id: int
     own_url: str  # base URL at which the cluster can reach this node
-    label: str | None = None  # this node's name, for people
-    # The name that somebody chose for it; None if it is called like its host.
+    label: str | None = None  # this node's display name
+    # The name that a user chose for the node; None if it uses its host name.
     name: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class JoinResult:
-    """What a new member gets from the node it asked."""
+    """The data that a new member receives from the node that it joins through."""
 
     signing_key: SigningKey
     responding_node_id: int
@@ -129,11 +129,11 @@ async def join(target: str, secret: str, joining: Joining, dial: Dial = dial) ->
 async def with_code(
     address: str, secret: str, known: str | None, name: str
 ) -> tuple[str, str | None]:
-    """Trade a short code for what it takes to join; a key or a token comes back as it is.
+    """Redeem an invitation code for join credentials; return a key or token unchanged.
 
-    Returns a root token or key, and the fingerprint of the cluster's authority, which may be
-    ``known`` already. ``name`` is that of this machine. StartupError if the code is wrong or has
-    ended, or the node does not answer.
+    Returns a root token or key, and the fingerprint of the cluster's certificate authority, which
+    may already be ``known``. ``name`` is this machine's name. Raises StartupError if the code is
+    wrong or has expired, or if the node does not respond.
     """
     if not looks_like_code(secret):
         return secret, known
@@ -152,7 +152,7 @@ async def with_code(
 
 @contextmanager
 def refusals() -> Iterator[None]:
-    """Turn errors of requests to the cluster that is to be joined into startup errors."""
+    """Convert errors from requests to the target cluster into startup errors."""
     try:
         yield
     except UntrustedError as error:
@@ -179,7 +179,7 @@ async def _ask(
 
 
 async def _is_versionless(remote: Remote) -> bool:
-    """Return whether a node tells no versions: it then knows no clock probe."""
+    """Return whether a node is versionless, which shows in its lack of clock probes."""
     try:
         await remote.clock(0)
     except NotFoundError:
@@ -190,9 +190,9 @@ async def _is_versionless(remote: Remote) -> bool:
 
 
 async def token_for(address: str, secret: str, dial: Dial) -> str:
-    """Return a token for the node at ``address``; ``secret`` is one, or a key to get one with.
+    """Return a token for the node at ``address``; ``secret`` is a token or an API key.
 
-    If it can be neither, nothing is sent.
+    Nothing is sent if the secret cannot be either.
     """
     if not (secret.isascii() and secret.isprintable()):
         raise UnauthorizedError(f"what was given for {address} is no API key")
@@ -206,7 +206,7 @@ async def token_for(address: str, secret: str, dial: Dial) -> str:
 
 
 class MergeError(StartupError):
-    """Joining would merge two clusters; ``lines`` tell a person what that means."""
+    """Joining would merge two clusters; ``lines`` explain the consequences."""
 
     def __init__(self, lines: Sequence[str]) -> None:
         self.lines = tuple(lines)
@@ -277,9 +277,9 @@ async def require_consent(
 ) -> None:
     """Raise `MergeError` if joining the node at ``target`` would merge two clusters.
 
-    ``names`` are the present name of this node's cluster, then its former ones. ``secret`` is a
-    root key or token of the other cluster; ``ours`` makes tokens that this node's own accepts, and
-    is None if it has no key yet.
+    ``names`` are the current name of this node's cluster, then its former names. ``secret`` is a
+    root key or token of the other cluster. ``ours`` creates tokens for this node's own cluster,
+    and is None if that has no key yet.
     """
     has = await bridge.run(contents_of_cluster, repository)
     if has.is_nothing:
@@ -291,7 +291,7 @@ async def require_consent(
 
 
 async def _look(address: str, secret: str, ours: Mint | None, dial: Dial) -> _Cluster:
-    """Ask a node for the name of its cluster; nothing changes there."""
+    """Request the name of a node's cluster, without changing anything."""
     token = await token_for(address, secret, dial)
     remote = dial(address, lambda: token)
     try:
@@ -319,7 +319,7 @@ async def _look(address: str, secret: str, ours: Mint | None, dial: Dial) -> _Cl
 
 
 def _meaning(has: ClusterContents, ours: str, target: str, theirs: str) -> list[str]:
-    """Return the sentences that tell a person what a merge means."""
+    """Return the lines that explain the consequences of a merge."""
     there = f"cluster {theirs}" if theirs else "another cluster"
     one = f"This node has data of its own, and {target} belongs to another cluster."
     keys = "All keys and users of either are valid in both."

@@ -1,9 +1,10 @@
-"""Separates a node from its cluster; it keeps all its files and goes on alone.
+"""Separates a node from its cluster; the node keeps its files and runs standalone.
 
-It gets a new id, since its old one stands for a member of that cluster: one that was removed for
-ever, or that goes on running where this data folder was copied from. So it may join again, with
-its files, like any other node.
-Before that, `find_orphans` tells a person what nobody would take care of any more.
+The node gets a new id, because the old id identifies a member of that cluster. That member was
+either removed permanently, or still runs on the machine that this data folder was copied from.
+With the new id, the node can join again with its files, like any other node.
+
+`find_orphans` reports beforehand which folders and files depend on the node.
 """
 
 from typing import Final
@@ -46,7 +47,7 @@ def go_alone(folder: DataFolder, repository: Repository) -> SigningKey:
         JOINED.at(address).remove(repository)
     JOINING.remove(repository)
     UNMET.remove(repository)
-    end_absence(repository)  # what the others deleted is nothing to it any more
+    end_absence(repository)  # the old cluster's deletions no longer apply
     _take_new_id(repository)
     Members(repository).leave()
     REMOVED.remove(repository)
@@ -54,7 +55,7 @@ def go_alone(folder: DataFolder, repository: Repository) -> SigningKey:
 
 
 def _take_new_id(repository: Repository) -> None:
-    """Give the node another id; it may change what it could change before. Durable on return."""
+    """Give the node a new id with the same write access. Durable on return."""
     policies, old, new = repository.policies, repository.head.node, new_node_id()
 
     def operation(draft: Draft) -> None:
@@ -65,13 +66,13 @@ def _take_new_id(repository: Repository) -> None:
 
 
 class Orphans(msgspec.Struct, frozen=True):
-    """What a node would leave behind.
+    """The folders and files that depend on a node that is about to leave.
 
     Attributes:
-        unwritten: Folders that no node could change any more, as ``/photos/**``.
-        unkept: Folders of which no node would keep some of the files.
-        files: Files that only this node keeps, by the policies of their folders.
-        bytes: Their size.
+        unwritten: The folders that no node could write to any more, such as ``/photos/**``.
+        unkept: The folders with files that no node would store.
+        files: The number of files that only this node stores, according to folder policies.
+        bytes: The total size of those files.
         examples: The first of their paths.
     """
 
@@ -116,7 +117,7 @@ def find_orphans(repository: Repository, node_id: int) -> Orphans:
 
 
 def told(found: Orphans, name: str) -> list[str]:
-    """Return the sentences that tell a person what a node would leave behind; none for nothing."""
+    """Return the warnings about what a node would leave behind, if any."""
     lines = []
     if found.unwritten:
         lines.append(

@@ -1,21 +1,22 @@
-"""Asks members that take only a part whether they could bring back what a tombstone deleted.
+"""Polls partial replicas to check that dropping a tombstone cannot resurrect a file.
 
-Over a link with filters or a start time a node learns no knowledge, so it cannot acknowledge
-(`core.replication.knowledge`). It says what it holds instead:
+A *partial replica* is a member whose link has filters or a start time. It learns no knowledge
+vector over that link, so it cannot acknowledge tombstones (`core.replication.knowledge`). Instead,
+it reports what it stores:
 
-    /.aeordb-system/questions/<node id>    `Question`: tombstones that all others have acknowledged
-    /.aeordb-system/answers/<node id>      `Answers`: for each, what this member has at its path
+    /.aeordb-system/questions/<node id>    a query: tombstones that all others have acknowledged
+    /.aeordb-system/answers/<node id>      the replies: what this member has at each path
 
-Whatever its filters are or become, a member cannot bring back a file at whose path it has nothing,
-or that very tombstone. Anything else there keeps the tombstone, which it gets once its filters let
-the path pass.
+Regardless of its current or future filters, a member cannot resurrect a file if it has nothing at
+that path, or that same tombstone. Any other entry there retains the tombstone, which the member
+receives once its filters match the path.
 
-Each question is asked twice, and both answers must agree. Otherwise a member could say "nothing",
-and then get the file from one that says "the tombstone" only later.
+Each query is sent twice, and both replies must agree. Otherwise a member could reply "nothing",
+and then receive the file from a member that replies "the tombstone" only later.
 
-A member may be put back from an old backup, and then has to find out what was forgotten meanwhile
-(`cluster.members.absence`). So its answers count only if a node that knows the tombstone lets it
-see all files.
+A member may be restored from an old backup, and must then find out which tombstones were dropped
+in the meantime (`cluster.members.absence`). Its replies therefore count only if a node that knows
+the tombstone lets it see all files.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -40,7 +41,7 @@ from aeorsync.storage.repository import Repository
 QUESTIONS: Final = join(SYSTEM, "questions")
 ANSWERS: Final = join(SYSTEM, "answers")
 MAX_ASKED: Final = 20_000
-"""Tombstones in one question."""
+"""Maximum number of tombstones in one query."""
 _HASH: Final = 16
 _MAX_RECORD: Final = 1 << 23
 
@@ -54,12 +55,12 @@ class Held(IntEnum):
 
 
 class Question(msgspec.Struct, frozen=True, array_like=True):
-    """What a node asks. It names no path, since it passes all filters.
+    """A node's query about tombstones. It contains no paths, because it bypasses filters.
 
     Attributes:
-        node_id: Who asks.
-        id: Differs each time.
-        tombstones: For each the hashes of its key and of its entry; none while nothing is asked.
+        node_id: The querying node.
+        id: A value that is unique to each query.
+        tombstones: The key hash and entry hash of each tombstone; empty if no query is open.
     """
 
     node_id: int
@@ -68,13 +69,13 @@ class Question(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Answers(msgspec.Struct, frozen=True, array_like=True):
-    """What a member that takes only a part says.
+    """A partial replica's replies to all open queries.
 
     Attributes:
         node_id: The member.
-        sources: The nodes of which it takes a part, and that would give it everything.
-        members: All members that it knows, and so all to which it may have given files.
-        held: By id of a question one `Held` for each tombstone.
+        sources: The nodes that it replicates partially, and that would send it everything.
+        members: All members that it knows, and therefore may have sent files to.
+        held: One `PathState` per tombstone, by query id.
     """
 
     node_id: int
@@ -88,7 +89,7 @@ _R = TypeVar("_R", Question, Answers)
 
 @dataclass(frozen=True, slots=True)
 class Unheard:
-    """An old tombstone that only members which take a part have not acknowledged: ``by``."""
+    """An old tombstone that only the partial replicas in ``by`` have not acknowledged."""
 
     key: bytes
     entry: Entry
@@ -97,13 +98,13 @@ class Unheard:
 
 @dataclass(frozen=True, slots=True)
 class _Poll:
-    """A question that waits for its answers.
+    """A query that is waiting for its replies.
 
     Attributes:
-        id: Of the question.
-        asked: Its tombstones, in its order.
-        members: The members when it was first asked.
-        first: What each has answered the first time; None until all have.
+        id: The id of the query.
+        asked: Its tombstones, in order.
+        members: The members at the time of the first round.
+        first: Each member's reply in the first round; None until all have replied.
     """
 
     id: bytes
@@ -113,16 +114,16 @@ class _Poll:
 
 
 class Polls:
-    """Asks and answers for one node. Blocking; for one thread at a time.
+    """Sends and answers the queries of one node. Blocking; for one thread at a time.
 
-    A restart forgets the question, which is then asked anew.
+    A restart discards the open query, which is then sent again.
 
     Attributes:
-        kept: Keys of the tombstones at whose paths a member has something else.
+        kept: Keys of the tombstones at whose paths a member has a different entry.
     """
 
     def __init__(self, repository: Repository, is_quiet: Callable[[], bool]) -> None:
-        """Prepare; ``is_quiet`` tells whether no entries are on their way from or to a peer."""
+        """``is_quiet`` returns whether no entries are in transit to or from a peer."""
         self._repository = repository
         self._members = Members(repository)
         self._node = repository.head.node
@@ -131,11 +132,11 @@ class Polls:
         self.kept: set[bytes] = set()
 
     def answers(self) -> dict[int, Answers]:
-        """Return what the members that take only a part have said last, by node id."""
+        """Return the latest replies of the partial replicas, by node id."""
         return self._read(ANSWERS, Answers)
 
     def answer(self) -> None:
-        """If this node takes only a part, say so, and answer all questions; durable on return."""
+        """Reply to all queries if this node is a partial replica; durable on return."""
         sources = frozenset(
             link.node_id
             for link in LinkBook(self._repository).links()
@@ -145,7 +146,7 @@ class Polls:
         if said is None and not sources:
             return
         questions = self._read(QUESTIONS, Question).values() if sources else ()
-        # A file that is on its way is not here yet, though its giver may have acknowledged since.
+        # A file in transit is not stored yet, although its sender may already have acknowledged.
         if not self._is_quiet():
             return
         before = {} if said is None else said.held
@@ -164,10 +165,10 @@ class Polls:
         return bytes(_compared(here.get(path), entry) for path, entry in question.tombstones)
 
     def ask(self, unheard: Sequence[Unheard], members: frozenset[int]) -> list[Unheard]:
-        """Take the next step with a question, and return the tombstones that may go.
+        """Advance the poll by one step, and return the tombstones that can be dropped.
 
         Args:
-            unheard: The tombstones that wait now, without those in `kept`.
+            unheard: The tombstones that are currently waiting, excluding those in `kept`.
             members: The members that were not removed.
         """
         poll = self._poll
@@ -195,7 +196,7 @@ class Polls:
         second: Mapping[int, bytes],
         unheard: Sequence[Unheard],
     ) -> list[Unheard]:
-        """Return the tombstones that still wait as they did, and that both answers let go."""
+        """Return the unchanged tombstones that both rounds of replies allow dropping."""
         waiting = {one.key: one for one in unheard}
         free = []
         for at, one in enumerate(asked):
@@ -210,7 +211,7 @@ class Polls:
     def _put(
         self, asked: Sequence[Unheard], members: frozenset[int], first: Mapping[int, bytes] | None
     ) -> None:
-        """Publish a question; without tombstones, take back the one that stands."""
+        """Publish a query, or withdraw the open query if there are no tombstones."""
         self._poll = None
         if not asked:
             standing = self._read(QUESTIONS, Question).get(self._node)
@@ -224,7 +225,7 @@ class Polls:
         self._poll = _Poll(mark, asked, members, first)
 
     def _read(self, folder: TreePath, kind: type[_R]) -> dict[int, _R]:
-        """Return the records in a folder; none of a node whose older copy has written one, too."""
+        """Return the records in a folder, except those in conflict after a restore."""
         found = {}
         with self._repository.view() as view:
             for child in view.children(folder, system=True):
@@ -246,7 +247,7 @@ class Polls:
 def can_answer(
     unheard: frozenset[int], members: frozenset[int], answers: Mapping[int, Answers]
 ) -> bool:
-    """Whether the answers of those members count that have not acknowledged a tombstone."""
+    """Whether the replies of the members that have not acknowledged a tombstone count."""
     knowing = members - unheard
     return all(node in answers and answers[node].sources & knowing for node in unheard)
 

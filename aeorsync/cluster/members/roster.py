@@ -1,10 +1,10 @@
-"""Knows who belongs to the cluster, whom this node refuses, and whether it is refused itself.
+"""Tracks the cluster's members, the nodes to reject, and rejections of this node.
 
-A node is recorded as a member before it gets any entries, and before any are taken from it. So a
-tombstone is dropped only when all nodes that could bring the deleted file back have seen it
-(`core.replication.knowledge`). A node that was removed is refused for ever, since the others may
-drop tombstones without waiting for it. To return, it has to join as another node: with an empty
-data folder, or with its files after `cluster.members.leave`.
+A node is recorded as a member before any entries are sent to it or accepted from it. A tombstone
+is therefore dropped only after every node that could resurrect the file has seen it
+(`core.replication.knowledge`). A removed node is rejected permanently, because the others may drop
+tombstones without waiting for it. To return, it must join as a new node: with an empty data
+folder, or with its files after `cluster.members.leave`.
 """
 
 import asyncio
@@ -45,11 +45,11 @@ _WAY_BACK: Final = (
 TWIN_S: Final = 60.0
 """Seconds for which requests of a run that ended may still arrive."""
 SILENT_S: Final = 300.0
-"""A run without a request for so many seconds has ended; a living one sends one each minute."""
+"""Seconds without a request after which a run has ended; a live run sends one per minute."""
 _REMEMBERED: Final = 100
 
 RENEW_S: Final = 5.0
-"""Seconds between two looks at what other processes were told."""
+"""Seconds between checks for a removal that another process recorded."""
 OF_ITS_OWN: Final = (
     "to make this one a node of its own, with all its files, stop it and say: aeorsync leave -D"
     " DATA"
@@ -75,7 +75,7 @@ class Roster:
         self._records = Members(repository)
         self._gone = FollowedRecords(repository, MEMBERS, self._records.gone, frozenset[int]())
         self._known: dict[int, Membership] = {}
-        # The writer thread increases it before the caller that changed a record gets its answer.
+        # The writer thread increments this before the caller that changed a record resumes.
         self._age = 1
         self._known_age = 0
         self._loop = asyncio.get_running_loop()
@@ -85,7 +85,7 @@ class Roster:
         repository.follow(self._notice, MEMBERS, NODES, REVOCATIONS, ROLES)
 
     def introduce(self, remote: Remote, at: str | None) -> Remote:
-        """Have all calls to a node say which node makes them, and return ``remote``.
+        """Make all requests of ``remote`` identify this node, and return ``remote``.
 
         For ``at``, see `wire.headers.AT_HEADER`.
         """
@@ -105,7 +105,7 @@ class Roster:
         return {member.node_id for member in (await self.members()).values() if member.is_removed}
 
     def gone(self) -> frozenset[int]:
-        """Return those that were removed, or left behind. Blocking; safe from any thread."""
+        """Return the members that were removed or left behind. Blocking; thread-safe."""
         return self._gone.now()
 
     async def present(self) -> frozenset[int]:
@@ -114,7 +114,7 @@ class Roster:
         return frozenset(node for node, member in known.items() if not member.is_removed)
 
     async def part(self) -> set[int]:
-        """Return the nodes from which no filter or one-way link divides this one, and itself."""
+        """Return this node and all nodes that no filter or one-way link separates from it."""
         facts = await bridge.run(self.facts.all)
         return part_of(
             self.node_id,
@@ -123,10 +123,11 @@ class Roster:
         )
 
     async def linkable(self, node_ids: Iterable[int]) -> set[int]:
-        """Return those of some nodes that may get a link which no person has asked for.
+        """Return those of the given nodes that may be linked automatically.
 
-        Nobody has removed them or the link to them, and it leads around no limit that is known.
-        Nothing is known of a node before its first link, nor of one of the first release.
+        Such a node was not removed, its link was not removed, and a link to it would bypass no
+        known filter. No filters are known for a node before its first link, or for a node of the
+        first release.
         """
         facts = await bridge.run(self.facts.all)
         known = set(facts).union(*(one.limited for one in facts.values()))
@@ -135,12 +136,12 @@ class Roster:
         return set(node_ids).difference(beyond, parted, await self.removed(), [self.node_id])
 
     async def changed(self) -> None:
-        """Wait for a change of members, of what they say or of revocations since the last call."""
+        """Wait for a change of members, their metadata or revocations since the last call."""
         await self._moved.wait()
         self._moved.clear()
 
     def look_again(self) -> None:
-        """Let `changed` return."""
+        """Wake the caller of `changed`."""
         self._moved.set()
 
     async def admit(self, node_id: int) -> None:
@@ -159,7 +160,7 @@ class Roster:
             await bridge.run(self.facts.tell)
 
     async def restore_left(self, linked: Collection[int]) -> None:
-        """Let members of a cluster that was left count again, if this node is linked to one."""
+        """Restore the members of a former cluster if this node is linked to one of them."""
         with suppress(AeorError):  # on a full disk, the next call tries again
             await bridge.run(self._records.restore_if_met, linked)
 
@@ -179,7 +180,7 @@ class Roster:
             raise RemovedError(f"{who} {_WAY_BACK}")
 
     async def remove(self, node_id: int, by: Intent = OURS) -> Membership:
-        """Remove a node from the cluster for ever; removing it again changes nothing."""
+        """Remove a node from the cluster permanently; removing it again changes nothing."""
         if node_id == self.node_id:
             raise ConflictError("a node cannot remove itself; ask another node of the cluster")
         known = await self.members()
@@ -262,21 +263,21 @@ class DuplicateNodes:
 
 
 class ShutOut:
-    """Whether this node is shut out. Belongs to one event loop.
+    """Tracks whether the cluster rejects this node. Belongs to one event loop.
 
-    Nothing that is written here can reach the cluster then.
+    Writes on a rejected node cannot reach the cluster.
 
-        another node says                   this node
-        -----------------                   ---------
-        it was removed from the cluster     refuses changes of files by clients, for good
-        it runs twice, or its certificate   refuses them until that other node accepts it again
-        was revoked
+        a peer reports that this node       this node then
+        -----------------------------       --------------
+        was removed from the cluster        rejects client writes permanently
+        runs twice, or has a revoked        rejects them until that peer accepts it again
+        certificate
 
-    Who is merely cut off hears nothing of the kind. It takes changes, and passes them on later.
+    A node that is only disconnected gets no such report. It accepts writes and syncs them later.
     """
 
     def __init__(self, repository: Repository) -> None:
-        """Begin without any refusal; `begin` reads whether there was a lasting one."""
+        """Start as accepted; `begin` loads a permanent removal."""
         self._repository = repository
         self._node_id = repository.head.node
         self._said: dict[int, str] = {}
@@ -285,7 +286,7 @@ class ShutOut:
 
     @property
     def reason(self) -> str | None:
-        """Why this node takes no changes; None if it does. Safe from any thread."""
+        """Why this node rejects writes; None if it accepts them. Safe from any thread."""
         why = _WHY[RemovedError] if self._is_removed else next(iter([*self._said.values()]), None)
         if why is None:
             return None
@@ -299,16 +300,16 @@ class ShutOut:
         self._is_removed = await bridge.run(self._was_removed)
 
     async def renew(self) -> None:
-        """Learn what another process was told that shares this node's store."""
+        """Load a removal that another process recorded in this node's shared store."""
         now = asyncio.get_running_loop().time()
         if self._repository.store.is_shared and not self._is_removed and now >= self._renew_at:
             self._renew_at = now + RENEW_S
             self._is_removed = bool(await bridge.run(REMOVED.read, self._repository))
 
     async def hear(self, peer: int, error: AeorError) -> None:
-        """Take in why the connection to a peer ended; a removal is durable on return."""
+        """Record the error that ended a connection; a removal is durable on return."""
         kind = next((kind for kind in _WHY if isinstance(error, kind)), None)
-        # The peer may also say that it was removed itself. All releases name the node.
+        # The peer may also report its own removal. All releases name the node in the message.
         if kind is None or f"node {self._node_id} " not in error.told:
             return
         if self.reason is None:
@@ -323,7 +324,7 @@ class ShutOut:
             await bridge.run(partial(REMOVED.write, self._repository, value=True))
 
     def accept(self, peer: int) -> None:
-        """Take in that a peer accepts this node."""
+        """Record that a peer accepts this node."""
         self._said.pop(peer, None)
 
     def _note_revoked(self, until: int) -> None:
@@ -331,11 +332,11 @@ class ShutOut:
             REVOKED_UNTIL.write(self._repository, until)
 
     def _was_removed(self) -> bool:
-        """Return whether a peer said so, or the record of the cluster does. Blocking."""
+        """Return whether a peer or a cluster record says this node was removed. Blocking."""
         if REMOVED.read(self._repository):
             return True
         try:
             own = Members(self._repository).all().get(self._node_id)
         except CorruptError:
-            return False  # its peers mend the record, and refuse a node that was removed
+            return False  # peers repair the record, and reject a removed node
         return own is not None and own.is_removed

@@ -1,14 +1,14 @@
-"""Removes tombstones that all nodes have seen.
+"""Drops the tombstones that all nodes have seen.
 
-    survey    read what each node has acknowledged, and look at every old tombstone
-    tell      publish what this node knows, if another waits for it
-    forget    take the tombstones that all nodes acknowledged out of the tree
-    poll      ask members that take only a part, and cannot acknowledge (`cluster.members.polls`)
+    plan       read each node's acknowledgement, and check every old tombstone
+    publish    publish this node's knowledge vector, if another node is waiting for it
+    drop       remove the tombstones that all nodes acknowledged from the tree
+    poll       query partial replicas, which cannot acknowledge (`cluster.members.polls`)
 
-`core.replication.knowledge` says when a tombstone may go. Publishing comes first, and a node
-forgets only what its own published knowledge covers: otherwise others would wait forever for an
-acknowledgement that it sees no reason to give any more. While no tombstone is old enough nothing
-is written, so an idle cluster stays idle.
+`core.replication.knowledge` defines when a tombstone may be dropped. Publishing comes first, and a
+node drops only what its own published knowledge covers. Otherwise other nodes would wait forever
+for an acknowledgement that this node no longer has a reason to send. Nothing is written while no
+tombstone is old enough, so an idle cluster stays idle.
 """
 
 import asyncio
@@ -41,7 +41,7 @@ from aeorsync.storage.store.base import Change
 from aeorsync.storage.tree.snapshot_records import REPLACED
 
 ROUNDS: Final = 24
-"""Surveys in one retention time, as far as the limits below allow."""
+"""Number of scans per retention period, within the limits below."""
 MIN_INTERVAL_S: Final = 1.0
 MAX_INTERVAL_S: Final = 3600.0
 BATCH: Final = 1000
@@ -52,16 +52,16 @@ _log = get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class ForgetPlan:
-    """The result of one survey.
+    """The result of one scan of the tombstones.
 
     Attributes:
         known: This node's knowledge vector.
-        is_silent: Whether other nodes wait for this node to publish its knowledge.
+        must_publish: Whether other nodes are waiting for this node to publish its knowledge.
         is_retracted: Whether this node has published more than it knows now, because its database
             was restored from an older copy.
-        ripe: The first `BATCH` tombstones that can be dropped.
+        droppable: The first `BATCH` tombstones that can be dropped.
         waiting: Number of old tombstones that some node has not acknowledged.
-        unheard: The first `MAX_ASKED` of these about which a poll can decide.
+        unheard: The first `MAX_POLLED` waiting tombstones that a poll can decide.
         members: The members that were not removed.
     """
 
@@ -92,13 +92,13 @@ class Tombstones:
         retention_s: float,
         is_quiet: Callable[[], bool] = lambda: True,
     ) -> None:
-        """Prepare; `run` is the background task.
+        """Prepare the collector; `run` is the background task.
 
         Args:
             repository: This node's files.
             wall: The clock.
-            retention_s: Least age in seconds of a tombstone that is dropped.
-            is_quiet: Tells any thread whether no cycle with a peer is running.
+            retention_s: Minimum age in seconds at which a tombstone is dropped.
+            is_quiet: Returns whether no cycle with a peer is running; called from any thread.
         """
         self._repository = repository
         self._members = Members(repository)
@@ -111,7 +111,7 @@ class Tombstones:
         self.interval_s = interval_s(retention_s)
 
     async def run(self) -> None:
-        """Call `tend` at intervals, and when a peer sends wrong knowledge of this node.
+        """Call `collect` periodically, and when a peer has outdated knowledge of this node.
 
         Runs until cancelled.
         """
@@ -161,7 +161,7 @@ class Tombstones:
             survey = self._plan()
 
     def _poll(self, survey: ForgetPlan) -> int:
-        """Answer and ask, and return how many tombstones that has removed."""
+        """Reply to queries and advance the poll; return the number of dropped tombstones."""
         self._polls.answer()
         free = [(one.key, one.entry) for one in self._polls.ask(survey.unheard, survey.members)]
         if (
@@ -222,5 +222,5 @@ class Tombstones:
 
 
 def interval_s(retention_s: float) -> float:
-    """Return the seconds between two surveys, and between two requests for a peer's knowledge."""
+    """Return the interval between scans, and between requests for a peer's knowledge."""
     return min(max(retention_s / ROUNDS, MIN_INTERVAL_S), MAX_INTERVAL_S)

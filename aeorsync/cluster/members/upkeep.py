@@ -1,7 +1,7 @@
-"""Removes old versions in the background: surplus ones, and those that somebody has purged.
+"""Removes surplus and purged versions in the background.
 
-`storage.maintenance` does the work, and this module decides when. Each node does its part of a
-purge, wherever in the cluster somebody asked for it.
+`storage.maintenance` does the work, and this module schedules it. Each node carries out its own
+part of a purge, regardless of the node on which the purge was requested.
 """
 
 import asyncio
@@ -17,19 +17,19 @@ from aeorsync.storage.repository import Repository
 
 THINNING_S: Final = 600.0
 _IDLE_PART: Final = 50
-"""How many times as long as a look at all replaced versions took until the next one begins."""
+"""The pause after a scan of all replaced versions, as a multiple of the scan's duration."""
 
 PAUSE_S: Final = 2.0
-"""Pause between two looks for something to do."""
+"""Minimum pause between checks for pending purges."""
 RETRY_S: Final = 60.0
-"""Longest such pause, and that after a failure; it doubles with each further one."""
+"""Maximum of that pause, and the initial backoff after a failure."""
 _MAX_RETRY_S: Final = 600.0
 
 _log = get_logger(__name__)
 
 
 async def thin_regularly(repository: Repository) -> None:
-    """Thin out the versions of all paths again and again. Runs until cancelled."""
+    """Periodically thin out the version history of all paths. Runs until cancelled."""
     loop = asyncio.get_running_loop()
     pause_s = THINNING_S
     while True:
@@ -46,7 +46,7 @@ async def thin_regularly(repository: Repository) -> None:
 
 
 async def purge_regularly(repository: Repository, purging: Purging) -> None:
-    """Look whenever something has changed, or something is left to do. Runs until cancelled."""
+    """Carry out purges after each change, and while any is pending. Runs until cancelled."""
     loop = asyncio.get_running_loop()
     done: tuple[bytes, bytes] | None = None
     failures = 0

@@ -1,1 +1,1 @@
-"""What a node records about its peers: settings, cursors, results, health."""
+"""A node's records about its peers: settings, cursors, results and health."""

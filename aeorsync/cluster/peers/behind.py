@@ -1,13 +1,13 @@
-"""Tells from the state of its links how far this node is behind, and what may still come.
+"""Computes this node's replication lag from its links, and the paths still pending.
 
-    the link is paused by a person                           not rated
+    a user paused the link                                   not rated
     up to date                                               good
-    behind for `LAGGY_MS`, data flows                        laggy
+    behind for `LAGGY_MS`, and data flows                    laggy
     behind for `UNHEALTHY_MS`, and data does not flow        unhealthy
 
-A node is *behind* from the moment when the peer reported news, or when the connection that would
-have reported it broke. So a cluster without changes is up to date for as long as that lasts. Data
-does not flow if the link is not active or its cycles fail.
+A node is *behind* from the moment when the peer reports a change, or when the connection that
+would report it breaks. An idle cluster therefore stays up to date. Data does not flow if the link
+is inactive or its cycles fail.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -22,7 +22,7 @@ LAGGY_MS: Final = 5_000
 UNHEALTHY_MS: Final = 10_000
 
 PATIENCE_MS: Final = 60_000
-"""For so long after it was lost, a peer is expected to be back in a moment."""
+"""Time after a disconnect during which a peer is expected to reconnect soon."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +31,7 @@ class SyncHealth:
 
     unhealthy: tuple[int, ...]  # node ids of peers from which data should come, but does not
     laggy: tuple[int, ...]  # node ids of peers from which data comes too slowly
-    # For how long this node is behind the peers from which data comes, on average.
+    # The mean lag behind the peers from which data flows.
     mean_lag_ms: int
 
     @property
@@ -41,9 +41,9 @@ class SyncHealth:
 
 
 def lag_ms(peer: PeerState, now_ms: int) -> int:
-    """Return for how long this node has been behind a peer; 0 if it is up to date.
+    """Return how long this node has been behind a peer; 0 if it is up to date.
 
-    Time in which it could ask for what it lacks, and nobody wanted it to, does not count.
+    An active link with automatic sync turned off has no lag.
     """
     is_meant = peer.state == LinkState.ACTIVE.value and not peer.auto_sync
     return 0 if peer.behind_since is None or is_meant else max(0, now_ms - peer.behind_since)
@@ -86,7 +86,7 @@ def pending_paths(
     if any(_has_more(peer, now_ms) for peer in peers):
         return list(paths)
     ours = [Filter.parse(peer.sync_paths, peer.excludes) for peer in peers]
-    # A peer whose filters have hidden nothing so far has no more than it sends.
+    # A peer whose filters have hidden nothing so far sends everything that it has.
     rich = [peer for peer in peers if peer.keeps_back]
     theirs = [Filter.parse(peer.given_paths, peer.given_excludes) for peer in rich]
     return [
@@ -101,7 +101,7 @@ def _pass(filters: Sequence[Filter], path: str) -> bool:
 
 
 def _has_more(peer: PeerState, now_ms: int) -> bool:
-    """Return whether the link is paused or pushes only, or changes are on their way."""
+    """Return whether the link is paused or push-only, or changes are expected soon."""
     if not peer.enabled or peer.direction is Direction.PUSH:
         return True
     is_soon = peer.state == LinkState.ACTIVE.value or now_ms - peer.since < PATIENCE_MS

@@ -1,8 +1,8 @@
-"""What is known of a link: its stored record, how a request changes it, and its state in the API.
+"""The stored record of a link, the validation of its settings, and its state in the API.
 
-`LinkBook` stores the records, and with each how far this node has pulled and pushed over it.
-`parse_terms` checks what somebody says of a link. Of a link that somebody removed, `PartedNodes`
-remembers that no mesh may make it again.
+`LinkStore` stores the records with their pull and push positions. `parse_peer_settings` validates
+the settings in a request. `UnlinkedNodes` remembers the links that a user removed, so that the
+mesh does not recreate them.
 """
 
 from collections.abc import Callable, Sequence
@@ -33,19 +33,19 @@ _LINKS: Final = Notes("links", packed(dict[str, Any]))
 _MAX_ID: Final = (1 << 63) - 1
 _MAX_OTHERS: Final = 4
 _FORM: Final = {"form": 2}
-"""Marks records in which only what somebody has said of the link has a value."""
+"""Marks records in which only explicitly set fields have a value."""
 _PLAIN: Final = {"compression": "zstd", "bandwidth_limit": 0}
-"""The values in older records of which nobody had said anything."""
+"""The values that mean "not set" in older records."""
 
 E = TypeVar("E", bound=Enum)
 RESTARTING: Final = frozenset({"address", "enabled"})
-"""Fields that a running connection cannot take over, so the link is restarted."""
+"""Fields whose change requires a restart of the link."""
 
 _PARTED: Final = Notes("parted", TEXT)
 
 
 class Direction(Enum):
-    """Which way data moves over a link, seen from this node; the value is its word."""
+    """The direction in which data moves over a peer connection, as seen from this node."""
 
     BOTH = "both"
     PULL = "pull"
@@ -55,35 +55,33 @@ class Direction(Enum):
 class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
     """The stored record of a link."""
 
-    id: int  # id of the link on this node; stands in for the peer's node id until that is known
+    id: int  # local id of the link; a placeholder for the peer's node id until that is known
     address: str  # base URL without a trailing slash
-    # The peer's node id; None until the peer has answered or a person has given it.
+    # The peer's node id; None until the peer has responded or a user has supplied it.
     node_id: int | None = None
     label: str | None = None
     # Globs of the paths that are pulled and pushed; None for all.
     sync_paths: tuple[str, ...] | None = None
-    enabled: bool = True  # false while a person keeps the link paused
+    enabled: bool = True  # false while a user has paused the link
     added_at: int = 0  # in milliseconds since the Unix epoch
-    excludes: tuple[str, ...] | None = None  # globs of exceptions
+    excludes: tuple[str, ...] | None = None  # globs of excluded paths
     direction: Direction = Direction.BOTH
-    compression: Encoding | None = None  # None as this node's settings say
-    # Thousands of bytes a second, pulled and pushed; 0 for no limit, None as this node's settings
-    # say.
+    compression: Encoding | None = None  # None to use the node's default
+    # Limit in kB/s for pulls and pushes; 0 for no limit, None to use the node's default.
     bandwidth_limit: int | None = None
-    # Globs of the paths that the peer says it sends this node; None for all.
+    # Globs of the paths that the peer reports sending to this node; None for all.
     given_paths: tuple[str, ...] | None = None
-    # Globs of exceptions, which it does not send; None for no exception.
+    # Globs of the paths that the peer excludes; None for no exclusions.
     given_excludes: tuple[str, ...] | None = None
     others: tuple[str, ...] = ()  # earlier addresses of the peer, latest first
     keeps_back: bool = False  # whether these filters have hidden any entry from this node
     # Files last written before it are not pulled at first, see `core.start_times`; milliseconds
     # since the Unix epoch, None for all files.
     start_time: int | None = None
-    # In a link that was narrowed for a cycle (`cluster.peers.scope`) the filters that a person
-    # gave it; None in a stored one.
+    # The user's original filters, in a link that was narrowed for a cycle (`cluster.peers.scope`);
+    # None in a stored link.
     said_filters: Filters | None = None
-    # Whether this node made the link by itself (`cluster.links.mesh`), and nobody has said
-    # anything about it.
+    # Whether the mesh created the link (`cluster.links.mesh`) and no user has changed it.
     meshed: bool = False
 
     @property
@@ -98,13 +96,13 @@ class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def exceptions(self) -> tuple[str, ...] | None:
-        """The globs of exceptions, with one that stands for the start time."""
+        """The exclusion globs, including one that encodes the start time."""
         if self.start_time is None:
             return self.excludes
         return (to_glob(self.start_time), *(self.excludes or ()))
 
     def check(self) -> None:
-        """Raise BadRequestError if there are more exceptions than the peer can read."""
+        """Raise BadRequestError if there are more exclusions than the peer can read."""
         if len(self.exceptions or ()) > MAX_FILTERS:
             text = f"a link with a start_time has at most {MAX_FILTERS - 1} excludes"
             raise BadRequestError(f"{text}; nothing was changed")
@@ -137,7 +135,7 @@ class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
         return self.node_id or self.id
 
     def goes_by(self, node_id: int) -> bool:
-        """Return whether a number is the peer's node id, or the id that stood in for it."""
+        """Return whether a number is the peer's node id or its placeholder id."""
         return node_id in {self.id, self.node_id}
 
     def moved(self, address: str) -> dict[str, object]:
@@ -172,14 +170,14 @@ class CursorRecord(msgspec.Struct, frozen=True, kw_only=True):
     """How far this node has pulled from a peer."""
 
     node_id: int
-    database: int  # id of the peer's
+    database: int  # id of the peer's database
     sync_paths: tuple[str, ...] | None  # `LinkRecord.sync_paths` during these pulls
     cursor: str
     synced_at: int  # in milliseconds since the Unix epoch
     excludes: tuple[str, ...] | None = None  # `LinkRecord.exceptions` during these pulls
 
     def fits(self, link: LinkRecord, database: int) -> bool:
-        """Return whether the next pull may go on from here; not if filters or database changed."""
+        """Return whether the next pull may resume here: filters and database are unchanged."""
         return (
             self.node_id == link.node_id
             and self.database == database
@@ -191,15 +189,15 @@ class PushRecord(msgspec.Struct, frozen=True, kw_only=True):
     """How far this node has pushed to a peer."""
 
     node_id: int
-    database: int  # id of the peer's
+    database: int  # id of the peer's database
     offered: Filters  # this node's filters during these pushes
     taken: Filters  # the peer's filters
     cursor: str  # position in this node's feed, or in a listing (`core.replication.cursors`)
-    receipt: str | None  # the peer's receipt, by which it later recognises that it got so far
+    receipt: str | None  # lets the peer check later that it still has this position
     pushed_at: int  # in milliseconds since the Unix epoch
 
     def fits(self, link: LinkRecord, database: int) -> bool:
-        """Return whether the next push may go on from here; not if filters or database changed."""
+        """Return whether the next push may resume here: filters and database are unchanged."""
         return (
             self.node_id == link.node_id
             and self.database == database
@@ -246,7 +244,7 @@ class LinkBook:
         _CURSORS.at(str(link.id)).write(self._repository, cursor)
 
     def drop_cursor(self, link: LinkRecord) -> None:
-        """Remove the pull cursor, so that the next pull begins anew; durable on return."""
+        """Remove the pull cursor, so that the next pull starts over; durable on return."""
         _CURSORS.at(str(link.id)).remove(self._repository)
 
     def pushed(self, link: LinkRecord) -> PushRecord | None:
@@ -265,15 +263,16 @@ def _read(fields: dict[str, Any]) -> LinkRecord:
 
 
 class CycleProgress(msgspec.Struct, frozen=True):
-    """How far a running cycle is.
+    """The progress of a running sync cycle.
 
     Attributes:
         direction: ``pull`` or ``push``.
-        files_done: Files whose bytes have all arrived.
-        files_total: Files to transfer, as far as known.
-        bytes_done: Bytes of the files that the receiver has, those it had before included.
-        bytes_total: Bytes of all these files.
-        path: The file that is transferred now; None for a record of the cluster.
+        files_done: The number of files that were transferred completely.
+        files_total: The number of files to transfer, as far as known.
+        bytes_done: The bytes of those files that the receiver has, including bytes that it already
+            had.
+        bytes_total: The total size of those files.
+        path: The file that is being transferred; None for a cluster record.
         started_at: When the cycle began, in milliseconds since the Unix epoch.
     """
 
@@ -287,10 +286,10 @@ class CycleProgress(msgspec.Struct, frozen=True):
 
 
 class SyncStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """How the cycles with a peer went. Times are milliseconds since the Unix epoch.
+    """The results of sync cycles with a peer. Times are milliseconds since the Unix epoch.
 
     Attributes:
-        total_syncs: How often it was tried, also when nobody answered.
+        total_syncs: The number of attempts, including those that got no response.
     """
 
     last_success_at: int | None = None
@@ -302,53 +301,58 @@ class SyncStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PeerState(msgspec.Struct, frozen=True, kw_only=True):
-    """A link. Times are milliseconds since the Unix epoch.
+    """The state of a peer connection. Times are milliseconds since the Unix epoch.
 
     Attributes:
-        node_id: The peer's node id; a stand-in until that is known.
-        address: Base URL.
-        label: For people.
+        node_id: The peer's node id, or a placeholder until that is known.
+        address: The peer's base URL.
+        label: A display name.
         state: ``disconnected``, ``honeymoon`` or ``active``.
-        last_sync_at: When it was last up to date.
-        sync_status: How its cycles went.
-        sync_paths: Globs of what is exchanged; None for everything.
-        reason: Why it is not active; of a link that is active by force, what was overruled.
-        since: Since when it is in this state.
-        enabled: False while a person keeps it paused.
-        behind_since: Since when this node may lack something the peer has; None while in step.
-        clock_offset_ms: How far the peer's clock is ahead of ours; None when unknown.
-        round_trip_ms: Shortest way there and back; None when unknown.
-        jitter_ms: How much that varies; None when unknown.
-        samples: How many comparisons of the clocks this rests on.
-        forced: Whether it is active only because a person said so.
-        excludes: Globs of what is not exchanged after all; None for no exception.
-        direction: Which way data moves, seen from this node.
-        compression: How the peer's answers are compressed.
-        bandwidth_limit: Thousands of bytes a second; 0 for no limit.
-        last_push_at: When it last acknowledged all we have; None when it did not, or pulls by
-            itself.
-        push_error: Why it did not; None when nothing is wrong.
-        last_offer_at: When this node last took all that the peer pushed; None when it does not
-            push.
-        given_paths: Globs of what the peer gives this node, as it told; None for everything.
-        given_excludes: Globs of what it does not give after all; None for no exception.
-        awaited_bytes: Bytes that must be free on this disk for the smallest file of the peer that
-            did not fit; 0 while none waits.
-        other_addresses: Where it answered before, the latest first; tried when it is not found.
-        keeps_back: Whether the peer has had anything that it does not give.
-        progress: How far a running cycle is; None while none transfers files.
-        name: What the peer calls itself; None when unknown.
-        added_at: When the link was added.
-        inherited: Names of the fields above whose values are from this node's settings, since the
-            link has none of its own.
-        auto_sync: Whether files are exchanged without anybody asking for it (`--auto-sync`).
-        presence: Whether the peer itself is there: ``active``, ``suspected`` while it has been
-            silent for unlikely long, and then ``failed``, until it is heard again.
-        phi: How unlikely its silence is: 3 for once in a thousand pauses, 8 makes it suspected.
-        heard_at: When it last gave a sign of life; None if it has not since this node started.
-        start_time: Files last written before it do not come until they are written again; None for
-            all files.
-        meshed: Whether this node made the link by itself, since both are in one mesh.
+        last_sync_at: When this node was last up to date with the peer.
+        sync_status: The results of the sync cycles.
+        sync_paths: Globs of the paths to sync; None for all paths.
+        reason: Why the connection is not active or, if it was forced, which check was overridden.
+        since: When the connection entered this state.
+        enabled: False while a user has paused the connection.
+        behind_since: Since when this node may be missing changes of the peer; None while it is up
+            to date.
+        clock_offset_ms: How far the peer's clock is ahead of this node's; None if unknown.
+        round_trip_ms: The shortest measured round-trip time; None if unknown.
+        jitter_ms: The variation of the round-trip time; None if unknown.
+        samples: The number of clock comparisons behind these estimates.
+        forced: Whether the connection is active only because a user forced it.
+        excludes: Globs of the paths to exclude; None for no exclusions.
+        direction: The direction in which data moves, as seen from this node.
+        compression: The compression of the peer's responses.
+        bandwidth_limit: The limit in thousands of bytes per second; 0 for no limit.
+        last_push_at: When the peer last acknowledged all changes of this node; None if it never
+            did, or if it pulls by itself.
+        push_error: Why the last push failed; None if there is no error.
+        last_offer_at: When this node last applied a complete push from the peer; None if the peer
+            does not push.
+        given_paths: Globs of the paths that the peer reports sending to this node; None for all
+            paths.
+        given_excludes: Globs of the paths that the peer excludes; None for no exclusions.
+        awaited_bytes: The free disk space needed for the smallest file of the peer that did not
+            fit; 0 if no file is waiting.
+        other_addresses: The peer's previous addresses, latest first. They are tried when the peer
+            is unreachable.
+        keeps_back: Whether the peer's filters have hidden any entry from this node.
+        progress: The progress of the running cycle; None while no files are being transferred.
+        name: The peer's own name; None if unknown.
+        added_at: When the connection was added.
+        inherited: The names of the fields whose values come from this node's settings, because the
+            connection does not set them.
+        auto_sync: Whether files are synced automatically (`--auto-sync`).
+        presence: Whether the peer is online: ``active``, ``suspected`` after an unusually long
+            silence, and then ``failed`` until its next heartbeat.
+        phi: The suspicion level for the peer's silence. 3 means that one pause in a thousand is
+            this long, and at 8 the peer is suspected.
+        heard_at: When the last heartbeat arrived; None if none has since this node started.
+        start_time: Files last written before this time are not synced until they are written
+            again; None to sync all files.
+        meshed: Whether this node created the connection automatically, because both nodes are in
+            one mesh.
     """
 
     node_id: int
@@ -392,7 +396,7 @@ class PeerState(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def called(self) -> str:
-        """What to call the peer: the label of the link, else its own name, else its id."""
+        """The peer's display name: the link's label, else its own name, else its id."""
         return self.label or self.name or str(self.node_id)
 
 
@@ -403,23 +407,23 @@ def is_id(number: int) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class LinkDefaults:
-    """What this node's settings say about all its links."""
+    """The node settings that apply to all links."""
 
-    # How a peer compresses its answers, if its link does not say.
+    # The compression of a peer's responses, unless its link sets one.
     compression: Encoding = Encoding.ZSTD
-    # Thousands of bytes a second over a link that does not say; 0 for no limit.
+    # Limit in kB/s for links that set none; 0 for no limit.
     bandwidth_limit: int = 0
-    auto_sync: bool = True  # whether files are exchanged without anybody asking for it
-    # The numbers by which a peer that is silent is suspected.
+    auto_sync: bool = True  # whether files are synced automatically
+    # The thresholds of the failure detector.
     detector: DetectorSettings = field(default_factory=DetectorSettings)
-    # Seconds after which others take over the copies of a node that is away.
+    # Seconds after which other nodes take over the copies of an offline node.
     replace_after_s: float = 600.0
 
 
 def parse_terms(terms: PeerTerms, now_ms: int) -> dict[str, object]:
     """Return the fields of a `LinkRecord` that ``terms`` sets, with their values.
 
-    The BadRequestError for a value that is not allowed names those that are.
+    An invalid value raises a BadRequestError that lists the allowed values.
     """
     parsers: dict[str, Callable[[Any], object]] = {
         **_PARSERS,
@@ -492,18 +496,18 @@ class Removal:
 
     node_id: int
     peer_told: bool  # whether the peer has removed its link to this node, too
-    reason: str | None = None  # why the peer could not be told; None if it was
+    reason: str | None = None  # why the peer could not be notified; None if it was
 
 
 class Remover(Enum):
-    """Who removed the link."""
+    """The end of a link that removed it."""
 
     HERE = "here"
     THERE = "there"
 
 
 class PartedNodes:
-    """The nodes from which this one was parted. Blocking; safe from any thread."""
+    """The nodes whose links a user removed. Blocking; safe from any thread."""
 
     def __init__(self, repository: Repository) -> None:
         """Store them as local records of ``repository``."""

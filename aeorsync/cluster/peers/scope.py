@@ -52,9 +52,8 @@ class PeerScope(msgspec.Struct, frozen=True, dict=True):
     """The paths that one node may get."""
 
     sync_paths: tuple[str, ...] | None = None  # globs, or None for all
-    excludes: tuple[str, ...] | None = None  # globs of exceptions
-    # The part of these globs that people said of links, where this node may not write everywhere;
-    # None for all of them.
+    excludes: tuple[str, ...] | None = None  # globs of excluded paths
+    # The user's original link filters, if this node's write access narrows them; else None.
     said_filters: Filters | None = None
 
     @property
@@ -76,7 +75,7 @@ class PeerScope(msgspec.Struct, frozen=True, dict=True):
 
     @cached_property
     def mark(self) -> str:
-        """Hex digest of these globs, for cursors; empty for all paths."""
+        """A hex fingerprint of these globs, for cursors; empty for all paths."""
         if self.is_everything:
             return ""
         globs = msgspec.msgpack.encode((self.sync_paths, self.excludes))
@@ -127,7 +126,7 @@ def _scope(filters: Filters) -> PeerScope:
 
 
 class WriteRights:
-    """Knows where each node may write."""
+    """Looks up the paths that each node may write."""
 
     def __init__(
         self,
@@ -135,7 +134,7 @@ class WriteRights:
         policies: Callable[[], PolicyTable] = PolicyTable,
         roles: Callable[[], Mapping[int, Role]] = dict,
     ) -> None:
-        """Look up policies and roles anew at each call."""
+        """``policies`` and ``roles`` are called again for each lookup."""
         self._node_id = node_id
         self._policies = policies
         self._roles = roles
@@ -147,28 +146,28 @@ class WriteRights:
         return _writable(self._policies(), node_id)
 
     def taking(self, link: LinkRecord) -> LinkRecord:
-        """Return a link as it is for pulls, and for what the peer pushes."""
+        """Return a link narrowed for incoming changes: pulls, and pushes from the peer."""
         return _narrowed(link, self.of(link.peer_id), self.of(self._node_id))
 
     def giving(self, link: LinkRecord) -> LinkRecord:
-        """Return a link as it is for pushes."""
+        """Return a link narrowed for pushes to the peer."""
         return _narrowed(link, self.of(self._node_id), self.of(link.peer_id))
 
     def given(self, scope: PeerScope) -> PeerScope:
-        """Return what a node is given, if its links let pass ``scope``."""
+        """Return ``scope`` narrowed to the paths that this node may write."""
         return _given(scope.sync_paths, scope.excludes, self.of(self._node_id))
 
 
 WRITES_ALL: Final = WriteRights(0)
-"""What holds where nobody has said anything."""
+"""The default rights, under which every node may write everywhere."""
 
 
 @lru_cache(256)
 def _narrowed(link: LinkRecord, rights: Filters, others: Filters) -> LinkRecord:
     """Return a link that also has the filter ``rights``.
 
-    These say where the node may write from which data comes, and ``others`` where the other one
-    may. If that is not everywhere, their trees may differ.
+    ``rights`` are the writable paths of the sending node, and ``others`` those of the receiving
+    node. If either is restricted, the trees of the two nodes may differ.
     """
     if rights == others == EVERYTHING:
         return link

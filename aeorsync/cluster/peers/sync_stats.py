@@ -1,9 +1,9 @@
-"""Watches each cycle: tells how far it is, stops it, records it in the history, and counts it.
+"""Monitors sync cycles: progress, cancellation, history and counters.
 
     report = await stats.watch(link, "pull", partial(run_cycle, context), context.progress)
 
-A cycle that changed something, or failed, also becomes an event: it is added to `SyncStats.told`,
-which keeps the last `MAX_TOLD`, and the listeners are called.
+A cycle that changed something or failed also produces an event. The event is added to
+`SyncStats.events`, which keeps the last `MAX_EVENTS`, and the listeners are called.
 """
 
 import asyncio
@@ -35,13 +35,13 @@ from aeorsync.wire.peers import CycleTold
 
 MAX_TOLD: Final = 256
 MAX_PEERS: Final = 256
-"""Pairs of a peer and a direction whose sums are kept; the oldest is dropped first."""
+"""Maximum number of (peer, direction) pairs with totals; the oldest is dropped first."""
 
 T = TypeVar("T")
 
 
 class Counts(Protocol):
-    """The figures that are needed of the report of a pull or push."""
+    """The fields that the statistics need from a pull or push report."""
 
     @property
     def told(self) -> int:
@@ -69,7 +69,7 @@ class Counts(Protocol):
 
     @property
     def complaint(self) -> str | None:
-        """One sentence about the entries that were not taken; None without any."""
+        """A one-sentence summary of the rejected entries; None if there are none."""
 
 
 R = TypeVar("R", bound=Counts)
@@ -114,7 +114,7 @@ class SyncEvent:
 
 @dataclass(slots=True)
 class Sums:
-    """Sums of all cycles with one peer in one direction since the start."""
+    """Totals of all cycles with one peer in one direction since the node started."""
 
     cycles: dict[Status, int] = field(default_factory=dict)
     bytes: int = 0  # of chunks
@@ -123,10 +123,10 @@ class Sums:
 
 
 class CycleStopped(msgspec.Struct, frozen=True):
-    """A cycle that a person stopped.
+    """A sync cycle that a user cancelled.
 
     Attributes:
-        node_id: The peer.
+        node_id: The peer's node id.
         direction: ``pull`` or ``push``.
     """
 
@@ -135,7 +135,7 @@ class CycleStopped(msgspec.Struct, frozen=True):
 
 
 class Interrupted(msgspec.Struct, frozen=True):
-    """What is known of a cycle that was stopped; see `cluster.pull.cycle.Report`."""
+    """The partial report of a cancelled cycle; see `cluster.pull.cycle.Report`."""
 
     files: int
     bytes: int
@@ -147,7 +147,7 @@ class Interrupted(msgspec.Struct, frozen=True):
 
 
 class StoppedError(AeorError):
-    """A person stopped the cycle; ``report`` says what it had transferred."""
+    """A user cancelled the cycle; ``report`` has what was transferred until then."""
 
     def __init__(self, files: int, size: int) -> None:
         super().__init__("stopped by a person; the next run goes on from there")
@@ -155,10 +155,9 @@ class StoppedError(AeorError):
 
 
 class Progress:
-    """The files of one cycle. Belongs to the event loop.
+    """The transfer progress of one cycle. Belongs to the event loop.
 
-    A cycle learns page by page which files it has to transfer, so the totals grow until the last
-    page.
+    A cycle discovers its files page by page, so the totals grow until the last page.
     """
 
     def __init__(self) -> None:
@@ -171,7 +170,7 @@ class Progress:
         self._limit = asyncio.Timeout(None)
 
     def plan(self, files: Mapping[Content, bytes]) -> None:
-        """Go on with these files, each given with a key at which it lies; the others are done."""
+        """Start the next files, each with one of its tree keys; all earlier files are done."""
         self._before += len(self._keys)
         self._keys = list(files.values())
         _, *self._ends = accumulate((file.size for file in files), initial=self._total)
@@ -179,12 +178,12 @@ class Progress:
         self._total += self.left
 
     def note(self, size: int, sent: int) -> None:
-        """Count transferred chunks: their bytes, and as many as were sent for them."""
+        """Count transferred chunks by their uncompressed size and their size on the wire."""
         self.left = max(0, self.left - size)
         self.sent += sent
 
     def tell(self, direction: str, started_at: int) -> CycleProgress | None:
-        """Return how far the cycle is; None while there is nothing to transfer."""
+        """Return the current progress; None while there is nothing to transfer."""
         if not self._keys:
             return None
         done = self._total - self.left
@@ -201,9 +200,9 @@ class Progress:
         )
 
     async def run(self, cycle: Callable[[], Awaitable[T]]) -> T:
-        """Run the cycle, once, to its end or until `stop`.
+        """Run the cycle once, until it ends or `stop` is called.
 
-        Then it raises `StoppedError`; what the cycle had taken stays.
+        Raises `StoppedError` after `stop`. The changes that the cycle had applied are kept.
         """
         try:
             async with self._limit:
@@ -241,11 +240,11 @@ class SyncStats:
         return self._number
 
     def listen(self, listener: Callable[[], None]) -> None:
-        """Call ``listener`` after each new event in `told`."""
+        """Call ``listener`` after each new event in `events`."""
         self._listeners.append(listener)
 
     def progress(self, peer: int) -> CycleProgress | None:
-        """Return how far the running cycle with a peer is; None while none transfers files."""
+        """Return the progress of the cycle with a peer; None if no files are in transfer."""
         told = (run[1].tell(way, run[0]) for way in DIRECTIONS if (run := self._of(peer, way)))
         return next(filter(None, told), None)
 
@@ -272,9 +271,9 @@ class SyncStats:
     ) -> R:
         """Run a cycle, record its result, and return its report or raise its error.
 
-        The row of the history is begun while the cycle runs, so the cycle does not wait for it. A
-        cycle that only asks whether there is anything to do (``is_enquiry``) gets a row only if
-        there was. ``tell`` tells the peer of a cycle that changed something.
+        The history row is created concurrently, so the cycle does not wait for it. A cycle that
+        only checks for work (``is_enquiry``) gets a row only if there was work. ``tell`` reports a
+        cycle that changed something to the peer.
         """
         rows: list[int] = []
         peer, began_ms = link.peer_id, self._wall.now_ms()
@@ -379,7 +378,7 @@ class SyncStats:
         )
 
     def tell(self, kind: str, payload: SyncCompleted | SyncFailed | PeerChanged) -> None:
-        """Add an event to `told`."""
+        """Add an event to `events` and call the listeners."""
         self._number += 1
         self.told.append(SyncEvent(self._number, kind, self._wall.now_ms(), payload))
         for listener in self._listeners:

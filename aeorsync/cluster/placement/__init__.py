@@ -1,1 +1,1 @@
-"""Brings content to the nodes where it belongs, lends it to the others, and lets it go."""
+"""Moves content to the nodes that should store it, and releases surplus copies."""

@@ -1,18 +1,19 @@
-"""Finds out which files may go from this node, and promises other nodes to keep theirs.
+"""Decides which files this node may drop, and promises other nodes to retain theirs.
 
-A file goes only if it belongs on other nodes, and as many of them as its folder asks for have each
-confirmed, after they were asked, that they keep it: that it belongs there by their own map, and
-that they have just read all of its bytes. That is the one step that could lose data, so:
+A file is dropped only if it belongs on other nodes, and as many of them as its folder requires
+have confirmed it on request. A node confirms a file if its own placement map assigns the file to
+it and it has just read all of the file's bytes. Dropping is the only step that could lose data, so
+these rules apply:
 
-    a node says yes        if it was about to drop the file, it drops nothing more; then it reads
-                           it, and lets go of none in the same partition for `PROMISE_S`
-    this node was told yes what it relies on is at most `RELEASE_S` old when the file goes
-    the placement changes  the release ends at once
+    a node confirms a file     if it was about to drop the file, it stops dropping files; it then
+                               reads the file, and drops none in that partition for `PROMISE_S`
+    a node drops a file        the confirmations are at most `RELEASE_S` old
+    the placement changes      the release ends immediately
 
-Why no file is lost, even if nodes disagree on the placement, or restart and forget what they
-promised: of all nodes that dropped a file, take the one that asked last. Those that said yes to it
-had the file, and were not about to drop it. To drop it later they would have had to ask, and that
-would have been later still. So they all have it.
+No file is lost, even if nodes disagree on the placement, or restart and forget their promises. Of
+all nodes that dropped a file, consider the one that requested confirmation last. The nodes that
+confirmed had the file and were not about to drop it. To drop it later, they would have had to
+request confirmation even later. So they all still have it.
 """
 
 import asyncio
@@ -54,13 +55,13 @@ from aeorsync.wire.holding import HeldFile, HoldingReply, HoldingRequest
 from aeorsync.wire.limits import MIB
 
 PROMISE_S: Final = 1800.0
-"""For so long, a node that confirmed a file lets go of none in the same partition."""
+"""Time during which a node that confirmed a file drops no file in the same partition."""
 RELEASE_S: Final = 1200.0
-"""After so long, what other nodes confirmed is not relied on any more."""
+"""Time after which confirmations from other nodes expire."""
 MAX_ASKED: Final = 2000
-"""Files that one request may ask for, and trees."""
+"""Maximum number of files, and of trees, in one request."""
 PAST_FOR: Final = Note("placement", "past", TEXT)
-"""Local record of the placement for which all of the past is here that could be had."""
+"""Local record of the placement for which all available old versions have been fetched."""
 
 
 _ASKED_BYTES: Final = 256 * MIB
@@ -68,7 +69,7 @@ _log = get_logger(__name__)
 
 
 class Holdings:
-    """What this node keeps for others, and they for it. Belongs to one event loop."""
+    """Exchanges storage confirmations with other nodes. Belongs to one event loop."""
 
     def __init__(
         self, repository: Repository, links: Callable[[], Mapping[int, Link]], wall: WallClock
@@ -80,9 +81,9 @@ class Holdings:
         self._lock = threading.Lock()
         self._released = NOTHING
         self._promised: dict[int, float] = {}
-        self.has_spare = False  # whether there may be files here that can go
-        # Deleted files and old versions that a node should keep and nobody could give it, as the
-        # last answers tell.
+        self.has_spare = False  # whether this node may have surplus files
+        # Deleted files and old versions that a node should store but could not obtain, according
+        # to the latest responses.
         self.lost: set[Spare] = set()
         repository.listen(self._notice)
 
@@ -93,10 +94,10 @@ class Holdings:
         written = (row.key for row in committed.changes if not row.via)
         self.has_spare = not all(map(self._placement.keeps, written))
 
-    # This node wants to let go of files
+    # Releasing local files
 
     async def release(self) -> Released:
-        """Return the files that may go from here."""
+        """Return the files that this node may drop."""
         self.has_spare = False
         if not await bridge.run(self._may_release):
             return NOTHING
@@ -112,7 +113,7 @@ class Holdings:
         return released
 
     def _may_release(self) -> bool:
-        # A node that is leaving takes all that it has with it.
+        # A node that is leaving keeps all of its files.
         return self._placement.is_limited and not self._placement.is_leaving
 
     def _spare(self) -> list[Spare]:
@@ -137,9 +138,9 @@ class Holdings:
             return self._released
 
     def _freshness(self) -> Callable[[], bool]:
-        """Return what tells whether `RELEASE_S` have not passed yet.
+        """Return a function that checks that `RELEASE_S` has not elapsed.
 
-        The wall clock counts, too: the other one may stand still while this machine sleeps.
+        The wall clock is checked too, because the monotonic clock may stop during suspend.
         """
         began_ms, began = self._wall.now_ms(), self._wall.monotonic()
 
@@ -162,7 +163,7 @@ class Holdings:
         return [one for one, nodes in holders.items() if all(one in kept[node] for node in nodes)]
 
     def _holders(self, spare: Sequence[Spare]) -> dict[Spare, tuple[int, ...]]:
-        """Return who must confirm each file; without those for which there are too few nodes."""
+        """Return the nodes that must confirm each file, omitting files with too few nodes."""
         found: dict[Spare, tuple[int, ...]] = {}
         for one in spare:
             share = self._placement.share(one.key)
@@ -186,7 +187,7 @@ class Holdings:
                     at not in cuts or _cut(batch[at].content) in cuts[at]
                 ):
                     kept.add(batch[at])
-            # A node that fetches none of them says of none that it is lost.
+            # A node that does not fetch old versions reports none as lost.
             lost = range(len(batch)) if reply.lost is None else [*reply.lost, *reply.held]
             past = (batch[at] for at in lost if 0 <= at < len(batch) and batch[at].is_past)
             self.lost.update(one for one in past if one not in kept)
@@ -197,7 +198,7 @@ class Holdings:
         return next((one for one in self.links().values() if one.record.node_id == node_id), None)
 
     async def ask(self, node_id: int, request: HoldingRequest) -> HoldingReply | None:
-        """Ask a node what it keeps; return None if it does not answer."""
+        """Request confirmations from a node; return None if it does not respond."""
         link = self.link_to(node_id)
         if link is None or link.remote is None or not link.is_active:
             return None
@@ -210,10 +211,10 @@ class Holdings:
             _log.info("a node does not confirm its files", node_id=node_id, reason=str(error))
             return None
 
-    # Another node wants to, or to leave the cluster
+    # Confirming files for a node that releases them or leaves the cluster
 
     def whole(self, trees: Sequence[str]) -> list[int]:
-        """Return the positions of the hex roots whose trees are here, with all they need here."""
+        """Return the indexes of the hex roots whose trees are complete on this node."""
         known = set(COMPLETE.all(self.repository))
         if not self._placement.owes:
             known.add(self.repository.head.root.hex())
@@ -243,7 +244,8 @@ class Holdings:
                     view, key, whole, [entry, *map(decode_entry, then[key])]
                 ):
                     if not _is_live(entry, content):
-                        # It may be back where somebody asks, and would go before that is heard.
+                        # The file may have been restored on the requesting node, and could be
+                        # collected here before that change arrives.
                         self.repository.touch([content])
                     if content not in proven:
                         proven[content] = _is_sound(reader, content)
@@ -254,7 +256,7 @@ class Holdings:
         return HoldingReply([*held], lost=lost, cuts=[*held.values()])
 
     def _end_release(self, files: Sequence[tuple[bytes, bytes]]) -> None:
-        """Let nothing more be dropped, unless that is certain not to hit any of these files."""
+        """End the running release, unless it certainly includes none of these files."""
         repository, released = self.repository, self._released
         valid = PERMIT.read(repository)
         is_others = valid != released.permit  # another process of this node began it
@@ -273,14 +275,14 @@ def _node_if_here(view: View, name: bytes) -> Node:
 def find_contents(
     view: View, key: bytes, whole: bytes, entries: Iterable[Entry | None]
 ) -> set[Content]:
-    """Return the contents with a hash that a path has in any of its entries, or had."""
+    """Return the contents with a given hash in a path's entries or version history."""
     versions = (version for entry in entries if entry for version in entry.versions)
     kept = (one.version for one in past_versions(view, from_key(key)))
     return {one.content for one in chain(versions, kept) if one.content.hash == whole}
 
 
 def _cut(content: Content) -> str:
-    """Return a mark of the chunks of a file; clients cut equal bytes in different ways."""
+    """Return a fingerprint of a file's chunking, which can differ between clients."""
     return content_hash(bytes([content.depth]) + content.refs)[:16].hex()
 
 
@@ -290,7 +292,7 @@ def _is_live(entry: Entry | None, content: Content) -> bool:
 
 
 def _is_sound(reader: FileReader, content: Content) -> bool:
-    """Return whether all bytes of a file are on this disk, and right."""
+    """Return whether all bytes of a file are stored locally and intact."""
     try:
         reader.check_content(content)
     except CorruptError:

@@ -1,12 +1,13 @@
-"""Fetches the content that belongs on this node and is not here.
+"""Fetches the content that belongs on this node and is missing.
 
-That is so after the placement has changed: a node has joined, or was away for so long that others
-take over its copies, or somebody has said anew how many copies a folder has. It is also so when an
-entry came from a node that did not have the file itself, or somebody copied such a file here.
+Content is missing after the placement changes: a node joined, a node was offline for so long that
+others take over its copies, or a user changed a folder's number of copies. Content is also missing
+if an entry came from a node that did not have the file, or if a user copied such a file on this
+node.
 
-The keeper compares everything that is here with what belongs here (`cluster.placement.survey`),
-but only when there is a reason, and then fetches over the links to the nodes that may have it,
-within their speed limits.
+`Rebalancer` compares the local content with the placement (`cluster.placement.survey`), but only
+after such an event. It then fetches over the links to the nodes that may have the content, within
+their bandwidth limits.
 """
 
 import asyncio
@@ -31,37 +32,37 @@ from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.limits import MIB
 
 LOOK_S: Final = 2.0
-"""Seconds between two looks for a reason."""
+"""Seconds between checks for placement changes."""
 AGAIN_S: Final = 30.0
 """Seconds until the next attempt, if not everything could be fetched."""
 MAX_LACKING: Final = 100_000
-"""Files that are fetched before everything is compared again."""
+"""Maximum number of files to fetch before the next full comparison."""
 _GROUP_BYTES: Final = 16 * MIB
 _PATHS: Final = 10
 _NOBODY: Final = "no node that can be reached has them"
 
 PAST_PAUSE_S: Final = 300.0
-"""Seconds between two looks, if nothing has changed which nodes keep what."""
+"""Seconds between scans for missing old versions, while the placement is unchanged."""
 _MAX_PAST: Final = 100_000
-"""Files that one look finds; the next one finds the others."""
+"""Maximum number of files per scan; the next scan finds the rest."""
 
 _log = get_logger(__name__)
 
 
 class Moves(msgspec.Struct, frozen=True):
-    """How far this node is with what belongs on it.
+    """This node's progress in fetching the content that belongs on it.
 
     Attributes:
-        is_complete: Whether all content is here that belongs here.
-        lacking: Files that are still to be fetched, as far as known.
-        lacking_bytes: Their size.
-        paths: Where the first of them are; records of the system are left out.
-        fetched: Files that were fetched since the node started.
-        fetched_bytes: Their size.
-        bytes_per_s: How fast the last ones came.
-        spare: Files that are here and belong on other nodes, as of the last look.
-        spare_bytes: Their size.
-        problem: Why the rest could not be fetched; None without a problem.
+        is_complete: Whether this node has all content that belongs on it.
+        lacking: The number of files that remain to be fetched, as far as known.
+        lacking_bytes: The total size of those files.
+        paths: The paths of the first of those files, excluding system records.
+        fetched: The number of files that were fetched since the node started.
+        fetched_bytes: The total size of the fetched files.
+        bytes_per_s: The transfer rate of the latest files.
+        spare: The number of local files that belong on other nodes, as of the last scan.
+        spare_bytes: The total size of those files.
+        problem: Why the remaining files could not be fetched; None if there is no problem.
     """
 
     is_complete: bool = True
@@ -77,7 +78,7 @@ class Moves(msgspec.Struct, frozen=True):
 
     @property
     def told(self) -> str:
-        """What anybody may know of a node that was started without some of its packs."""
+        """The public status message of a node that was started without some of its packs."""
         lost = "it was started without some of its packs"
         if not self.lacking:
             return f"{lost}, and finds out what it lacks"
@@ -89,7 +90,7 @@ NO_MOVES: Final = Moves()
 
 
 class Keeper:
-    """Brings content to this node. Belongs to one event loop."""
+    """Fetches the content that the placement assigns to this node. Belongs to one event loop."""
 
     def __init__(self, holdings: Holdings, source: ContentFetcher, replace_after_s: float) -> None:
         """After ``replace_after_s``, others take over the copies of a missing node."""
@@ -102,11 +103,11 @@ class Keeper:
         self._told: str | None = None
         self._last: tuple[int, list[Content]] = (0, [])
         self.moves = NO_MOVES
-        # Called when it has changed which nodes keep what, and when all of it is here.
+        # Called when the placement changes, and when all assigned content has arrived.
         self.tell: Callable[[str, Moves], object] = lambda *_: None
 
     async def run(self) -> None:
-        """Bring what belongs here, whenever there is a reason; runs until cancelled."""
+        """Fetch assigned content whenever some may be missing; runs until cancelled."""
         now, again_at = asyncio.get_running_loop().time, 0.0
         while True:
             await asyncio.sleep(LOOK_S)
@@ -114,10 +115,10 @@ class Keeper:
                 again_at = 0.0 if await self.look() else now() + AGAIN_S
 
     async def look(self) -> bool:
-        """Bring what belongs here, if there is a reason; return whether nothing is missing."""
+        """Fetch assigned content if some may be missing; return whether all is present."""
         self._note_failed()
         if self._is_as_it_was() and await bridge.run(self._lacks_still):
-            return False  # to compare everything again would find the same
+            return False  # another comparison would have the same result
         (digest, before), owes = await bridge.run(self._reason)
         is_whole = digest == before
         if self._told not in {None, digest}:
@@ -134,7 +135,7 @@ class Keeper:
         return True
 
     def _is_as_it_was(self) -> bool:
-        """Whether nobody could be asked at the last look, nobody can now, and nothing changed."""
+        """Whether no peer has been reachable and nothing has changed since the last scan."""
         is_alone = self.moves.problem == _NOBODY and not self._has_peers
         return is_alone and self._last[0] == self._repository.head.seq
 
@@ -143,11 +144,11 @@ class Keeper:
         return not any(is_here(self._repository, content) for content in self._last[1])
 
     def _reason(self) -> tuple[tuple[str, str], bool]:
-        """Return what tells whether anything may be missing. Blocking."""
+        """Return the placement digests, and whether content is known to be owed. Blocking."""
         return self._placement.begin(), self._placement.owes
 
     def _note_failed(self) -> bool:
-        """Find out which nodes have been away for too long; return whether that has changed."""
+        """Update the set of nodes that are offline for too long; return whether it changed."""
         failed = frozenset(
             link.record.peer_id
             for link in self._links().values()
@@ -164,7 +165,7 @@ class Keeper:
         """Fetch everything that belongs here; return whether nothing is missing any more."""
         owed = await bridge.run(lambda: self._placement.owed)
         if owed is not None:
-            # A debt is noted before the commit that causes it can be seen.
+            # Owed content is recorded before the commit that causes it becomes visible.
             await bridge.await_result(self._repository.commit(lambda _: None))
         seq = self._repository.head.seq
         found = await bridge.run(self._look)
@@ -183,7 +184,7 @@ class Keeper:
             problem=None,
         )
         if not found.lacking:
-            await bridge.run(self._repository.flush)  # before it is noted that nothing is missing
+            await bridge.run(self._repository.flush)  # before recording that nothing is missing
             if owed is not None:
                 paid = self._repository.commit(lambda _: self._placement.pay(owed))
                 await bridge.await_result(paid)
@@ -195,7 +196,7 @@ class Keeper:
         is_whole = True
         for group in groups(found.lacking, _GROUP_BYTES):
             is_whole = await self._bring(group) and is_whole
-        # Whatever was written meanwhile is compared, too.
+        # Compare again to cover the writes made in the meantime.
         return is_whole and await self._complete()
 
     def _look(self) -> Found:
@@ -214,7 +215,7 @@ class Keeper:
         return any(link.is_active for link in self._links().values())
 
     async def _bring(self, contents: list[Content]) -> bool:
-        """Fetch some files from whoever has them; return whether all are here."""
+        """Fetch files from any node that has them; return whether all arrived."""
         now = asyncio.get_running_loop().time
         began = now()
         left, problem = await self._source.fetch_files(contents, is_own=True)
@@ -234,13 +235,14 @@ class Keeper:
 
 
 class PastKeeper:
-    """Brings old versions and deleted files to this node. Belongs to one event loop.
+    """Fetches the old versions and deleted files of this node. Belongs to one event loop.
 
-    Where a folder limits its copies, the nodes that keep a file keep its past, too. The present
-    comes first: this begins when all of that is here, and ends when any is missing. Then it looks
-    every few minutes, and at once when it has changed which nodes keep what.
+    If a folder limits its copies, the nodes that store a file also store its version history.
+    Current files have priority: this fetch starts when all of them are present, and stops when one
+    is missing. It runs every few minutes, and immediately after the placement changes.
 
-    What this node let go to make room does not come back (`storage.maintenance.eviction`).
+    Versions that this node evicted to free space are not fetched again
+    (`storage.maintenance.eviction`).
     """
 
     def __init__(self, repository: Repository, source: ContentFetcher) -> None:
@@ -251,9 +253,9 @@ class PastKeeper:
         self._again_at = 0.0
 
     async def look(self, digest: str) -> None:
-        """Bring what is missing, if it is time to look; the present is here.
+        """Fetch missing old versions if a scan is due.
 
-        That is so for the placement with this `Placement.digest`.
+        All current files must be present for the placement with this `Placement.digest`.
         """
         now = asyncio.get_running_loop().time
         if not digest or (digest == self._digest and now() < self._again_at):
@@ -275,9 +277,9 @@ class PastKeeper:
                 "old versions fetched that belong here", files=len(lacking) - left, left=left
             )
         if len(lacking) > _MAX_PAST and left < len(lacking):
-            return  # the next look goes on at once, and until then nothing counts as lost
+            return  # the next scan continues immediately; until then nothing counts as lost
         if is_broken and digest != self._tried:
-            self._tried = digest  # the same, once: a peer may have gone for a moment
+            self._tried = digest  # retry once: a peer may have been offline briefly
             return
         if digest != self._digest:
             await bridge.run(PAST_FOR.write, self._repository, digest)
@@ -296,5 +298,5 @@ class PastKeeper:
         return [*found]
 
     def _is_overtaken(self, digest: str) -> bool:
-        """Return whether something of the present may be missing. Blocking."""
+        """Return whether a current file may be missing. Blocking."""
         return self._placement.owes or self._placement.digest != digest

@@ -1,17 +1,17 @@
-"""Lets this node leave the cluster without taking anything with it that only it has.
+"""Lets this node leave the cluster without removing the only copy of any data.
 
-    begin    the node says in its role that it is leaving. From then on it refuses changes of files
-             by clients, and the placement leaves it out, so the others fetch what it kept for them
-    placed   each file here that only some nodes keep is confirmed by all that keep it from now on
-    rest     one other node has everything that is on all nodes: it has taken all changes up to the
-             present one, or has the same tree, and has all trees of snapshots and forks. If it is
-             the only one, or any folder limits its copies, it reads all files first
-    past     that node gets the bytes of deleted files and old versions (`past_handover`). Nobody
-             waits for those that it cannot take; they are counted
-    done     the node may be switched off
+    begin      the node marks its role as leaving. It then rejects client writes, and the
+               placement excludes it, so the other nodes fetch the files that it stored for them
+    placed     each local file with limited copies is confirmed by all of its new holders
+    rest       one other node has all fully replicated data: it has acknowledged all changes or
+               has the same tree, and it has all trees of snapshots and forks. If it is the only
+               such node, or if any folder limits its copies, it verifies all files first
+    history    that node fetches deleted files and old versions (`history_handover`). Versions
+               that it cannot accept are counted, and do not block leaving
+    done       the node may be switched off
 
-Nothing is dropped here, and the record is all that is stored. So after a restart it is all found
-out again, and staying after all takes nothing but a change of the record.
+Nothing is dropped locally, and only the role record is stored. After a restart all checks
+therefore run again, and cancelling only requires a change of that record.
 """
 
 import asyncio
@@ -44,15 +44,15 @@ from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.wire.holding import HoldingRequest
 
 LOOK_S: Final = 2.0
-"""Seconds between two looks at how far the others are."""
+"""Seconds between checks of the other nodes' progress."""
 _ASK_S: Final = 5.0
 
 AGAIN_S: Final = 5.0
-"""Seconds until files are asked for again, if nobody has confirmed any."""
+"""Seconds before confirmations are requested again, if none was received."""
 PASS_S: Final = 60.0
-"""For so long, files are asked for again before everything here is compared anew."""
+"""Time during which confirmations are retried before the next full comparison."""
 MAX_LEFT: Final = 100_000
-"""Files that are known at a time to be unconfirmed; the others are counted later."""
+"""Maximum number of unconfirmed files to track at a time; the rest are counted later."""
 _AT_ONCE: Final = 500
 _MAX_SURE: Final = 1_000_000
 
@@ -62,20 +62,22 @@ _log = get_logger(__name__)
 
 
 class LeavingState(msgspec.Struct, frozen=True):
-    """Whether a node is leaving the cluster, and how far it is.
+    """The progress of a node that is leaving the cluster.
 
     Attributes:
-        leaving: Whether it is leaving.
-        done: Whether it may be switched off: other nodes have everything but ``deleted``.
-        files: Files that wait until those nodes confirm them that keep them from now on, as far as
-            they are counted.
-        bytes: Their size.
-        deleted: Deleted files and old versions that can be restored only while this node is there,
-            as far as known.
-        kept_by: Id of another node that has everything that is on all nodes; null if none has yet.
-        removed: Whether it has been removed from the cluster since then.
-        problem: What it waits for, if somebody may have to help; once it is done, why ``deleted``
-            were refused.
+        leaving: Whether the node is leaving.
+        done: Whether the node may be switched off: other nodes have everything except the files
+            counted in ``deleted``.
+        files: The number of files that their new holders have not confirmed yet, as far as
+            counted.
+        bytes: The total size of those files.
+        deleted: The number of deleted files and old versions that can be restored only while this
+            node is online, as far as known.
+        kept_by: The id of another node that has all fully replicated data; null if there is none
+            yet.
+        removed: Whether the node has since been removed from the cluster.
+        problem: What the node is waiting for, if a user may need to act. Once ``done``, the reason
+            why the files in ``deleted`` were rejected.
     """
 
     leaving: bool = False
@@ -92,7 +94,7 @@ STAYS: Final = LeavingState()
 
 
 class Leaving:
-    """Whether this node is leaving, and how far it is. Belongs to one event loop."""
+    """Runs this node's departure from the cluster. Belongs to one event loop."""
 
     def __init__(
         self,
@@ -117,7 +119,7 @@ class Leaving:
 
     @property
     def state(self) -> LeavingState:
-        """How far this node is."""
+        """The progress of the departure."""
         files = self._files
         if not self._now.leaving or self._now.done:
             return self._now
@@ -130,11 +132,10 @@ class Leaving:
         )
 
     async def begin(self, by: Intent = OURS) -> None:
-        """Say that this node is leaving; durable on return.
+        """Mark this node as leaving; durable on return.
 
-        Saying it again retries the deleted files and old versions that no other node took.
-
-        ConflictError if the others are too few; nothing is changed then.
+        Calling this again retries the deleted files and old versions that no other node accepted.
+        Raises ConflictError, and changes nothing, if too few other nodes remain.
         """
         if await bridge.run(self._is_leaving):
             if self._now.deleted and not self._now.removed:
@@ -150,14 +151,14 @@ class Leaving:
         await self._say(by, leaving=True)
 
     async def stay(self, by: Intent = OURS) -> None:
-        """Take that back; durable on return."""
+        """Cancel the departure; durable on return."""
         if await bridge.run(self._is_leaving):
             await self._say(by, leaving=None)
 
     async def be_removed(self) -> bytes:
-        """Have another node remove this one from the cluster for ever; return its answer.
+        """Have another node remove this node permanently; return its response.
 
-        ConflictError if this node may not be switched off yet.
+        Raises ConflictError if this node may not be switched off yet.
         """
         keepers = await self._keepers() if self._now.done else []
         link = self._holdings.link_to(keepers[0]) if keepers else None
@@ -166,7 +167,7 @@ class Leaving:
                 "a node cannot remove itself: ask another one, or let this one leave first"
                 " (aeorsync cluster leave)"
             )
-        remote = self._dial(link.record.address)  # the link ends while the request is answered
+        remote = self._dial(link.record.address)  # the link closes during this request
         try:
             answer = await remote.connection.call("DELETE", f"/sync/members/{self._node_id}")
         finally:
@@ -197,7 +198,7 @@ class Leaving:
                 )
 
     async def run(self) -> None:
-        """Find out how far the others are while this node is leaving; runs until cancelled."""
+        """Track the handover while this node is leaving; runs until cancelled."""
         confirmed: str | None = None
         while True:
             with suppress(TimeoutError):
@@ -210,9 +211,9 @@ class Leaving:
                 confirmed = await self._look(confirmed)
 
     async def _look(self, confirmed: str | None) -> str | None:
-        """Find out how far the others are.
+        """Check the progress of the handover.
 
-        Takes and returns the placement for which they have confirmed their files; None for none.
+        Takes and returns the placement digest for which all files are confirmed, or None.
         """
         if self._must_retry:
             self._must_retry, confirmed = False, None
@@ -275,11 +276,11 @@ class Leaving:
 
     @property
     def _is_writer(self) -> bool:
-        """Whether the others take all changes from this node."""
+        """Whether the other nodes accept all changes from this node."""
         return self._rights.of(self._node_id) == EVERYTHING
 
     async def _others(self) -> Nodes:
-        """Return the other nodes that take everything, stay, and can be reached now."""
+        """Return the reachable nodes that replicate everything and are not leaving."""
         voters = await self._guarantees.voters()
         leaving = {node for node, role in self._placement.roles.all().items() if role.leaving}
         links = active_nodes(self._holdings.links().values())
@@ -287,22 +288,23 @@ class Leaving:
         return reached & voters.members - {self._node_id} - voters.filtered.keys() - leaving
 
     async def _keepers(self) -> list[int]:
-        """Return other nodes that have everything that is on all nodes, two at most."""
+        """Return up to two other nodes that have all fully replicated data."""
         head, others = self._repository.head, await self._others()
         past = await bridge.run(self._past)
         taken = Nodes()
         if self._is_writer:
             taken = await self._taken(head.seq)
             if not taken & others:
-                with suppress(QuorumError):  # that makes all say at once how far they are
+                with suppress(QuorumError):  # makes all peers report their positions now
                     await self._guarantees.wait_for_majority(None, _ASK_S)
                 taken = await self._taken(head.seq)
         found: list[int] = []
         for node in sorted(others):
             has_tree = await self._has(node, [head.root.hex()])
             has_all = (node in taken or has_tree) and await self._has(node, past)
-            # If it is leaving, too, each could rely on the other. But what it has taken from here
-            # says that this node is leaving. So whoever looks last knows that of the other.
+            # Two leaving nodes could rely on each other. But the changes that the peer pulled
+            # include this node's leaving flag, so whichever node checks last sees the other's
+            # flag.
             if has_all and node in await self._others():
                 found.append(node)
                 if len(found) > 1:
@@ -310,7 +312,7 @@ class Leaving:
         return found
 
     async def _taken(self, seq: int) -> Nodes:
-        """Return the peers that have taken all changes up to one."""
+        """Return the peers that have acknowledged all changes up to ``seq``."""
         positions, voters = self._guarantees.positions, await self._guarantees.voters()
         return positions.holders(seq, positions.age, voters.unsure)
 
@@ -330,12 +332,12 @@ class Leaving:
 
 
 class Handover:
-    """What others do not keep yet. Belongs to one event loop.
+    """Tracks the files that their new holders have not confirmed. Belongs to one event loop.
 
-    A confirmed file needs no second look while the placement stays the same: who keeps it drops it
-    only once others have confirmed it, and a node that is leaving confirms nothing. But a file
-    that is moved or copied meanwhile, on another node, may belong to others than before, who have
-    to fetch it from here. So everything is compared again until nobody has to be waited for.
+    A confirmed file needs no second check while the placement is unchanged. Its holder drops it
+    only after other nodes confirm it, and a leaving node confirms nothing. But a file that is
+    moved or copied on another node in the meantime may get new holders, which must fetch it from
+    this node. The comparison is therefore repeated until a pass has nothing to wait for.
     """
 
     def __init__(self, repository: Repository, holdings: Holdings) -> None:
@@ -345,8 +347,8 @@ class Handover:
         self._digest = ""
         self._left: dict[Spare, None] = {}
         self.files = self.size = 0  # not confirmed yet, as far as counted
-        self.deleted = 0  # deleted files and old versions that not all have who should keep them
-        # Why nobody confirms the next file; None if that is only a matter of time.
+        self.deleted = 0  # deleted files and old versions that some of their holders lack
+        # Why the next file is unconfirmed; None if it only needs more time.
         self.problem: str | None = None
 
     def forget(self, digest: str) -> None:
@@ -357,9 +359,9 @@ class Handover:
         self.problem = None
 
     async def complete(self, digest: str) -> bool:
-        """Compare everything, and wait until others keep what they should.
+        """Compare all files, and wait until their new holders have confirmed them.
 
-        Returns whether that was so at once; if not, this has to be called again.
+        Returns whether no waiting was needed. If it was, the caller must call this again.
         """
         if digest != self._digest:
             self.forget(digest)
@@ -379,9 +381,9 @@ class Handover:
         return await self._reduce(0, PASS_S) and is_whole
 
     async def _reduce(self, most: int, seconds: float = inf) -> bool:
-        """Ask until at most so many files are left, or the time is over, or the placement changes.
+        """Request confirmations until at most ``max_left`` files remain.
 
-        Returns whether nobody had to be waited for.
+        Stops early on timeout or on a placement change. Returns whether no waiting was needed.
         """
         now, is_whole = asyncio.get_running_loop().time, True
         until = now() + seconds
@@ -398,21 +400,21 @@ class Handover:
         self._count(fresh, 1)
 
     async def _ask(self) -> bool:
-        """Ask who keeps some files; return whether all are confirmed.
+        """Request confirmations for one batch; return whether all files are confirmed.
 
-        Those that are not go to the end.
+        Unconfirmed files move to the end of the queue.
         """
         some = list(islice(self._left, _AT_ONCE))
         confirmed = set(await self._holdings.confirmed(some))
         for one in some:
             del self._left[one]
-        # Nobody waits for what is past and cannot be had by those who should keep it.
+        # Do not wait for old versions that their holders cannot obtain.
         lost = self._holdings.lost
         later = [one for one in some if one not in confirmed and one not in lost]
         done = set(some).difference(later)
         self._left.update(dict.fromkeys(later))
         if len(self._sure) > _MAX_SURE:
-            self._sure.clear()  # they may be asked for again
+            self._sure.clear()  # they may be requested again
         self._sure.update(one.mark for one in confirmed)
         self._count(done, -1)
         self.deleted += len(done - confirmed)
@@ -437,15 +439,16 @@ class Handover:
 
 
 class Proof:
-    """What another node has read. Belongs to one event loop.
+    """Has another node verify its files before this node leaves. Belongs to one event loop.
 
-    A node knows by its index what it has, and the disk may have forgotten it: nobody has read that
-    file for years. While two nodes have everything, one mends the other. So who leaves a single
-    one behind has it read each byte first (`Holdings.confirm`), which takes as long as reading its
-    disk.
+    A node's index may list a file that has not been read for years and is no longer readable.
+    While two nodes have everything, each can repair the other. A node that leaves a single node
+    behind therefore has that node read every byte first (`Holdings.confirm`), which takes as long
+    as reading its disk.
 
-    So does one that leaves while a folder limits its copies. Another folder may have lost its
-    limit, and the others take changes and have equal trees long before they have its files.
+    The same applies while any folder limits its copies. Another folder may have had its limit
+    removed, and the other nodes acknowledge changes and have equal trees long before they have its
+    files.
     """
 
     def __init__(self, repository: Repository, holdings: Holdings) -> None:
@@ -454,7 +457,7 @@ class Proof:
         self._sure: set[bytes] = set()
         self._done: tuple[int, bytes, list[str]] | None = None
         self._node: int | None = None
-        # What it could not read, or how far it is; None before it was asked.
+        # The unreadable file or the progress so far; None before the first request.
         self.problem: str | None = None
 
     async def is_given(self, node: int, past: list[str]) -> bool:

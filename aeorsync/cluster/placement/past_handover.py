@@ -1,11 +1,11 @@
-"""Brings the bytes of deleted files and old versions to a node that stays, before this one leaves.
+"""Copies deleted files and old versions to a remaining node before this node leaves.
 
-Replication gives every node the list of these versions, but not their bytes: a node has only those
-that it saw while they were current. So the leaving node asks which ones the other node can read,
-has it fetch the rest (`fetch_past`), and asks again.
+Replication gives every node the list of these versions, but not their contents. A node has only
+the contents that it received while they were current. The leaving node therefore asks which
+versions the other node can read, has it fetch the rest (`fetch_past`), and asks again.
 
-Folders that limit their copies are not handled here: their nodes fetch the past by themselves
-(`cluster.placement.keeper`).
+Folders that limit their copies are not handled here, because their nodes fetch the version history
+themselves (`cluster.placement.rebalancer`).
 """
 
 from collections.abc import Sequence
@@ -31,7 +31,7 @@ _BATCH_BYTES = 64 * MIB
 
 
 class PastHandover:
-    """The handover of the past of folders that all nodes keep. Belongs to one event loop."""
+    """Hands over the version history of fully replicated folders. Belongs to one event loop."""
 
     def __init__(self, repository: Repository, holdings: Holdings) -> None:
         self._repository = repository
@@ -52,9 +52,10 @@ class PastHandover:
         self._refusals.clear()
 
     async def run(self, nodes: Sequence[int]) -> None:
-        """Bring each version to the first of the nodes that takes it.
+        """Copy each version to the first of the nodes that accepts it.
 
-        Raises `UnavailableError` if one of them does not respond; call it again then.
+        Raises `UnavailableError` if one of the nodes does not respond. The caller should then
+        retry.
         """
         self.forget()
         await bridge.run(thin, self._repository)  # the others may have done so already
@@ -109,7 +110,7 @@ def _unreachable(node: int) -> UnavailableError:
 async def fetch_past(
     repository: Repository, source: ContentFetcher, files: Sequence[HeldFile]
 ) -> FetchPastReply:
-    """Fetch those of some versions that this node lists, for a node that is leaving."""
+    """Fetch the requested versions that this node lists, for a node that is leaving."""
     contents = await bridge.run(_listed_contents, repository, files)
     left, problem = await source.fetch_files(contents, is_own=True)
     if left and problem is None:

@@ -1,6 +1,6 @@
-"""Compares the content that is on this node with what belongs here.
+"""Compares the content stored on this node with the content that belongs on it.
 
-Every tree counts: the present one, deleted files, snapshots and forks. Each tree node is read
+All trees are scanned: current files, deleted files, snapshots and forks. Each tree node is read
 once, however many trees share it.
 """
 
@@ -24,31 +24,31 @@ _SAMPLE: Final = 1000
 
 
 class Spare(NamedTuple):
-    """Content that is here, at least in part, and belongs on other nodes."""
+    """Content that is stored locally, at least in part, but belongs on other nodes."""
 
     key: bytes
     content: Content
-    is_past: bool = False  # whether it is that of a deleted file or of an old version
+    is_past: bool = False  # whether it belongs to a deleted file or an old version
 
     @property
     def mark(self) -> bytes:
-        """What stands for this content at this path in a release."""
+        """The fingerprint of this content and path in a release."""
         return mark_of(self.key, self.content.hash)
 
 
 class Found(NamedTuple):
-    """What one step found."""
+    """The result of one step of a scan."""
 
-    # Files that belong here and are not here, or not all of them, each with a tree key.
+    # Files that belong on this node and are missing or incomplete, each with a tree key.
     lacking: dict[Content, bytes]
     spare: list[Spare]  # files that are here and belong on other nodes
 
 
 def survey(repository: Repository, *, looks_here: bool = False) -> Generator[Found, None, None]:
-    """Yield what is found in each step. Blocking; close the iterator, since it keeps a view open.
+    """Yield the result of each step. Blocking; close the iterator, which holds a view.
 
-    What cannot be read is left out: the nodes repair their trees with each other. What is lacking
-    is found only with ``looks_here``.
+    Unreadable tree nodes are skipped, because peers repair each other's trees. Missing files are
+    reported only with ``find_missing``.
     """
     with repository.view() as view:
         roots = [view.head.root, view.head.graves, *kept_roots(repository)]
@@ -59,9 +59,9 @@ def survey(repository: Repository, *, looks_here: bool = False) -> Generator[Fou
 def all_files(
     repository: Repository, roots: Iterable[bytes]
 ) -> Generator[list[Spare], None, None]:
-    """Yield the files that are here and that all nodes keep, of the present tree and some others.
+    """Yield the local, fully replicated files of the current tree and of ``roots``.
 
-    Close the iterator, as above.
+    The caller must close the iterator.
     """
     placement = repository.placement
     with repository.view() as view:
@@ -78,9 +78,9 @@ def all_files(
 
 
 def past_files(repository: Repository) -> Generator[list[Spare], None, None]:
-    """Yield the deleted files and old versions that are complete here, of paths on all nodes.
+    """Yield the complete deleted files and old versions of fully replicated paths.
 
-    Close the iterator, as above.
+    The caller must close the iterator.
     """
     placement = repository.placement
     with repository.view() as view:
@@ -97,10 +97,10 @@ def past_files(repository: Repository) -> Generator[list[Spare], None, None]:
 
 
 def lacking_past(repository: Repository) -> Generator[dict[Content, bytes], None, None]:
-    """Yield the deleted files and old versions that are missing here, each with a key.
+    """Yield the deleted files and old versions that are missing locally, each with a key.
 
-    Only those of folders that limit their copies, and without what went to make room. Close the
-    iterator, as above.
+    Only folders that limit their copies are included, and evicted versions are left out. The
+    caller must close the iterator.
     """
     placement, since = repository.placement, kept_since(repository)
     with repository.view() as view:
@@ -187,7 +187,7 @@ def _is_whole(repository: Repository, content: Content, held: set[bytes]) -> boo
     try:
         return not repository.lacking([content])[0]
     except CorruptError:
-        return True  # its manifest breaks a rule: no other node has a better one
+        return True  # its manifest is invalid, and no other node has a better one
 
 
 def _is_begun(repository: Repository, content: Content, held: set[bytes]) -> bool:

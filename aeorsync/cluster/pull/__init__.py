@@ -1,1 +1,1 @@
-"""One replication cycle: asks a peer what changed, fetches it, applies it."""
+"""One replication cycle: requests a peer's changes, fetches their files, applies them."""

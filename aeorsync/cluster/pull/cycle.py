@@ -1,15 +1,15 @@
-"""Runs one pull cycle: takes over every change that a peer has and this node lacks.
+"""Runs one pull cycle, which merges every change that a peer has and this node lacks.
 
     observe    request the entries that changed since the cursor          one round trip a page
-    plan       find those that are new here; refuse invalid ones          `cluster.pull.plan`
-    fetch      get the missing chunks of their files, and check each      `cluster.pull.fetch`
+    plan       find the new entries; reject invalid ones                  `cluster.pull.plan`
+    fetch      download and verify the missing chunks of their files      `cluster.pull.fetch`
     apply      merge the entries into this node's tree                    one commit a page
-    record     store the cursor, last, so that repeating any step is harmless
+    record     store the cursor last, so that any step can be repeated
 
-An invalid entry becomes a problem in the report. Nothing of it is stored and the other entries go
-on, but the cursor is not recorded past it, so the next full pull requests it again
-(`links.link.FullPullTimer`); until then nothing more is acknowledged. An error ends the cycle, and
-with it the connection.
+An invalid entry becomes a problem in the report. It is not stored, and the other entries are still
+applied. The cursor is not recorded past it, so the next full pull requests it again
+(`links.link.FullPullTimer`). Until then nothing more is acknowledged. An error ends the cycle and
+closes the connection.
 """
 
 from collections.abc import AsyncGenerator, Callable
@@ -41,16 +41,16 @@ _MAX_CURSOR: Final = 16_384
 
 
 class Report(msgspec.Struct, frozen=True):
-    """What a cycle did."""
+    """The result of a sync cycle."""
 
     told: int = 0  # entries the peer sent
     # How many of them were skipped: this node had them or newer ones, or its filters exclude them.
     skipped: int = 0
-    changed: int = 0  # entries that are different here now
+    changed: int = 0  # entries that changed locally
     files: int = 0  # how many of them are files, deleted ones included
     conflicts: int = 0  # how many of them are in conflict
     chunks: int = 0
-    bytes: int = 0  # of fetched chunks, as they were sent
+    bytes: int = 0  # size of the fetched chunks as transferred
     problems: tuple[Problem, ...] = ()  # the first `MAX_PROBLEMS` problems
     # Number of all problems. If 0, this node has everything the peer had.
     problem_count: int = 0
@@ -66,12 +66,12 @@ class Report(msgspec.Struct, frozen=True):
 
     @property
     def is_partial(self) -> bool:
-        """Whether any entry was not taken."""
+        """Whether any entry was rejected."""
         return self.problem_count > 0
 
     @property
     def complaint(self) -> str | None:
-        """One sentence about the problems; None without any."""
+        """A one-sentence summary of the problems; None if there are none."""
         if not self.problems:
             return None
         first = self.problems[0]
@@ -94,7 +94,7 @@ class Report(msgspec.Struct, frozen=True):
         )
 
     def refusing(self, problem: Problem) -> "Report":
-        """Return this report with a problem before all others."""
+        """Return this report with a problem added at the front."""
         problems = (problem, *self.problems)[:MAX_PROBLEMS]
         return msgspec.structs.replace(
             self, problems=problems, problem_count=self.problem_count + 1
@@ -121,23 +121,22 @@ class PeerContext(msgspec.Struct, frozen=True):
     repository: Repository
     remote: Remote
     link: LinkRecord  # its node id is known
-    # This node's id, to leave out the changes that the sender got from the receiver; None to send
-    # these as well.
+    # This node's id, to omit changes that the sender got from the receiver; None to include them.
     asker: int | None
     database: int  # id of the peer's database
     now_ms: int  # when the cycle begins
-    # Whether the receiver also gets the sender's knowledge vector, and adds it to its own once it
-    # has taken everything.
+    # Whether the receiver also gets the sender's knowledge vector, and merges it into its own
+    # after a complete cycle.
     asks_knowledge: bool = False
     state: PullState = msgspec.field(default_factory=PullState)
     progress: Progress = msgspec.field(default_factory=Progress)
-    # Tells the peer, once the cycle has ended, how it went.
+    # Reports the result of the finished cycle to the peer.
     tell: Callable[[CycleTold], None] | None = None
-    # Roots of trees of the peer's of which this node has everything; None for its own.
+    # Roots of peer trees that this node already has completely; None to use its own roots.
     held: tuple[bytes, bytes] | None = None
 
     def check_peer(self, node_id: int, database: int) -> None:
-        """Raise UnavailableError if an answer is from another node or database than expected."""
+        """Raise UnavailableError if a response is from an unexpected node or database."""
         if (node_id, database) != (self.link.node_id, self.database):
             raise UnavailableError(f"another node answers at {self.link.address} now")
 
@@ -149,12 +148,12 @@ async def run_cycle(
     lists_all: bool = False,
     before: Report = NOTHING_PULLED,
 ) -> Report:
-    """Take over every change that the peer has and this node lacks.
+    """Merge every change that the peer has and this node lacks.
 
-    ``ahead`` is a cursor that an earlier, partial cycle reached: this one goes on from there, and
-    records nothing, since what was left out must be requested again. ``lists_all`` requests all
-    entries, since the recorded cursor may have skipped some, and records nothing either. The
-    report includes ``before``, which was taken over in another way.
+    ``ahead`` is the cursor that an earlier, partial cycle reached. This cycle then resumes from it
+    and records no cursor, because the skipped entries must be requested again. ``lists_all``
+    requests all entries, because the recorded cursor may have skipped some, and records no cursor
+    either. The report includes ``before``, the changes that were already merged in another way.
     """
     cursor = ahead
     if cursor is None and not lists_all:
@@ -205,7 +204,7 @@ async def _completed(
 
 
 async def _record_page(context: PeerContext, end: DiffEnd, cursor: str | None) -> None:
-    """Record the cursor of a page that was taken completely, and learn the peer's knowledge."""
+    """Record the cursor of a fully applied page, and merge the peer's knowledge vector."""
     if end.cursor != cursor:
         await bridge.run(record, context, end.cursor)
     if end.knowledge is not None and not (context.link.leaves_out or end.more):
@@ -245,7 +244,7 @@ def _plan_page(repository: Repository, page: DiffPage, wanted: Filter) -> tuple[
 
 
 async def fetch(context: PeerContext, plan: Plan, inline: InlineFiles = NO_INLINE) -> Complete:
-    """Fetch the files that a plan needs; entries whose files cannot be had become problems."""
+    """Fetch the files of a plan; entries whose files are unavailable become problems."""
     repository, remote, progress = context.repository, context.remote, context.progress
     if manifests := {one for item in plan.news for one in item.elsewhere if one.depth}:
         await fetch_manifests(repository, remote, manifests)

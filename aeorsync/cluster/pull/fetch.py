@@ -1,18 +1,18 @@
-"""Fetches files from a peer, chunk by chunk, and checks every chunk and every file.
+"""Fetches files from a peer, chunk by chunk, and verifies every chunk and every file.
 
-1. *Survey*: ask the store which chunks the files lack; first manifest pieces, then data.
-2. *Fetch* these from the peer, `IN_FLIGHT` batches at a time, and store each chunk whose bytes
+1. *Look up* the chunks that the files lack in the store: first manifest pieces, then data.
+2. *Fetch* them from the peer, `IN_FLIGHT` batches at a time, and store each chunk whose bytes
    match its id.
 3. Repeat from 1 until nothing is missing.
-4. *Prove* each file: the bytes of its chunks must match its content hash. They are hashed while
-   they arrive (`cluster.pull.file_hashes`), so only files that were mostly here already are read
-   again.
+4. *Verify* each file: the bytes of its chunks must match its content hash. They are hashed while
+   they arrive (`cluster.pull.file_hashes`), so only files that were already mostly present are
+   read again.
 
-A chunk that the peer does not hold, or whose bytes are wrong, is *lost*. Files that need a lost
-chunk are *spoiled*, and the others go on. Files for which the disk has no room are spoiled, too,
-before any of their chunks is fetched. If the disk fills up meanwhile, the chunks that have arrived
-are released. Memory is bounded whatever the peer sends: the number of batches is, and each is
-handed to the store every few MiB.
+A chunk that the peer does not have, or whose bytes are wrong, is *lost*. Files that need a lost
+chunk *fail*, and the other files continue. Files that do not fit on the disk also fail, before any
+of their chunks is fetched. If the disk fills up during the fetch, the chunks that have arrived are
+released. Memory use is bounded regardless of what the peer sends: the number of batches is
+limited, and each is written to the store every few MiB.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -58,7 +58,7 @@ Spoiled = dict[Content, str]
 MIN_SIZE: Final = 4096
 """Smaller files are fetched without deltas."""
 _MAX_CHUNKS: Final = 1 << 17
-"""Chunks of a file that are compared; those after them, which few files have, get no bases."""
+"""Maximum number of chunks per file to compare; later chunks get no delta bases."""
 
 _GROUP_BYTES: Final = GIB
 T = TypeVar("T")
@@ -68,14 +68,14 @@ class Fetched(msgspec.Struct, frozen=True):
     """The result of a fetch."""
 
     chunks: int
-    bytes: int  # of the stored chunks, as they were sent
-    spoiled: Spoiled  # files that could not be completed; all others are here and proven
+    bytes: int  # size of the stored chunks as transferred
+    spoiled: Spoiled  # files that could not be completed; all others are stored and verified
     # Free bytes needed for the smallest file that did not fit on this node's disk; 0 if all
     # fitted.
     awaited: int = 0
 
 
-async def fetch_contents(  # what is fetched, and what is known of it
+async def fetch_contents(  # the files to fetch, and hints about them
     repository: Repository,
     remote: Remote,
     contents: Collection[Content],
@@ -88,10 +88,10 @@ async def fetch_contents(  # what is fetched, and what is known of it
 ) -> Fetched:
     """Fetch files from a peer.
 
-    ``pasts`` has for some of them the file that is at the same path now: the peer may send deltas
-    against it. Files in ``held`` are in this node's tree, and proven: only their damaged chunks
-    are fetched, and they are not read again. ``ours`` are records of the cluster (see
-    `SpaceCheck`). With ``is_own``, the peer gives only what it has itself.
+    ``pasts`` maps some of the files to the file that is currently at the same path, against which
+    the peer may send deltas. Files in ``held`` are in this node's tree and already verified: only
+    their damaged chunks are fetched, and they are not read again. ``ours`` are cluster records
+    (see `SpaceCheck`). With ``is_own``, the peer sends only content that it stores itself.
     """
     chunks = size = 0
     spoiled: Spoiled = {}
@@ -142,7 +142,7 @@ class SpaceCheck:
     ) -> dict[Content, str]:
         """Return the files that do not fit, with the reason for each.
 
-        ``wanted`` has the chunks that all of them lack, with the size of each.
+        ``wanted`` has the size of each chunk that the files lack.
         """
         spare = self._repository.store.room.spare()
         self.are_ours = False
@@ -158,14 +158,15 @@ class SpaceCheck:
                 continue
             found[content] = no_room(need, spare)
             self.awaited = min(self.awaited or need, need)
-            # Garbage and old versions may take the space, as when a client's upload is refused.
+            # Garbage and old versions may be using the space, as when a client's upload is
+            # rejected.
             self._repository.store.room.is_pressed = True
         return found
 
     def give_up(self, contents: Sequence[Content], wanted: Collection[bytes]) -> bool:
-        """Refuse all incomplete files, since the disk is full, and release the chunks that came.
+        """Reject all incomplete files on a full disk, and release their received chunks.
 
-        Returns whether any file was refused, so that trying again without it makes sense.
+        Returns whether any file was rejected, in which case a retry without it may succeed.
         """
         given_up = {c for c in contents if c not in self._ours and self._need(c)}
         self._refused |= given_up
@@ -180,22 +181,22 @@ class SpaceCheck:
 
 @dataclass(slots=True)
 class _Haul:
-    """The fetch of one group of files. Belongs to one task and those it starts."""
+    """The download of one group of files. Used only by one task and its child tasks."""
 
     repository: Repository
     remote: Remote
-    contents: list[Content]  # those that are not spoiled so far
+    contents: list[Content]  # the files that have not failed so far
     space: SpaceCheck
     proven: set[Content]
     pasts: Mapping[Content, Content]
     progress: Progress
     after: int = 0  # bytes of the files that come after these
-    lost: dict[bytes, str] = field(default_factory=dict)  # chunks that cannot be had, and why
+    lost: dict[bytes, str] = field(default_factory=dict)  # unavailable chunks, with reasons
     chunks: int = 0
-    size: int = 0  # as they were sent
+    size: int = 0  # size as transferred
 
     async def bring(self, *, needs_data: bool = True, is_own: bool = False) -> Spoiled:
-        """Fetch and prove all files, or only their manifests; return the spoiled ones."""
+        """Fetch and verify all files, or only their manifests; return the failed files."""
         spoiled: Spoiled = {}
         # After each round every wanted chunk is stored or lost, and none is requested twice.
         while True:
@@ -215,7 +216,7 @@ class _Haul:
             if proofs is not None:
                 self.proven.update(await bridge.run(proofs.proven))
             if self.chunks - before == len(found.wanted) and not found.are_pieces:
-                break  # all chunks arrived and are stored: another survey would find nothing
+                break  # all chunks arrived and are stored, so another lookup would find nothing
         unproven = [content for content in self.contents if content not in self.proven]
         return spoiled | await prove(self.repository, unproven)
 
@@ -236,7 +237,7 @@ class _Haul:
         singles: dict[bytes | None, list[Content]] = {}
         for content in self.contents:
             singles.setdefault(content.only_chunk, []).append(content)
-        if coming := sum(wanted.values()):  # that of manifest pieces is not known
+        if coming := sum(wanted.values()):  # the size of manifest pieces is unknown
             self.progress.left = self.after + coming
         # Sizes are cut to the limit, so that a false one does not make a batch of its own.
         sized = ((name, min(size, MAX_CHUNK) or _PIECE_BYTES) for name, size in wanted.items())
@@ -310,7 +311,7 @@ def find_missing(
 def find_missing_that_fit(
     repository: Repository, contents: list[Content], lost: dict[bytes, str], space: SpaceCheck
 ) -> MissingChunks:
-    """Find the missing chunks of the files that fit on the disk; spoil the others. Blocking."""
+    """Find the missing chunks of the files that fit on disk; fail the others. Blocking."""
     found = find_missing(repository, contents, lost)
     misfits = space.misfits(found.kept, found.wanted)
     if not misfits:
@@ -334,7 +335,7 @@ def _most(*, are_pieces: bool) -> int:
 
 
 def is_missing(reason: str) -> bool:
-    """Return whether a file is spoiled only because the peer has not all of it."""
+    """Return whether a file failed only because the peer lacks some of its chunks."""
     return reason.startswith(_MISSING)
 
 
@@ -389,7 +390,7 @@ def receive(
 
 
 async def prove(repository: Repository, contents: list[Content]) -> Spoiled:
-    """Read files back and compare them with their content hashes."""
+    """Read files back and compare them with their content hashes; return the failures."""
     spoiled: Spoiled = {}
 
     def check(group: list[Content]) -> None:
@@ -422,7 +423,7 @@ def find_bases(
         past = pasts.get(content)
         if past is None or content.size < MIN_SIZE:
             continue
-        # A damaged manifest is found and reported by the survey.
+        # A damaged manifest is found and reported by the chunk lookup.
         with suppress(CorruptError):
             if any(wanted.values()):
                 old, new = _data(repository, past), _data(repository, content)
@@ -440,14 +441,14 @@ def _data(repository: Repository, content: Content) -> list[Reference]:
 
 
 def groups(contents: Iterable[Content], most: int = _GROUP_BYTES) -> Iterator[list[Content]]:
-    """Cut a list of files into groups of at most ``most`` bytes, or of one larger file."""
+    """Split files into groups of at most ``max_bytes``; a larger file is its own group."""
     return batches(((content, content.size) for content in contents), most)
 
 
 def batches(
     sized: Iterable[tuple[T, int]], most_bytes: int, most: int | None = None
 ) -> Iterator[list[T]]:
-    """Cut a list into batches, each within these limits, or of one larger item."""
+    """Split items into batches within these limits; a larger item is its own batch."""
     batch: list[T] = []
     size = 0
     for item, its_bytes in sized:

@@ -1,11 +1,12 @@
 """Computes the content hashes of large files while their chunks arrive.
 
-A file is only taken over if its bytes match its content hash. If most of its chunks come from the
-peer, the file is hashed while they arrive: the next chunk in the file's order is hashed at once, a
-chunk that arrives too early waits in memory, and one for which there is no room in memory is read
-back from the store when its turn comes. So next to nothing is left to do when the last chunk
-arrives. A file of which this node had most chunks already is read in one go at the end instead
-(`Repository.check_content`), which is faster for long stretches.
+A file is accepted only if its bytes match its content hash. If most of its chunks come from the
+peer, the file is hashed as they arrive. The next chunk in file order is hashed immediately. A
+chunk that arrives early is buffered in memory or, if the buffer is full, read back from the store
+later. Almost no work remains when the last chunk arrives.
+
+If this node already had most chunks, the file is instead read in one pass at the end
+(`Repository.check_content`), which is faster for long ranges.
 """
 
 import threading
@@ -19,7 +20,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.wire.limits import MIB
 
 MOST_WAITING: Final = 24 * MIB
-"""Most bytes of chunks that wait in memory for earlier ones, of all files together."""
+"""Maximum total size of the out-of-order chunks that are buffered in memory."""
 _MOST_FILES: Final = 1_000
 
 
@@ -29,7 +30,7 @@ def is_long(content: Content) -> bool:
 
 
 class _Track:
-    """One file that is hashed up to chunk number ``at``."""
+    """The hash state of one file, up to chunk number ``at``."""
 
     def __init__(self, content: Content, names: list[bytes]) -> None:
         self.content = content
@@ -48,7 +49,7 @@ class FileHashes:
     def __init__(
         self, repository: Repository, contents: Iterable[Content], wanted: dict[bytes, int]
     ) -> None:
-        """Take the files that mostly consist of ``wanted`` chunks; their manifests are here."""
+        """Track the files that mostly consist of ``wanted`` chunks; manifests must be stored."""
         self._repository = repository
         self._lock = threading.Lock()
         self._held = 0
@@ -62,7 +63,7 @@ class FileHashes:
         try:
             found = [(name, size) for _, name, size in self._repository.references(content)]
         except CorruptError:
-            return  # the next survey finds and reports the damage
+            return  # the next chunk lookup finds and reports the damage
         coming = sum(size for name, size in found if name in wanted)
         if coming * 2 <= content.size:
             return
@@ -72,7 +73,7 @@ class FileHashes:
             self._by_chunk.setdefault(name, []).append(track)
 
     def queue_acknowledgement(self, name: bytes, plain: Buffer) -> None:
-        """Take a chunk that was checked and stored, for all files that contain it."""
+        """Add a verified and stored chunk to all files that contain it."""
         for track in self._by_chunk.get(name, ()):
             with self._lock:
                 is_next = track.at < len(track.names) and track.names[track.at] == name
@@ -83,7 +84,7 @@ class FileHashes:
                     track.left_out.add(name)
 
     def advance(self) -> None:
-        """Hash all chunks whose turn it is, except in files that another thread is hashing."""
+        """Hash all chunks that are next in order, except in files that another thread hashes."""
         for track in self._tracks:
             if track.waiting and track.lock.acquire(blocking=False):
                 try:

@@ -1,7 +1,7 @@
-"""Sorts a page of a peer's entries into news, problems and entries that this node has already.
+"""Classifies a page of a peer's entries as new, invalid or already known.
 
-*News* are entries that change something here. *Problems* are entries that are invalid: nothing of
-them is stored, and the others go on. This module only reads.
+New entries change something locally. Invalid entries become *problems*: they are not stored, and
+the other entries are still applied. This module only reads.
 """
 
 from collections.abc import Sequence
@@ -26,19 +26,19 @@ from aeorsync.wire.limits import KIB, MAX_FILE, MAX_PAGE
 from aeorsync.wire.sync import Item
 
 RECORD: Final = 64 * KIB
-"""Most bytes of a record in the system namespace; anything larger there is a file of a fork."""
+"""Maximum size of a system record; a larger file in that namespace belongs to a fork."""
 _decode_items = msgspec.msgpack.Decoder(list[Item]).decode
 
 
 class Problem(msgspec.Struct, frozen=True):
-    """An entry that was not taken, and why."""
+    """An entry that was rejected, with the reason."""
 
     path: str
     text: str
 
 
 class News(msgspec.Struct, frozen=True):
-    """An entry that changes something here."""
+    """A peer's entry that changes something locally."""
 
     key: bytes
     entry: Entry
@@ -51,7 +51,7 @@ class News(msgspec.Struct, frozen=True):
 
 
 class Plan(msgspec.Struct, frozen=True):
-    """The entries of one page, sorted."""
+    """The classified entries of one page."""
 
     told: int  # number of entries the peer sent
     news: list[News]
@@ -59,12 +59,12 @@ class Plan(msgspec.Struct, frozen=True):
 
     @property
     def held(self) -> set[Content]:
-        """The files that this node has at these paths; they were proven when they were stored."""
+        """The local files at these paths, which were verified when they were stored."""
         return {content for item in self.news for content in item.held}
 
     @property
     def needed(self) -> dict[Content, bytes]:
-        """The files that the news need, each once, with a key at which it lies."""
+        """The distinct files that the new entries need, each with one of its tree keys."""
         return {content: item.key for item in self.news for content in item.contents}
 
     @property
@@ -80,17 +80,17 @@ class Complete(msgspec.Struct, frozen=True):
     news: list[News]  # entries whose chunks are all here
     problems: list[Problem]  # problems of the plan, and entries whose files could not be fetched
     chunks: int = 0
-    bytes: int = 0  # of fetched chunks, as they were sent
+    bytes: int = 0  # size of the fetched chunks as transferred
     # Free bytes needed for the smallest file that did not fit on this node's disk; 0 if all
     # fitted.
     awaited: int = 0
 
 
 def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = NO_FILTER) -> Plan:
-    """Sort a page into news, problems and entries that this node has already. Blocking.
+    """Classify the entries of a page as new, invalid or already known. Blocking.
 
-    Entries that ``wanted`` excludes are skipped, even if the peer sent them all the same.
-    BadRequestError if the page is no list of entries, or too long.
+    Entries that ``wanted`` excludes are skipped, even if the peer sent them. Raises
+    BadRequestError if the page is not a list of entries, or is too long.
     """
     told = 0
     news: list[News] = []
@@ -114,7 +114,7 @@ def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = N
 
 
 def without_spoiled(repository: Repository, plan: Plan, spoiled: Spoiled) -> Complete:
-    """Return the part of a plan that can be applied without the spoiled files. Blocking."""
+    """Return the part of a plan that can be applied without the failed files. Blocking."""
     spoiled = _serious(repository, plan, spoiled)
     news: list[News] = []
     problems = list(plan.problems)
@@ -128,11 +128,10 @@ def without_spoiled(repository: Repository, plan: Plan, spoiled: Spoiled) -> Com
 
 
 def _serious(repository: Repository, plan: Plan, spoiled: Spoiled) -> Spoiled:
-    """Return the spoiled files without those that are merely absent for now.
+    """Return the failed files, except those that are only temporarily absent.
 
-    Where a folder limits its copies, the sender of an entry need not have the file. Then the entry
-    is taken all the same, and the file is fetched from its holders later
-    (`storage.commit.sweep_guard`).
+    If a folder limits its copies, the sender of an entry need not have the file. The entry is then
+    accepted anyway, and the file is fetched from its holders later (`storage.commit.sweep_guard`).
     """
     placement = repository.placement
     if not (spoiled and placement.is_limited):
@@ -181,8 +180,7 @@ def _read_item(
         return None
     fresh = fresh_versions(ours, entry)
     if not fresh or (ours is None and is_tombstone(entry) and knows(known, entry)):
-        # A tombstone that all members had acknowledged, and that was then dropped here, is not
-        # taken back.
+        # Do not re-add a tombstone that all members acknowledged and this node then dropped.
         return None
     if repository.is_too_far_ahead(entry):
         raise BadRequestError("it was written in the future; check the clocks (NTP) of all nodes")
@@ -193,7 +191,7 @@ def _read_item(
 
 
 def _to_news(key: bytes, entry: Entry, ours: Entry | None, fresh: Sequence[Version]) -> News:
-    """Return the news in an entry of which the versions ``fresh`` are new here."""
+    """Return the change for an entry whose versions ``fresh`` are new to this node."""
     lacking, held = contents_of(fresh), tuple[Content, ...]()
     if ours is not None:
         held = tuple(set(contents_of(ours.versions)))
