@@ -96,7 +96,9 @@ _Judge: TypeAlias = Callable[[Entry, Entry | None, Knowledge], Fate]
 _NODES: Final = 128
 _PASSES: Final = 10
 _BREATH_S: Final = 0.05
-_ALONE: Final = "if none ever will, stop this node and let it go on alone: aeorsync leave -D DATA"
+_ALONE: Final = (
+    "if no node will ever respond, stop this node and make it standalone: aeorsync leave -D DATA"
+)
 
 _log = get_logger(__name__)
 
@@ -167,7 +169,7 @@ class Absence:
         if self._found is not None or self._is_apart or self._is_late() != self.is_over:
             return  # nothing has changed, or a decision is pending regardless of the clock
         if not self.is_over:
-            await self._end("it only seemed so, by a wrong clock")
+            await self._end("the absence was caused by a wrong clock")
             return
         others = await bridge.run(self._companions)
         if not others:
@@ -203,14 +205,17 @@ class Absence:
         await self.review()
         if not self.is_over:
             raise AwayError(
-                "this node was away for longer than deletions are remembered; it exchanges files"
-                " again when it is settled what was deleted meanwhile: see aeorsync status there"
+                "this node was away for longer than deletions are remembered; it will sync "
+                "again once the deletions that it missed are resolved: run aeorsync status "
+                "on that node"
             )
         if for_node and self._is_overdue():
             if self._held_since is None:
                 self._held_since = self._wall.monotonic()
             if self._wall.monotonic() - self._held_since < PATIENCE_S:
-                raise AwayError("this node was alone for long; it first asks what was deleted")
+                raise AwayError(
+                    "this node was alone for a long time and must first check for missed deletions"
+                )
         if for_node:
             await self.meet()
 
@@ -242,19 +247,21 @@ class Absence:
         nodes. Raises ConflictError if there is nothing to decide, or not yet.
         """
         if self.is_over:
-            raise ConflictError("there is nothing to decide: this node exchanges files already")
+            raise ConflictError("there is nothing to decide: this node is already syncing")
         if deletes and self._found is None:
-            raise ConflictError("no other node has answered yet, so nobody knows what was deleted")
+            raise ConflictError(
+                "no other node has responded yet, so the deleted files are not known"
+            )
         if self._is_apart and self._found is None:
             # Without the comparison, the deletions of each side would remove files of the other.
-            raise ConflictError(f"no node of the cluster has answered yet; {_ALONE}")
+            raise ConflictError(f"no node of the cluster has responded yet; {_ALONE}")
         if self._found is not None:
             await self.meet()
         found = self._found or {}
         count = await bridge.run(self._delete, found, author) if deletes else 0
         if not deletes:
             await bridge.run(self._keep, found)
-        await self._end("settled by a person", deleted=count, returned=len(found) - count)
+        await self._end("resolved by a user", deleted=count, returned=len(found) - count)
         return count
 
     async def _weigh(self, node_id: int, found: Found) -> None:
@@ -283,7 +290,7 @@ class Absence:
             is_patient = self._wall.monotonic() - self._began < PATIENCE_S
             if is_patient and not self._others <= self._unsure:
                 return
-        await self._end("nothing was forgotten that is here")
+        await self._end("no local file was deleted elsewhere")
 
     async def _end(self, why: str, **counts: int) -> None:
         self.is_over, self._found, self._is_apart = True, None, False
@@ -407,17 +414,17 @@ def _meaning(told: Return) -> str:
     if told.apart:
         away = "this node was in a cluster of its own, which may have deleted other files"
     if told.files is None:
-        way_on = _ALONE if told.apart else "if none is left to ask: aeorsync peers decide keep"
+        way_on = _ALONE if told.apart else "if no other node is left: aeorsync peers decide keep"
         return (
-            f"{away}, so it exchanges nothing before another node says what was deleted since;"
-            f" {way_on}"
+            f"{away}, so it does not sync until another node reports what was deleted since; "
+            f"{way_on}"
         )
     paths = ", ".join(told.examples[:3]) + (", ..." if told.files > 3 else "")  # noqa: PLR2004
     noun = "file" if told.files == 1 else "files"
     return (
-        f"{away}, and has {told.files} {noun} that the others deleted ({paths}). Nothing is"
-        " exchanged until somebody decides: aeorsync peers decide delete (delete them here, too)"
-        " or aeorsync peers decide keep (bring them back on all nodes)"
+        f"{away}, and has {told.files} {noun} that the others deleted ({paths}). Syncing is "
+        "paused until you decide: aeorsync peers decide delete (delete them here, too) or "
+        "aeorsync peers decide keep (bring them back on all nodes)"
     )
 
 
@@ -446,7 +453,7 @@ async def find_deleted(repository: Repository, remote: Remote, *, apart: bool = 
             continue
         except NotFoundError:
             return Found(is_sure=False)  # the peer serves no tree nodes, or filters them
-    raise UnavailableError(f"{remote.address} writes faster than can be read here")
+    raise UnavailableError(f"{remote.address} changes faster than this node can read it")
 
 
 async def _look(repository: Repository, remote: Remote, *, apart: bool) -> Found:

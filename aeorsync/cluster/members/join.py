@@ -162,7 +162,7 @@ def refusals() -> Iterator[None]:
     except ConflictError as error:
         raise StartupError(f"cannot join: {error.message}", REFUSED) from error
     except AeorError as error:
-        text = f"cannot join: {error.message}; it wants a root key of its cluster"
+        text = f"cannot join: {error.message}; a root key of that cluster is required"
         raise StartupError(text, REFUSED) from error
 
 
@@ -195,7 +195,7 @@ async def token_for(address: str, secret: str, dial: Dial) -> str:
     Nothing is sent if the secret cannot be either.
     """
     if not (secret.isascii() and secret.isprintable()):
-        raise UnauthorizedError(f"what was given for {address} is no API key")
+        raise UnauthorizedError(f"the secret for {address} is not an API key")
     if not secret.startswith(api_keys.PREFIX):
         return secret
     remote = dial(address, None)
@@ -210,7 +210,7 @@ class MergeError(StartupError):
 
     def __init__(self, lines: Sequence[str]) -> None:
         self.lines = tuple(lines)
-        text = "Nothing was changed. If the two are to become one, say --merge, this once"
+        text = "Nothing was changed. To merge the two clusters, pass --merge once"
         super().__init__(" ".join((*lines, text)), WOULD_MERGE)
 
 
@@ -322,18 +322,21 @@ def _meaning(has: ClusterContents, ours: str, target: str, theirs: str) -> list[
     """Return the lines that explain the consequences of a merge."""
     there = f"cluster {theirs}" if theirs else "another cluster"
     one = f"This node has data of its own, and {target} belongs to another cluster."
-    keys = "All keys and users of either are valid in both."
+    keys = "All keys and users of each cluster become valid in both."
     lines = [
-        f"{one} Joining makes one cluster of the two, for good.",
+        f"{one} Joining merges the two clusters permanently.",
         f"Here: cluster {ours} with {has}. There: {there}.",
-        "All files of either come to all nodes; where both have a path, both versions stay.",
+        (
+            "All files of both clusters are copied to all nodes. If a path exists in both, both "
+            "versions are kept."
+        ),
         keys,
     ]
     if has.companions or has.linked:
         known = ", ".join(has.linked[:_MOST_NAMED]) or "the other nodes"
         more = f" and {len(has.linked) - _MOST_NAMED} more" if has.linked[_MOST_NAMED:] else ""
         lines.append(
-            f"The old companions ({known}{more}) are cut off until each of them joins, too."
+            f"The current peers ({known}{more}) are cut off until each of them joins, too."
         )
-    lines.append("To be in that cluster without the files of this node, start with a new folder.")
+    lines.append("To join that cluster without the files of this node, start with a new folder.")
     return lines

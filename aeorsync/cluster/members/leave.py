@@ -121,9 +121,9 @@ def told(found: Orphans, name: str) -> list[str]:
     lines = []
     if found.unwritten:
         lines.append(
-            f"{name} is the last node that may change {', '.join(found.unwritten)}. Nobody could"
-            " then, before you name another one that has the files: aeorsync policies set FOLDER"
-            " --writers NODE."
+            f"{name} is the last node that may change {', '.join(found.unwritten)}. No node "
+            "can write there until you choose another writer that has the files: aeorsync "
+            "policies set FOLDER --writers NODE."
         )
     if found.unkept:
         lines.append(
@@ -134,7 +134,7 @@ def told(found: Orphans, name: str) -> list[str]:
         few = ", ".join(found.examples[:3]) + (", ..." if found.files > 3 else "")  # noqa: PLR2004
         noun = "file is" if found.files == 1 else "files are"
         lines.append(
-            f"{found.files:,} {noun} on {name} alone ({few}). To bring them to others first:"
-            " aeorsync cluster leave --url ITS_URL."
+            f"{found.files:,} {noun} on {name} alone ({few}). To copy them to other nodes "
+            "first: aeorsync cluster leave --url ITS_URL."
         )
     return lines

@@ -38,8 +38,9 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
 
 _WAY_BACK: Final = (
-    "was removed from the cluster. It keeps its files: stop it, and make it a node of its own by"
-    " aeorsync leave -D DATA; to bring them back here, start it with --join URL --merge after that"
+    "was removed from the cluster. It keeps its files: stop it, and make it a standalone "
+    "node with aeorsync leave -D DATA; to bring its files back into the cluster, then start "
+    "it with --join URL --merge"
 )
 
 TWIN_S: Final = 60.0
@@ -51,8 +52,7 @@ _REMEMBERED: Final = 100
 RENEW_S: Final = 5.0
 """Seconds between checks for a removal that another process recorded."""
 OF_ITS_OWN: Final = (
-    "to make this one a node of its own, with all its files, stop it and say: aeorsync leave -D"
-    " DATA"
+    "to make this node standalone, with all its files, stop it and run: aeorsync leave -D DATA"
 )
 _WHY: Final[dict[type[AeorError], str]] = {
     RemovedError: "this node was removed from its cluster",
@@ -185,7 +185,7 @@ class Roster:
             raise ConflictError("a node cannot remove itself; ask another node of the cluster")
         known = await self.members()
         if node_id not in known:
-            raise NotFoundError(f"node {node_id} is no member of this cluster")
+            raise NotFoundError(f"node {node_id} is not a member of this cluster")
         if not known[node_id].is_removed:
             await bridge.run(self._records.remove, node_id, by)
         return (await self.members())[node_id]
@@ -246,10 +246,10 @@ class DuplicateNodes:
             node.copies.remove(run)
         if run in node.copies:
             raise TwinError(
-                f"node {node_id} runs twice, and this is the one that was started later, from a"
-                " copy of its data folder. Stop one of the two. To go on with both, stop this one,"
-                " make it a node of its own by aeorsync leave -D DATA, which keeps its files, and"
-                " start it with --join URL --merge"
+                f"node {node_id} runs twice, and this is the one that was started later, from "
+                "a copy of its data folder. Stop one of the two. To keep both, stop this "
+                "one, make it a standalone node with aeorsync leave -D DATA, which keeps its "
+                "files, and start it with --join URL --merge"
             )
         if run == node.run:
             node.heard = now
@@ -291,8 +291,8 @@ class ShutOut:
         if why is None:
             return None
         return (
-            f"{why}. The others would never get what is written here, so nothing was changed."
-            f" Write to another node; {OF_ITS_OWN}"
+            f"{why}. Writes to this node would never reach the other nodes, so nothing was "
+            f"changed. Write to another node; {OF_ITS_OWN}"
         )
 
     async def begin(self) -> None:

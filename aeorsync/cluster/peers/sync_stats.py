@@ -150,7 +150,7 @@ class StoppedError(AeorError):
     """A user cancelled the cycle; ``report`` has what was transferred until then."""
 
     def __init__(self, files: int, size: int) -> None:
-        super().__init__("stopped by a person; the next run goes on from there")
+        super().__init__("stopped by a user; the next run resumes from there")
         self.report = Interrupted(files, size, self.message)
 
 
@@ -389,5 +389,5 @@ def _why(error: BaseException) -> str:
     if isinstance(error, AeorError):
         return error.message
     if isinstance(error, asyncio.CancelledError):
-        return "the cycle was broken off: the link was lost, or this node let go of it"
-    return "this is a bug; the log says more"
+        return "the cycle was interrupted: the peer connection was lost, or this node closed it"
+    return "this is a bug; see the log for details"

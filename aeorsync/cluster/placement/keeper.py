@@ -39,7 +39,7 @@ MAX_LACKING: Final = 100_000
 """Maximum number of files to fetch before the next full comparison."""
 _GROUP_BYTES: Final = 16 * MIB
 _PATHS: Final = 10
-_NOBODY: Final = "no node that can be reached has them"
+_NOBODY: Final = "no reachable node has them"
 
 PAST_PAUSE_S: Final = 300.0
 """Seconds between scans for missing old versions, while the placement is unchanged."""
@@ -81,9 +81,9 @@ class Moves(msgspec.Struct, frozen=True):
         """The public status message of a node that was started without some of its packs."""
         lost = "it was started without some of its packs"
         if not self.lacking:
-            return f"{lost}, and finds out what it lacks"
+            return f"{lost}, and is checking which files are missing"
         because = "" if self.problem is None else f"; {self.problem}"
-        return f"{lost}, and fetches what it lacks: {self.lacking} files are missing{because}"
+        return f"{lost}, and is fetching their contents: {self.lacking} files are missing{because}"
 
 
 NO_MOVES: Final = Moves()

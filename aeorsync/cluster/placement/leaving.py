@@ -238,7 +238,7 @@ class Leaving:
         keeper = keepers[0] if keepers and is_proven else None
         if keeper is not None and not self._now.done:
             _log.info("this node may be switched off", kept_by=keeper)
-        problem = "no other node that can be reached has everything yet"
+        problem = "no other reachable node has everything yet"
         if not is_proven:
             problem = self._proof.problem or problem
         if not self._is_writer:
@@ -480,7 +480,9 @@ class Proof:
                 if lacking is not None:
                     self.problem = f"node {node} cannot read {from_key(lacking.key)} yet"
                     return False
-                self.problem = f"node {node} reads its files first: {len(self._sure)} are sound"
+                self.problem = (
+                    f"node {node} is verifying its files first: {len(self._sure)} are intact"
+                )
         finally:
             await bridge.run(steps.close)
         if len(self._sure) > _MAX_READ:

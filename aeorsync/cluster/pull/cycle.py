@@ -233,7 +233,7 @@ async def observe(context: PeerContext, cursor: str | None) -> DiffPage:
     )
     context.check_peer(page.header.node_id, page.header.database)
     if len(page.end.cursor) > _MAX_CURSOR or (page.end.more and page.end.cursor == cursor):
-        raise BadRequestError(f"{link.address} sent a cursor that leads nowhere")
+        raise BadRequestError(f"{link.address} sent an invalid cursor")
     return page
 
 

@@ -326,7 +326,7 @@ def _why_spoiled(repository: Repository, content: Content, lost: dict[bytes, str
     except CorruptError as error:
         return error.message
     if len(wanted) > _most(are_pieces=are_pieces):
-        return "the file is cut into more chunks than any file needs"
+        return "the file has more chunks than any file needs"
     return next((lost[name] for name in wanted if name in lost), None)
 
 

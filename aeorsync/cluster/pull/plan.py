@@ -158,7 +158,7 @@ def _parse_items(part: bytes) -> list[Item]:
     try:
         return _decode_items(part)
     except UNREADABLE as error:
-        raise BadRequestError(f"a page of changes is no list of entries: {error}") from error
+        raise BadRequestError(f"a page of changes is not a list of entries: {error}") from error
 
 
 def _read_item(
@@ -170,7 +170,7 @@ def _read_item(
     """
     path = parse_key(key, allow_system=True)
     if path == ROOT:
-        raise BadRequestError("the root is no entry")
+        raise BadRequestError("the root cannot be an entry")
     if not is_wanted(wanted, key):
         return None
     entry = parse_entry(data)
