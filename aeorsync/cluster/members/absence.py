@@ -236,9 +236,9 @@ class Absence:
             finally:
                 await remote.close()
             await self._weigh(node_id, found)
-        told = self.tell()
-        if told is not None:
-            raise AwayError(_meaning(told))
+        pending_state = self.tell()
+        if pending_state is not None:
+            raise AwayError(_meaning(pending_state))
 
     async def decide(self, *, deletes: bool, author: int = NOBODY) -> int:
         """Apply a user's decision and resume syncing; return the number of deleted files.
@@ -387,9 +387,9 @@ def _keep(items: Sequence[tuple[bytes, Vector]], draft: Draft) -> None:
         entry = draft.entry(key)
         if entry is None:
             continue
-        sight = visible_versions(entry)
+        visible = visible_versions(entry)
         context = joined_vector(entry.context, deletion)
-        for version in (sight.winner, *sight.losers):
+        for version in (visible.winner, *visible.losers):
             if not version.deleted:
                 draft.write(from_key(key), state_of(version), context, again=version)
 
@@ -407,22 +407,22 @@ def _delete(items: Sequence[tuple[bytes, tuple[Dot, ...]]], draft: Draft) -> int
     return count
 
 
-def _meaning(told: Return) -> str:
+def _meaning(pending_state: Return) -> str:
     """Return the message that explains the pending decision and how to make it."""
-    day = datetime.fromtimestamp(told.since / 1000, UTC).date()
+    day = datetime.fromtimestamp(pending_state.since / 1000, UTC).date()
     away = f"this node was away since {day}, longer than deletions are remembered"
-    if told.apart:
+    if pending_state.apart:
         away = "this node was in a cluster of its own, which may have deleted other files"
-    if told.files is None:
-        way_on = _ALONE if told.apart else "if no other node is left: aeorsync peers decide keep"
+    if pending_state.files is None:
+        hint = _ALONE if pending_state.apart else "if no other node is left: aeorsync peers decide keep"
         return (
             f"{away}, so it does not sync until another node reports what was deleted since; "
-            f"{way_on}"
+            f"{hint}"
         )
-    paths = ", ".join(told.examples[:3]) + (", ..." if told.files > 3 else "")  # noqa: PLR2004
-    noun = "file" if told.files == 1 else "files"
+    paths = ", ".join(pending_state.examples[:3]) + (", ..." if pending_state.files > 3 else "")  # noqa: PLR2004
+    noun = "file" if pending_state.files == 1 else "files"
     return (
-        f"{away}, and has {told.files} {noun} that the others deleted ({paths}). Syncing is "
+        f"{away}, and has {pending_state.files} {noun} that the others deleted ({paths}). Syncing is "
         "paused until you decide: aeorsync peers decide delete (delete them here, too) or "
         "aeorsync peers decide keep (bring them back on all nodes)"
     )
@@ -508,9 +508,9 @@ def _add(  # arguments are bound with `partial`
             if judge(entry, None, known) is Fate.ASKED:
                 found.entries[key] = _dots(entry)
         elif here is None and there is not None and not is_system_key(key):
-            buried = view.entry(key)
-            if buried is not None and judge(decode_entry(there), buried, ours) is Fate.ASKED:
-                found.outlived.append((key, buried))
+            tombstone = view.entry(key)
+            if tombstone is not None and judge(decode_entry(there), tombstone, ours) is Fate.ASKED:
+                found.outlived.append((key, tombstone))
 
 
 def _add_deleted(
@@ -562,7 +562,7 @@ async def _descend(
 
 async def _nodes(remote: Remote, descent: Descent) -> AsyncIterator[dict[bytes, bytes]]:
     while names := descent.wanted(_NODES):
-        answer = await remote.nodes(names)
-        if answer.missing:
+        response = await remote.nodes(names)
+        if response.missing:
             raise _MovedError
-        yield answer.bodies
+        yield response.bodies
