@@ -295,8 +295,8 @@ async def _look(address: str, secret: str, ours: Mint | None, dial: Dial) -> _Cl
     token = await token_for(address, secret, dial)
     remote = dial(address, lambda: token)
     try:
-        answer = await remote.connection.call("GET", "/blobs/config", deadline_s=PROBE_S)
-        config = msgspec.json.decode(answer, type=ConfigReply)
+        response = await remote.connection.call("GET", "/blobs/config", deadline_s=PROBE_S)
+        config = msgspec.json.decode(response, type=ConfigReply)
     except (NotFoundError, *UNREADABLE):
         config = ConfigReply("", 0, "")
     finally:
