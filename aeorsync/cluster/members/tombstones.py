@@ -134,12 +134,12 @@ class Tombstones:
                     await contradicted.wait()
             contradicted.clear()
             try:
-                tended = await bridge.run(self.tend)
+                report = await bridge.run(self.tend)
             except AeorError as error:
                 _log.warning("graves not tended", reason=error.message)
                 continue
-            if tended.forgotten:
-                _log.info("graves", forgotten=tended.forgotten, waiting=tended.waiting)
+            if report.forgotten:
+                _log.info("graves", forgotten=report.forgotten, waiting=report.waiting)
 
     def tend(self) -> ForgetReport:
         """Publish this node's knowledge if needed, then drop tombstones. Blocking; durable."""
@@ -147,8 +147,8 @@ class Tombstones:
         if survey.is_retracted:
             _log.warning("this database is an older copy of itself, put back", node=self._node)
         # A push that began earlier may still bring a deleted file to a member that is then polled.
-        may_tell = self._is_quiet() or not self._polls.answers()
-        if (survey.is_silent and may_tell) or survey.is_retracted:
+        may_publish = self._is_quiet() or not self._polls.answers()
+        if (survey.is_silent and may_publish) or survey.is_retracted:
             self._tell(survey.known)
             survey = self._plan()
         forgotten = 0
@@ -177,10 +177,10 @@ class Tombstones:
         # The knowledge is read before the trees, so the trees contain all that it covers.
         known = self._repository.known()
         limit = self._repository.proven.now_ms() - self._retention_ms
-        ripe: list[tuple[bytes, Entry]] = []
+        droppable: list[tuple[bytes, Entry]] = []
         unheard: list[Unheard] = []
         waiting = 0
-        is_silent = False
+        must_publish = False
         members = [m.node_id for m in self._members.all().values() if not m.is_removed]
         everybody, answers = frozenset(members), self._polls.answers()
         with self._repository.view() as view:
@@ -198,21 +198,21 @@ class Tombstones:
                 if not is_tombstone(entry) or died(entry) > limit or not knows_past(known, entry):
                     continue
                 if all(knows(vector, entry) for vector in vectors):
-                    ripe.append((key, entry))
-                    if len(ripe) >= BATCH:
+                    droppable.append((key, entry))
+                    if len(droppable) >= BATCH:
                         break
                     continue
                 waiting += 1
-                is_silent = is_silent or not knows(ours or {}, entry)
+                must_publish = must_publish or not knows(ours or {}, entry)
                 if answers and len(unheard) < MAX_ASKED and key not in self._polls.kept:
                     pairs = zip(members, vectors, strict=True)
                     by = frozenset(node for node, vector in pairs if not knows(vector, entry))
                     if self._node not in by and can_answer(by, everybody, answers):
                         unheard.append(Unheard(key, entry, by))
-        can_tell = to_vector(known) is not None
-        is_silent = (is_silent or is_late) and can_tell and self._node in members
+        can_publish = to_vector(known) is not None
+        must_publish = (must_publish or is_late) and can_publish and self._node in members
         return ForgetPlan(
-            known, is_silent, is_retracted and can_tell, ripe, waiting, unheard, everybody
+            known, must_publish, is_retracted and can_publish, droppable, waiting, unheard, everybody
         )
 
     def _tell(self, known: Knowledge) -> None:
