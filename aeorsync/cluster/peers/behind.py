@@ -45,8 +45,8 @@ def lag_ms(peer: PeerState, now_ms: int) -> int:
 
     An active link with automatic sync turned off has no lag.
     """
-    is_meant = peer.state == LinkState.ACTIVE.value and not peer.auto_sync
-    return 0 if peer.behind_since is None or is_meant else max(0, now_ms - peer.behind_since)
+    is_manual = peer.state == LinkState.ACTIVE.value and not peer.auto_sync
+    return 0 if peer.behind_since is None or is_manual else max(0, now_ms - peer.behind_since)
 
 
 def sync_health(peers: Iterable[PeerState], now_ms: int, started_ms: int) -> SyncHealth:
@@ -87,8 +87,8 @@ def pending_paths(
         return list(paths)
     ours = [Filter.parse(peer.sync_paths, peer.excludes) for peer in peers]
     # A peer whose filters have hidden nothing so far sends everything that it has.
-    rich = [peer for peer in peers if peer.keeps_back]
-    theirs = [Filter.parse(peer.given_paths, peer.given_excludes) for peer in rich]
+    hiding = [peer for peer in peers if peer.keeps_back]
+    theirs = [Filter.parse(peer.given_paths, peer.given_excludes) for peer in hiding]
     return [
         path
         for path in paths
