@@ -245,7 +245,7 @@ class SyncStats:
 
     def progress(self, peer: int) -> CycleProgress | None:
         """Return the progress of the cycle with a peer; None if no files are in transfer."""
-        told = (run[1].tell(way, run[0]) for way in DIRECTIONS if (run := self._of(peer, way)))
+        told = (run[1].tell(direction, run[0]) for direction in DIRECTIONS if (run := self._of(peer, direction)))
         return next(filter(None, told), None)
 
     def is_quiet(self) -> bool:
@@ -254,10 +254,10 @@ class SyncStats:
 
     def stop(self, peer: int) -> list[Direction]:
         """Stop the running cycles with a peer, and return their directions."""
-        return [way for way in DIRECTIONS if (run := self._of(peer, way)) and run[1].stop()]
+        return [direction for direction in DIRECTIONS if (run := self._of(peer, direction)) and run[1].stop()]
 
-    def _of(self, peer: int, way: Direction) -> tuple[int, Progress] | None:
-        return self._running.get((peer, way))
+    def _of(self, peer: int, direction: Direction) -> tuple[int, Progress] | None:
+        return self._running.get((peer, direction))
 
     async def watch(
         self,
