@@ -158,8 +158,8 @@ class Holdings:
         for one, nodes in holders.items():
             for node in nodes:
                 asked[node].append(one)
-        answers = await asyncio.gather(*(self.kept_by(node, some) for node, some in asked.items()))
-        kept = dict(zip(asked, answers, strict=True))
+        responses = await asyncio.gather(*(self.kept_by(node, some) for node, some in asked.items()))
+        kept = dict(zip(asked, responses, strict=True))
         return [one for one, nodes in holders.items() if all(one in kept[node] for node in nodes)]
 
     def _holders(self, spare: Sequence[Spare]) -> dict[Spare, tuple[int, ...]]:
@@ -203,10 +203,10 @@ class Holdings:
         if link is None or link.remote is None or not link.is_active:
             return None
         try:
-            answer = await link.remote.connection.call(
+            response = await link.remote.connection.call(
                 "POST", "/sync/holding", msgspec.json.encode(request), deadline_s=STREAM_S
             )
-            return msgspec.json.decode(answer, type=HoldingReply)
+            return msgspec.json.decode(response, type=HoldingReply)
         except (AeorError, msgspec.MsgspecError) as error:
             _log.info("a node does not confirm its files", node_id=node_id, reason=str(error))
             return None
