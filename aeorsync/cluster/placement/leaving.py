@@ -169,11 +169,11 @@ class Leaving:
             )
         remote = self._dial(link.record.address)  # the link closes during this request
         try:
-            answer = await remote.connection.call("DELETE", f"/sync/members/{self._node_id}")
+            response = await remote.connection.call("DELETE", f"/sync/members/{self._node_id}")
         finally:
             await remote.close()
         self._now = msgspec.structs.replace(self._now, removed=True)
-        return answer
+        return response
 
     async def _say(self, by: Intent, *, leaving: bool | None) -> None:
         await bridge.await_result(
@@ -380,16 +380,16 @@ class Handover:
             await bridge.run(steps.close)
         return await self._reduce(0, PASS_S) and is_whole
 
-    async def _reduce(self, most: int, seconds: float = inf) -> bool:
+    async def _reduce(self, max_left: int, seconds: float = inf) -> bool:
         """Request confirmations until at most ``max_left`` files remain.
 
         Stops early on timeout or on a placement change. Returns whether no waiting was needed.
         """
         now, is_whole = asyncio.get_running_loop().time, True
         until = now() + seconds
-        while len(self._left) > most and now() < until and await bridge.run(self._is_current):
+        while len(self._left) > max_left and now() < until and await bridge.run(self._is_current):
             is_whole = await self._ask() and is_whole
-        return is_whole and len(self._left) <= most
+        return is_whole and len(self._left) <= max_left
 
     def _is_current(self) -> bool:
         return self._placement.is_leaving and self._placement.digest == self._digest
