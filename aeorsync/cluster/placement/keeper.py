@@ -202,7 +202,7 @@ class Keeper:
     def _look(self) -> Found:
         """Compare everything. Blocking."""
         whole = Found({}, [])
-        with closing(survey(self._repository, looks_here=True)) as steps:
+        with closing(survey(self._repository, find_missing=True)) as steps:
             for found in steps:
                 whole.lacking.update(found.lacking)
                 whole.spare.extend(found.spare)

@@ -44,7 +44,7 @@ class Found(NamedTuple):
     spare: list[Spare]  # files that are here and belong on other nodes
 
 
-def survey(repository: Repository, *, looks_here: bool = False) -> Generator[Found, None, None]:
+def survey(repository: Repository, *, find_missing: bool = False) -> Generator[Found, None, None]:
     """Yield the result of each step. Blocking; close the iterator, which holds a view.
 
     Unreadable tree nodes are skipped, because peers repair each other's trees. Missing files are
@@ -53,7 +53,7 @@ def survey(repository: Repository, *, looks_here: bool = False) -> Generator[Fou
     with repository.view() as view:
         roots = [view.head.root, view.head.graves, *kept_roots(repository)]
         for entries in _steps(repository, roots):
-            yield _look(repository, entries, looks_here=looks_here)
+            yield _look(repository, entries, find_missing=find_missing)
 
 
 def all_files(
@@ -154,14 +154,14 @@ def _files(data: bytes) -> list[Version]:
 
 
 def _look(
-    repository: Repository, entries: Iterable[tuple[bytes, bytes]], *, looks_here: bool
+    repository: Repository, entries: Iterable[tuple[bytes, bytes]], *, find_missing: bool
 ) -> Found:
     placement = repository.placement
     ours: dict[Content, bytes] = {}
     theirs: dict[Spare, None] = {}
     for key, data in entries:
         belongs = placement.keeps(key)
-        if belongs and not looks_here:
+        if belongs and not find_missing:
             continue
         for version in _files(data):
             if not belongs:
