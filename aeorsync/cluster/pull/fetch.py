@@ -94,17 +94,17 @@ async def fetch_contents(  # the files to fetch, and hints about them
     (see `SpaceCheck`). With ``is_own``, the peer sends only content that it stores itself.
     """
     chunks = size = 0
-    spoiled: Spoiled = {}
+    failed: Spoiled = {}
     space, progress = SpaceCheck(repository, ours), progress or Progress()
     after = sum(content.size for content in contents)
     for group in groups(contents):
         after -= sum(content.size for content in group)
-        proven = {content for content in group if content in held}
-        haul = _Haul(repository, remote, group, space, proven, pasts, progress, after)
-        spoiled.update(await haul.bring(is_own=is_own))
-        chunks += haul.chunks
-        size += haul.size
-    return Fetched(chunks, size, spoiled, space.awaited)
+        verified = {content for content in group if content in held}
+        download = _Haul(repository, remote, group, space, verified, pasts, progress, after)
+        failed.update(await download.bring(is_own=is_own))
+        chunks += download.chunks
+        size += download.size
+    return Fetched(chunks, size, failed, space.awaited)
 
 
 async def fetch_manifests(
@@ -116,8 +116,8 @@ async def fetch_manifests(
     """
     space = SpaceCheck(repository, contents)
     for group in groups(contents):
-        haul = _Haul(repository, remote, group, space, set(group), {}, Progress())
-        await haul.bring(needs_data=False)
+        download = _Haul(repository, remote, group, space, set(group), {}, Progress())
+        await download.bring(needs_data=False)
 
 
 class SpaceCheck:
@@ -197,28 +197,28 @@ class _Haul:
 
     async def bring(self, *, needs_data: bool = True, is_own: bool = False) -> Spoiled:
         """Fetch and verify all files, or only their manifests; return the failed files."""
-        spoiled: Spoiled = {}
+        failed: Spoiled = {}
         # After each round every wanted chunk is stored or lost, and none is requested twice.
         while True:
-            found, bases, proofs = await bridge.run(partial(self._look, needs_data=needs_data))
-            spoiled.update(found.spoiled)
+            found, bases, hashes = await bridge.run(partial(self._look, needs_data=needs_data))
+            failed.update(found.spoiled)
             self.contents = found.kept
             if not found.wanted:
                 break
             before = self.chunks
             try:
-                await self._fetch(found.wanted, bases, proofs, is_own=is_own)
+                await self._fetch(found.wanted, bases, hashes, is_own=is_own)
             except FullError:
                 # Other writes filled the disk meanwhile.
                 if not await bridge.run(self.space.give_up, self.contents, found.wanted):
                     raise
                 continue
-            if proofs is not None:
-                self.proven.update(await bridge.run(proofs.proven))
+            if hashes is not None:
+                self.proven.update(await bridge.run(hashes.proven))
             if self.chunks - before == len(found.wanted) and not found.are_pieces:
                 break  # all chunks arrived and are stored, so another lookup would find nothing
         unproven = [content for content in self.contents if content not in self.proven]
-        return spoiled | await prove(self.repository, unproven)
+        return failed | await prove(self.repository, unproven)
 
     def _look(self, *, needs_data: bool) -> "tuple[MissingChunks, Bases, FileHashes | None]":
         """Return the missing chunks, their delta bases, and a hasher for large files. Blocking."""
@@ -226,13 +226,13 @@ class _Haul:
         if not (found.wanted and (needs_data or found.are_pieces)):
             return msgspec.structs.replace(found, wanted={}), {}, None
         bases = find_bases(self.repository, found.kept, self.pasts, found.wanted)
-        proofs = None
+        hashes = None
         if not found.are_pieces and any(map(is_long, found.kept)):
-            proofs = FileHashes(self.repository, found.kept, found.wanted)
-        return found, bases, proofs
+            hashes = FileHashes(self.repository, found.kept, found.wanted)
+        return found, bases, hashes
 
     async def _fetch(
-        self, wanted: Mapping[bytes, int], bases: Bases, proofs: FileHashes | None, *, is_own: bool
+        self, wanted: Mapping[bytes, int], bases: Bases, hashes: FileHashes | None, *, is_own: bool
     ) -> None:
         singles: dict[bytes | None, list[Content]] = {}
         for content in self.contents:
@@ -249,7 +249,7 @@ class _Haul:
 
         async def take(chunks: list[Chunk | Delta]) -> None:
             store = partial(receive, are_plain=are_plain, is_ours=self.space.are_ours)
-            received = await bridge.run(store, self.repository, chunks, singles, proofs)
+            received = await bridge.run(store, self.repository, chunks, singles, hashes)
             self.proven.update(received.proven)
             bad.update(received.bad)
             good = [chunk for chunk in chunks if chunk.id not in received.bad]
@@ -298,14 +298,14 @@ def find_missing(
     else:
         if lost.keys().isdisjoint(wanted) and len(wanted) <= _most(are_pieces=are_pieces):
             return MissingChunks(wanted, contents, {}, are_pieces)
-    spoiled = {}
+    failed = {}
     for content in contents:
         reason = _why_spoiled(repository, content, lost)
         if reason is not None:
-            spoiled[content] = reason
-    kept = [content for content in contents if content not in spoiled]
+            failed[content] = reason
+    kept = [content for content in contents if content not in failed]
     wanted, are_pieces = repository.touch(kept)
-    return MissingChunks(wanted, kept, spoiled, are_pieces)
+    return MissingChunks(wanted, kept, failed, are_pieces)
 
 
 def find_missing_that_fit(
@@ -351,7 +351,7 @@ def receive(
     repository: Repository,
     chunks: Sequence[Chunk | Delta],
     singles: Mapping[bytes | None, list[Content]],
-    proofs: FileHashes | None = None,
+    hashes: FileHashes | None = None,
     *,
     are_plain: bool,
     is_ours: bool = False,
@@ -376,33 +376,33 @@ def receive(
             except CorruptError as error:
                 bad[chunk.id] = error.message
         stored = good
-    proven = [
+    verified = [
         content
         for chunk, data in zip(stored, plain, strict=True)
         for content in singles.get(chunk.id, ())
         if is_content_of(content, data)
     ]
-    if proofs is not None:
+    if hashes is not None:
         for chunk, data in zip(stored, plain, strict=True):
-            proofs.queue_acknowledgement(chunk.id, data)
-        proofs.advance()
-    return Received(proven, bad)
+            hashes.queue_acknowledgement(chunk.id, data)
+        hashes.advance()
+    return Received(verified, bad)
 
 
 async def prove(repository: Repository, contents: list[Content]) -> Spoiled:
     """Read files back and compare them with their content hashes; return the failures."""
-    spoiled: Spoiled = {}
+    failed: Spoiled = {}
 
     def check(group: list[Content]) -> None:
         for content in group:
             try:
                 repository.check_content(content)
             except CorruptError as error:
-                spoiled[content] = error.message
+                failed[content] = error.message
 
     for group in groups(contents, PROVE_BYTES):
         await bridge.run(check, group)
-    return spoiled
+    return failed
 
 
 def find_bases(
@@ -440,19 +440,19 @@ def _data(repository: Repository, content: Content) -> list[Reference]:
     return [(name, size) for _, name, size in some]
 
 
-def groups(contents: Iterable[Content], most: int = _GROUP_BYTES) -> Iterator[list[Content]]:
+def groups(contents: Iterable[Content], max_bytes: int = _GROUP_BYTES) -> Iterator[list[Content]]:
     """Split files into groups of at most ``max_bytes``; a larger file is its own group."""
-    return batches(((content, content.size) for content in contents), most)
+    return batches(((content, content.size) for content in contents), max_bytes)
 
 
 def batches(
-    sized: Iterable[tuple[T, int]], most_bytes: int, most: int | None = None
+    sized: Iterable[tuple[T, int]], max_bytes: int, max_items: int | None = None
 ) -> Iterator[list[T]]:
     """Split items into batches within these limits; a larger item is its own batch."""
     batch: list[T] = []
     size = 0
     for item, its_bytes in sized:
-        if batch and (len(batch) == most or size + its_bytes > most_bytes):
+        if batch and (len(batch) == max_items or size + its_bytes > max_bytes):
             yield batch
             batch, size = [], 0
         batch.append(item)
