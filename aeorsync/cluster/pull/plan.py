@@ -92,15 +92,15 @@ def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = N
     Entries that ``wanted`` excludes are skipped, even if the peer sent them. Raises
     BadRequestError if the page is not a list of entries, or is too long.
     """
-    told = 0
+    entry_count = 0
     news: list[News] = []
     problems: list[Problem] = []
     known = repository.known()
     with repository.view() as view:
         for part in parts:
             items = _parse_items(part)
-            told += len(items)
-            if told > MAX_PAGE:
+            entry_count += len(items)
+            if entry_count > MAX_PAGE:
                 raise BadRequestError(f"a page of changes holds more than {MAX_PAGE} entries")
             for key, data in items:
                 try:
@@ -110,16 +110,16 @@ def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = N
                 else:
                     if item is not None:
                         news.append(item)
-    return Plan(told, news, problems)
+    return Plan(entry_count, news, problems)
 
 
-def without_spoiled(repository: Repository, plan: Plan, spoiled: Spoiled) -> Complete:
+def without_spoiled(repository: Repository, plan: Plan, failed: Spoiled) -> Complete:
     """Return the part of a plan that can be applied without the failed files. Blocking."""
-    spoiled = _serious(repository, plan, spoiled)
+    failed = _serious(repository, plan, failed)
     news: list[News] = []
     problems = list(plan.problems)
     for item in plan.news:
-        reason = next((spoiled[c] for c in item.contents if c in spoiled), None)
+        reason = next((failed[c] for c in item.contents if c in failed), None)
         if reason is None:
             news.append(item)
         else:
@@ -127,23 +127,23 @@ def without_spoiled(repository: Repository, plan: Plan, spoiled: Spoiled) -> Com
     return Complete(news, problems)
 
 
-def _serious(repository: Repository, plan: Plan, spoiled: Spoiled) -> Spoiled:
+def _serious(repository: Repository, plan: Plan, failed: Spoiled) -> Spoiled:
     """Return the failed files, except those that are only temporarily absent.
 
     If a folder limits its copies, the sender of an entry need not have the file. The entry is then
     accepted anyway, and the file is fetched from its holders later (`storage.commit.sweep_guard`).
     """
     placement = repository.placement
-    if not (spoiled and placement.is_limited):
-        return spoiled
+    if not (failed and placement.is_limited):
+        return failed
     everywhere = {
         content
         for item in plan.news
         if not placement.is_limited_at(item.key)
         for content in item.contents
     }
-    absent = {c for c in spoiled if c not in everywhere and _is_absent(repository, c)}
-    return {content: reason for content, reason in spoiled.items() if content not in absent}
+    absent = {c for c in failed if c not in everywhere and _is_absent(repository, c)}
+    return {content: reason for content, reason in failed.items() if content not in absent}
 
 
 def _is_absent(repository: Repository, content: Content) -> bool:
