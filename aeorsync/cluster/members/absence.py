@@ -129,7 +129,7 @@ class Found:
     # The version vector of each deletion for which the peer still has a tombstone.
     deletions: dict[bytes, Vector] = field(default_factory=dict)
     # Local tombstones to discard, because the peer was in another cluster and has the files.
-    outlived: list[tuple[bytes, Entry]] = field(default_factory=list)
+    obsolete_tombstones: list[tuple[bytes, Entry]] = field(default_factory=list)
     # Whether the result is reliable: the peer knows every version of this node, and was not
     # offline for a long time itself.
     is_sure: bool = True
@@ -352,8 +352,8 @@ class Absence:
 
     def _take_in(self, found: Found, system: Entries, files: Entries) -> None:
         """Apply the changes that need no decision. Storing ``files`` comes last and is final."""
-        for at in range(0, len(found.outlived), _BATCH):
-            self._repository.forget(found.outlived[at : at + _BATCH]).result()
+        for at in range(0, len(found.obsolete_tombstones), _BATCH):
+            self._repository.forget(found.obsolete_tombstones[at : at + _BATCH]).result()
         self._delete(system)
         if files:
             _DELETIONS.write(self._repository, found.deletions)
@@ -510,7 +510,7 @@ def _add(  # arguments are bound with `partial`
         elif here is None and there is not None and not is_system_key(key):
             tombstone = view.entry(key)
             if tombstone is not None and judge(decode_entry(there), tombstone, ours) is Fate.ASKED:
-                found.outlived.append((key, tombstone))
+                found.obsolete_tombstones.append((key, tombstone))
 
 
 def _add_deleted(
