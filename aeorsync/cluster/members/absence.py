@@ -132,7 +132,7 @@ class Found:
     obsolete_tombstones: list[tuple[bytes, Entry]] = field(default_factory=list)
     # Whether the result is reliable: the peer knows every version of this node, and was not
     # offline for a long time itself.
-    is_sure: bool = True
+    is_reliable: bool = True
 
 
 class Absence:
@@ -285,7 +285,7 @@ class Absence:
         if pending is not None:  # found by this peer, or by another one meanwhile
             _log.warning("a person has to decide", why=_meaning(pending))
             return
-        if not found.is_sure:
+        if not found.is_reliable:
             self._unsure.add(node_id)
             is_patient = self._wall.monotonic() - self._began < PATIENCE_S
             if is_patient and not self._others <= self._unsure:
@@ -452,7 +452,7 @@ async def find_deleted(repository: Repository, remote: Remote, *, apart: bool = 
         except _MovedError:
             continue
         except NotFoundError:
-            return Found(is_sure=False)  # the peer serves no tree nodes, or filters them
+            return Found(is_reliable=False)  # the peer serves no tree nodes, or filters them
     raise UnavailableError(f"{remote.address} changes faster than this node can read it")
 
 
@@ -460,15 +460,15 @@ async def _look(repository: Repository, remote: Remote, *, apart: bool) -> Found
     header = (await remote.nodes([])).header
     head = repository.head
     if (head.root, head.graves) == _roots(header):
-        return Found(is_sure=not header.away)
+        return Found(is_reliable=not header.away)
     known = await _knowledge(remote, _roots(header))
     if known is None:
-        return Found(is_sure=False)
+        return Found(is_reliable=False)
     header = (await remote.nodes([])).header
     lives, graves = _roots(header)
     ours = repository.known()
     is_sure = not header.away and (apart or is_within(ours, known))
-    found = Found(is_sure=is_sure)
+    found = Found(is_reliable=is_sure)
     judge = partial(fate_of, apart=apart)
     await _descend(repository, remote, lives, partial(_add, found, known, ours, judge), which=0)
     if found.entries or apart:

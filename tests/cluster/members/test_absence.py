@@ -21,7 +21,7 @@ from tests.support.nodes import wait_until
 from tests.support.repositories import entry_at, files, memory_repository, put
 
 DAY_S = 86_400
-SURE, UNSURE = Found(), Found(is_sure=False)
+SURE, UNSURE = Found(), Found(is_reliable=False)
 
 
 class Returning:
