@@ -77,7 +77,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
     """Show this node and its links."""
     node, member = call.node, call.node.member
     head = node.repository.head
-    await member.absence.review()
+    await member.absence.recheck_clock()
     peers = await links_of(node)
     names = await bridge.run(node.member.names)
     has_lost = node.repository.placement.has_lost

@@ -162,9 +162,9 @@ class Absence:
             await bridge.run(self._note_start)
             self._found = await bridge.run(_FOUND.read, self._repository)
             self.is_over = self._found is None and not self._is_apart
-            await self.review()
+            await self.recheck_clock()
 
-    async def review(self) -> None:
+    async def recheck_clock(self) -> None:
         """Check against the current clock whether this node was offline for a long time."""
         if self._found is not None or self._is_apart or self._is_late() != self.is_over:
             return  # nothing has changed, or a decision is pending regardless of the clock
@@ -182,7 +182,7 @@ class Absence:
     async def run(self) -> None:
         """Periodically record that this node is running; runs until cancelled."""
         while self._retention_s is not None:
-            await self.review()
+            await self.recheck_clock()
             if self.is_over:
                 await self._live()
             await asyncio.sleep(interval_s(self._retention_s))
@@ -202,7 +202,7 @@ class Absence:
 
         The message names no paths, because the caller may not be allowed to see all of them.
         """
-        await self.review()
+        await self.recheck_clock()
         if not self.is_over:
             raise AwayError(
                 "this node was away for longer than deletions are remembered; it will sync "
@@ -224,7 +224,7 @@ class Absence:
 
         Raises AwayError if a user must decide first, or if another node must respond.
         """
-        await self.review()
+        await self.recheck_clock()
         if self.is_over and not self._is_overdue():
             await self.meet()
             return
