@@ -158,7 +158,7 @@ class AeordbPeers:
             UnavailableError: No AeorDB node answers.
         """
         if link.context.absence is not None:
-            await link.context.absence.require_over()
+            await link.context.absence.require_may_sync()
         link.versionless = peer = await greet(remote)
         refuse_shared(link.context.repository.store)
         if peer.node_id is not None:

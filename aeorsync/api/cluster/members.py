@@ -157,7 +157,7 @@ async def require_not_away(call: Call) -> None:
     member = call.node.member
     node_id = caller_id(call.request.scope) if call.caller.is_peer else None
     try:
-        await member.absence.require_over(for_node=node_id is not None)
+        await member.absence.require_may_sync(for_node=node_id is not None)
     except AwayError:
         if node_id is not None and member.absence.is_over:
             member.wake(node_id)  # so that it is asked while it waits

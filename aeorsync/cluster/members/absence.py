@@ -197,7 +197,7 @@ class Absence:
         paths = [from_key(key) for key in self._found]
         return Return(since, len(paths), tuple(sorted(paths)[:EXAMPLES]), self._is_apart)
 
-    async def require_over(self, *, for_node: bool = False) -> None:
+    async def require_may_sync(self, *, for_node: bool = False) -> None:
         """Raise AwayError if this node may not sync yet with a client or another node.
 
         The message names no paths, because the caller may not be allowed to see all of them.

@@ -79,33 +79,33 @@ async def test_a_clock_that_was_years_behind_at_the_start_keeps_nobody_waiting(
     node.clock.ahead = -3 * 365 * DAY_S * 1000
     away = await node.start(after_days=0)
     with pytest.raises(AwayError):
-        await away.require_over()
+        await away.require_may_sync()
     node.clock.ahead = 0
-    await away.require_over()
+    await away.require_may_sync()
     assert away.tell() is None
 
 
 async def test_who_began_with_the_clock_of_long_ago_asks_when_it_is_set(node: Returning) -> None:
     node.clock.ahead = then = -40 * DAY_S * 1000
     away = await node.start()
-    await away.require_over()
+    await away.require_may_sync()
     node.clock.ahead = 0
     with pytest.raises(AwayError):
-        await away.require_over()
+        await away.require_may_sync()
     with pytest.raises(AwayError, match="/x"):
         await node.hear(8, node.forgotten())
     # What is known to be forgotten elsewhere stays so, whatever the clock says.
     node.clock.ahead = then
     with pytest.raises(AwayError):
-        await away.require_over()
+        await away.require_may_sync()
 
 
 async def test_one_that_would_know_is_believed(node: Returning) -> None:
     away = await node.start()
     with pytest.raises(AwayError):
-        await away.require_over()
+        await away.require_may_sync()
     await node.hear(8, SURE)
-    await away.require_over()
+    await away.require_may_sync()
     assert (await node.start(after_days=1)).is_over, "that it runs was noted"
 
 
@@ -128,7 +128,7 @@ async def test_a_better_one_that_comes_second_is_heard(node: Returning) -> None:
     with pytest.raises(AwayError, match="/x"):
         await node.hear(9, node.forgotten())
     with pytest.raises(AwayError) as caught:
-        await away.require_over()
+        await away.require_may_sync()
     assert "/x" not in caught.value.message  # whoever asks may not see it
     assert (await away.decide(deletes=True, author=7), files(node.repository)) == (1, {})
     assert dots.author(entry_at(node.repository, "/x").versions[0].dot[1]) == 7
@@ -182,7 +182,7 @@ async def ran_alone(node: Returning) -> Absence:
     """Start a copy that is 20 days old, and go on for 20 more without reaching anybody."""
     await (await node.start(after_days=20))._live()
     away = await node.start(after_days=20)
-    await away.require_over()  # folder clients are served
+    await away.require_may_sync()  # folder clients are served
     return away
 
 
@@ -199,13 +199,13 @@ async def test_who_ran_alone_for_long_lets_a_node_wait_until_it_has_asked_or_can
 ) -> None:
     away = await ran_alone(node)
     with pytest.raises(AwayError):
-        await away.require_over(for_node=True)
+        await away.require_may_sync(for_node=True)
     if is_reached:
         await node.hear(8, UNSURE)
     else:
         node.clock.now += int(PATIENCE_S * 1000)
-    await away.require_over(for_node=True)
-    await (await node.start(after_days=1)).require_over(for_node=True)
+    await away.require_may_sync(for_node=True)
+    await (await node.start(after_days=1)).require_may_sync(for_node=True)
 
 
 def old_key(node: Returning) -> str:

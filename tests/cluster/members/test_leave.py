@@ -38,7 +38,7 @@ async def test_a_node_that_left_votes_alone_and_has_nothing_to_decide(folder: Da
         go_alone(folder, repository)
         alone = Absence(repository, FakeClock(), None)
         await alone.begin()
-        await alone.require_over()
+        await alone.require_may_sync()
         assert (alone.tell(), JOINING.read(repository)) == (None, None)
 
 
