@@ -301,7 +301,7 @@ class Member:
         if peer.node_id not in members:
             # Skip the check for missed deletions: the new node cannot respond until it has the
             # keys.
-            await self.absence.meet()
+            await self.absence.record_peer_contact()
         return peer
 
     async def remove_peer(self, node_id: int) -> Removal:

@@ -217,7 +217,7 @@ class Absence:
                     "this node was alone for a long time and must first check for missed deletions"
                 )
         if for_node:
-            await self.meet()
+            await self.record_peer_contact()
 
     async def look(self, node_id: int, dial: Callable[[], Remote]) -> None:
         """If this node was offline, check a peer for missed deletions before syncing with it.
@@ -226,7 +226,7 @@ class Absence:
         """
         await self.recheck_clock()
         if self.is_over and not self._is_overdue():
-            await self.meet()
+            await self.record_peer_contact()
             return
         if self._found is None:
             remote = dial()
@@ -256,7 +256,7 @@ class Absence:
             # Without the comparison, the deletions of each side would remove files of the other.
             raise ConflictError(f"no node of the cluster has responded yet; {_ALONE}")
         if self._found is not None:
-            await self.meet()
+            await self.record_peer_contact()
         found = self._found or {}
         count = await bridge.run(self._delete, found, author) if deletes else 0
         if not deletes:
@@ -278,7 +278,7 @@ class Absence:
                 self._found = None  # the next connection checks again
             raise
         if self._found is None:
-            await self.meet()
+            await self.record_peer_contact()
         if self.is_over:
             return
         pending = None if self._found is None else self.tell()
@@ -304,7 +304,7 @@ class Absence:
         with suppress(AeorError):  # the disk is full; `run` retries later
             await bridge.run(_LAST.write, self._repository, self._since)
 
-    async def meet(self) -> None:
+    async def record_peer_contact(self) -> None:
         """Record that this node has contacted a peer, and so receives its deletions."""
         if self._unmet is not None:
             self._unmet = None
