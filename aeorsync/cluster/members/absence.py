@@ -149,7 +149,7 @@ class Absence:
         self._unsure: set[int] = set()
         self._found: Entries | None = None
         self._is_apart = False
-        self._unmet: int | None = None
+        self._no_contact_since: int | None = None
         self._held_since: float | None = None  # when a peer's request was first held back
         self._began = wall.monotonic()
         self.is_over = True  # whether this node may exchange files
@@ -191,7 +191,7 @@ class Absence:
         """Return the pending check that blocks syncing; None if there is none."""
         if self.is_over:
             return None
-        since = self._unmet or self._since
+        since = self._no_contact_since or self._since
         if self._found is None:
             return Return(since, None, (), self._is_apart)
         paths = [from_key(key) for key in self._found]
@@ -306,16 +306,16 @@ class Absence:
 
     async def record_peer_contact(self) -> None:
         """Record that this node has contacted a peer, and so receives its deletions."""
-        if self._unmet is not None:
-            self._unmet = None
+        if self._no_contact_since is not None:
+            self._no_contact_since = None
             with suppress(AeorError):  # the disk is full; at worst the check runs once more
                 await bridge.run(UNMET.remove, self._repository)
 
     def _is_overdue(self) -> bool:
         """Return whether this node has had no peer contact for the retention time."""
-        if self._retention_s is None or self._unmet is None:
+        if self._retention_s is None or self._no_contact_since is None:
             return False
-        return self._wall.now_ms() - self._unmet >= self._retention_s * 1000
+        return self._wall.now_ms() - self._no_contact_since >= self._retention_s * 1000
 
     def _is_late(self) -> bool:
         """Return whether this node did not run for the retention time or longer."""
@@ -335,10 +335,10 @@ class Absence:
 
     def _note_start(self) -> None:
         """Record that this node has not contacted a peer yet, if it has any."""
-        self._unmet = UNMET.read(self._repository)
+        self._no_contact_since = UNMET.read(self._repository)
         with suppress(AeorError):  # a full disk, or a damaged record that a peer will repair
-            if self._unmet is None and self._since and self._other_members():
-                self._unmet = self._since
+            if self._no_contact_since is None and self._since and self._other_members():
+                self._no_contact_since = self._since
                 UNMET.write(self._repository, self._since)
 
     def _companions(self) -> frozenset[int]:
