@@ -146,7 +146,7 @@ class Absence:
         self._since = 0
         self._since_s = wall.monotonic()
         self._others: frozenset[int] = frozenset()
-        self._unsure: set[int] = set()
+        self._unreliable_peers: set[int] = set()
         self._found: Entries | None = None
         self._is_apart = False
         self._no_contact_since: int | None = None
@@ -175,7 +175,7 @@ class Absence:
         if not others:
             await self._live()
         elif self.is_over:
-            self._others, self._unsure, self._began = others, set(), self._wall.monotonic()
+            self._others, self._unreliable_peers, self._began = others, set(), self._wall.monotonic()
             self.is_over = False
             _log.warning("away for long: others are asked before anything is exchanged")
 
@@ -286,9 +286,9 @@ class Absence:
             _log.warning("a person has to decide", why=_meaning(pending))
             return
         if not found.is_reliable:
-            self._unsure.add(node_id)
+            self._unreliable_peers.add(node_id)
             is_patient = self._wall.monotonic() - self._began < PATIENCE_S
-            if is_patient and not self._others <= self._unsure:
+            if is_patient and not self._others <= self._unreliable_peers:
                 return
         await self._end("no local file was deleted elsewhere")
 
