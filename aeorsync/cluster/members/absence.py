@@ -235,7 +235,7 @@ class Absence:
                 found = await find_deleted(self._repository, remote, apart=self._is_apart)
             finally:
                 await remote.close()
-            await self._weigh(node_id, found)
+            await self._evaluate(node_id, found)
         pending_state = self.tell()
         if pending_state is not None:
             raise AwayError(_meaning(pending_state))
@@ -264,7 +264,7 @@ class Absence:
         await self._end("resolved by a user", deleted=count, returned=len(found) - count)
         return count
 
-    async def _weigh(self, node_id: int, found: Found) -> None:
+    async def _evaluate(self, node_id: int, found: Found) -> None:
         if self._found is not None or (self.is_over and not self._is_overdue()):
             return  # another peer responded first
         system = {key: dots for key, dots in found.entries.items() if is_system_key(key)}
