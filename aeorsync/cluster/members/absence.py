@@ -173,7 +173,7 @@ class Absence:
             return
         others = await bridge.run(self._companions)
         if not others:
-            await self._live()
+            await self._record_running()
         elif self.is_over:
             self._others, self._unreliable_peers, self._began = others, set(), self._wall.monotonic()
             self.is_over = False
@@ -184,7 +184,7 @@ class Absence:
         while self._retention_s is not None:
             await self.recheck_clock()
             if self.is_over:
-                await self._live()
+                await self._record_running()
             await asyncio.sleep(interval_s(self._retention_s))
 
     def tell(self) -> Return | None:
@@ -296,9 +296,9 @@ class Absence:
         self.is_over, self._found, self._is_apart = True, None, False
         await bridge.run(end_absence, self._repository)
         _log.info("back after a long time", why=why, **counts)
-        await self._live()
+        await self._record_running()
 
-    async def _live(self) -> None:
+    async def _record_running(self) -> None:
         """Store that this node is running now."""
         self._since, self._since_s = self._wall.now_ms(), self._wall.monotonic()
         with suppress(AeorError):  # the disk is full; `run` retries later

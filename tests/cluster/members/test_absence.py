@@ -180,7 +180,7 @@ async def test_who_joins_with_files_cannot_skip_the_comparison(node: Returning) 
 
 async def ran_alone(node: Returning) -> Absence:
     """Start a copy that is 20 days old, and go on for 20 more without reaching anybody."""
-    await (await node.start(after_days=20))._live()
+    await (await node.start(after_days=20))._record_running()
     away = await node.start(after_days=20)
     await away.require_may_sync()  # folder clients are served
     return away
