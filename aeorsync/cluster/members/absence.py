@@ -171,7 +171,7 @@ class Absence:
         if not self.is_over:
             await self._end("the absence was caused by a wrong clock")
             return
-        others = await bridge.run(self._companions)
+        others = await bridge.run(self._linked_members)
         if not others:
             await self._record_running()
         elif self.is_over:
@@ -341,7 +341,7 @@ class Absence:
                 self._no_contact_since = self._since
                 UNMET.write(self._repository, self._since)
 
-    def _companions(self) -> frozenset[int]:
+    def _linked_members(self) -> frozenset[int]:
         """Return the ids of the other members; none if this node has no links."""
         return self._other_members() if LinkBook(self._repository).links() else frozenset()
 
