@@ -272,7 +272,7 @@ class Absence:
         self._found = files or None  # set now, so that no other peer's response ends the absence
         self.is_over = self.is_over and not files
         try:
-            await bridge.run(self._take_in, found, system, files)
+            await bridge.run(self._apply_findings, found, system, files)
         except BaseException:
             if files:
                 self._found = None  # the next connection checks again
@@ -350,7 +350,7 @@ class Absence:
         others = (member.node_id for member in members if not member.is_removed)
         return frozenset(others) - {self._repository.head.node}
 
-    def _take_in(self, found: Found, system: Entries, files: Entries) -> None:
+    def _apply_findings(self, found: Found, system: Entries, files: Entries) -> None:
         """Apply the changes that need no decision. Storing ``files`` comes last and is final."""
         for at in range(0, len(found.obsolete_tombstones), _BATCH):
             self._repository.forget(found.obsolete_tombstones[at : at + _BATCH]).result()
