@@ -219,7 +219,7 @@ class ClusterContents:
     """Counts of what a node has that a merge would share."""
 
     files: int  # files, folders and symlinks
-    companions: int  # other members of its cluster
+    other_members: int  # other members of its cluster
     users: int
     keys: int
     snapshots: int
@@ -228,13 +228,13 @@ class ClusterContents:
     @property
     def is_nothing(self) -> bool:
         """Whether the node has only what its first start created."""
-        has_any = self.files or self.companions or self.users or self.snapshots
+        has_any = self.files or self.other_members or self.users or self.snapshots
         return not has_any and self.keys <= 1
 
     def __str__(self) -> str:
         counts = (
             (self.files, "file or folder", "files and folders"),
-            (self.companions, "other node", "other nodes"),
+            (self.other_members, "other node", "other nodes"),
             (self.users, "user", "users"),
             (self.keys, "key", "keys"),
             (self.snapshots, "snapshot", "snapshots"),
@@ -250,7 +250,7 @@ def contents_of_cluster(repository: Repository) -> ClusterContents:
         files = view.count() - sum(1 for _ in view.live_items(*_SYSTEM_KEYS))
     return ClusterContents(
         files=files,
-        companions=sum(one.node_id != repository.head.node for one in members),
+        other_members=sum(one.node_id != repository.head.node for one in members),
         users=len(accounts.users.all()),
         keys=sum(not key.is_revoked for key in accounts.all()),
         snapshots=len(snapshots(repository)),
@@ -332,7 +332,7 @@ def _meaning(has: ClusterContents, ours: str, target: str, theirs: str) -> list[
         ),
         keys,
     ]
-    if has.companions or has.linked:
+    if has.other_members or has.linked:
         known = ", ".join(has.linked[:_MOST_NAMED]) or "the other nodes"
         more = f" and {len(has.linked) - _MOST_NAMED} more" if has.linked[_MOST_NAMED:] else ""
         lines.append(
