@@ -113,7 +113,7 @@ def _into_identity(file: Path, key: SigningKey) -> str | None:
 def _describe_consequences(repository: Repository, key: SigningKey) -> str:
     """Return what importing a key means for a node with data; empty if it ran with this key."""
     has = contents_of_cluster(repository)
-    if has.is_nothing or is_last_key(repository, key):
+    if has.is_empty or is_last_key(repository, key):
         return ""
     return (
         f"This node has {has}. If the new key belongs to another cluster, all files, keys and "

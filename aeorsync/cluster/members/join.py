@@ -226,7 +226,7 @@ class ClusterContents:
     linked: tuple[str, ...]  # addresses of the nodes it is linked to
 
     @property
-    def is_nothing(self) -> bool:
+    def is_empty(self) -> bool:
         """Whether the node has only what its first start created."""
         has_any = self.files or self.other_members or self.users or self.snapshots
         return not has_any and self.keys <= 1
@@ -282,7 +282,7 @@ async def require_consent(
     and is None if that has no key yet.
     """
     has = await bridge.run(contents_of_cluster, repository)
-    if has.is_nothing:
+    if has.is_empty:
         return
     with refusals():
         cluster = await _look(parse_address(target), secret, ours, dial)
