@@ -131,7 +131,7 @@ class Polls:
         self._poll: _Poll | None = None
         self.kept: set[bytes] = set()
 
-    def answers(self) -> dict[int, Answers]:
+    def read_replies(self) -> dict[int, Answers]:
         """Return the latest replies of the partial replicas, by node id."""
         return self._read(ANSWERS, Answers)
 
@@ -142,7 +142,7 @@ class Polls:
             for link in LinkBook(self._repository).links()
             if link.node_id and link.leaves_out and not (link.given_paths or link.given_excludes)
         )
-        said = self.answers().get(self._node)
+        said = self.read_replies().get(self._node)
         if said is None and not sources:
             return
         questions = self._read(QUESTIONS, Question).values() if sources else ()
@@ -175,7 +175,7 @@ class Polls:
         if poll is None or poll.members != members or not unheard:
             self._put(unheard, members, None)
             return []
-        answers = self.answers()
+        answers = self.read_replies()
         asked = frozenset[int]().union(*(one.by for one in poll.asked))
         held = {node: answers[node].held.get(poll.id, b"") for node in asked & answers.keys()}
         if any(len(held.get(node, b"")) != len(poll.asked) for node in asked):

@@ -147,7 +147,7 @@ class Tombstones:
         if survey.is_retracted:
             _log.warning("this database is an older copy of itself, put back", node=self._node)
         # A push that began earlier may still bring a deleted file to a member that is then polled.
-        may_publish = self._is_quiet() or not self._polls.answers()
+        may_publish = self._is_quiet() or not self._polls.read_replies()
         if (survey.is_silent and may_publish) or survey.is_retracted:
             self._tell(survey.known)
             survey = self._plan()
@@ -182,7 +182,7 @@ class Tombstones:
         waiting = 0
         must_publish = False
         members = [m.node_id for m in self._members.all().values() if not m.is_removed]
-        everybody, answers = frozenset(members), self._polls.answers()
+        everybody, answers = frozenset(members), self._polls.read_replies()
         with self._repository.view() as view:
             acks = self._members.acks(view)
             ours = dict(acks[self._node].vector) if self._node in acks else None
