@@ -135,7 +135,7 @@ class Polls:
         """Return the latest replies of the partial replicas, by node id."""
         return self._read(ANSWERS, Answers)
 
-    def answer(self) -> None:
+    def reply_to_queries(self) -> None:
         """Reply to all queries if this node is a partial replica; durable on return."""
         sources = frozenset(
             link.node_id

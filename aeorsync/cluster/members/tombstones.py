@@ -162,7 +162,7 @@ class Tombstones:
 
     def _poll(self, survey: ForgetPlan) -> int:
         """Reply to queries and advance the poll; return the number of dropped tombstones."""
-        self._polls.answer()
+        self._polls.reply_to_queries()
         free = [(one.key, one.entry) for one in self._polls.ask(survey.unheard, survey.members)]
         if (
             abs(self._wall.now_ms() - self._kept_since) >= self._retention_ms
