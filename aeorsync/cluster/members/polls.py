@@ -187,9 +187,9 @@ class Polls:
         known = members | self._members.gone()
         if not all(answers[node].members <= known for node in asked):
             return []
-        return self._judge(poll.asked, poll.first, held, unheard)
+        return self._droppable(poll.asked, poll.first, held, unheard)
 
-    def _judge(
+    def _droppable(
         self,
         asked: Sequence[Unheard],
         first: Mapping[int, bytes],
