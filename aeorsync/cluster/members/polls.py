@@ -173,7 +173,7 @@ class Polls:
         """
         poll = self._poll
         if poll is None or poll.members != members or not unheard:
-            self._put(unheard, members, None)
+            self._publish_query(unheard, members, None)
             return []
         answers = self.read_replies()
         asked = frozenset[int]().union(*(one.by for one in poll.asked))
@@ -181,9 +181,9 @@ class Polls:
         if any(len(held.get(node, b"")) != len(poll.asked) for node in asked):
             return []
         if poll.first is None:
-            self._put(poll.asked, members, held)
+            self._publish_query(poll.asked, members, held)
             return []
-        self._put((), members, None)
+        self._publish_query((), members, None)
         known = members | self._members.gone()
         if not all(answers[node].members <= known for node in asked):
             return []
@@ -208,7 +208,7 @@ class Polls:
                 free.append(one)
         return free
 
-    def _put(
+    def _publish_query(
         self, asked: Sequence[Unheard], members: frozenset[int], first: Mapping[int, bytes] | None
     ) -> None:
         """Publish a query, or withdraw the open query if there are no tombstones."""
