@@ -163,7 +163,7 @@ class Link:
             self._ahead = None
             self.throttle.change(self._bandwidth * 1000)
         if self.context.roster is not None:
-            self.context.roster.look_again()
+            self.context.roster.notify_changed()
 
     async def record_peer_filters(self, given: Filters, *, kept_back: bool) -> None:
         """Store the filters that the peer applies to its outgoing changes; durable on return.

@@ -98,7 +98,7 @@ class Mesh:
         """Record that a node has a link to this node, and so is probably reachable."""
         if self._links.by_node_id(node_id) is None:
             self._greeted.add(node_id)
-            self._roster.look_again()
+            self._roster.notify_changed()
 
     def _disconnect_revoked(self) -> None:
         """Wake the links to nodes with revoked certificates, so that these links disconnect."""

@@ -140,7 +140,7 @@ class Roster:
         await self._moved.wait()
         self._moved.clear()
 
-    def look_again(self) -> None:
+    def notify_changed(self) -> None:
         """Wake the caller of `changed`."""
         self._moved.set()
 
