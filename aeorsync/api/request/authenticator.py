@@ -122,7 +122,7 @@ class Authenticator:
             await roster.refuse_removed(node_id)
             run = caller_run(scope)
             if run is not None:
-                roster.twins.hear(node_id, run)
+                roster.twins.record_request(node_id, run)
             # An open event stream is rechecked periodically even if its client is frozen.
             if "recheck" not in scope:
                 self.node.member.links.note_call(node_id)

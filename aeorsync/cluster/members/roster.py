@@ -238,7 +238,7 @@ class DuplicateNodes:
         self._now = now
         self._nodes: dict[int, _Node] = {}
 
-    def hear(self, node_id: int, run: int) -> None:
+    def record_request(self, node_id: int, run: int) -> None:
         """Record that a run of a node sent a request; TwinError if the run is a copy."""
         now = self._now()
         node = self._nodes.setdefault(node_id, _Node(run, now, now))

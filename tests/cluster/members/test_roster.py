@@ -29,7 +29,7 @@ class Runs:
         found = []
         for run in runs:
             try:
-                self.duplicates.hear(node, run)
+                self.duplicates.record_request(node, run)
             except TwinError as error:
                 found += [run] if "copy" in error.message else [error]
         return found
