@@ -110,7 +110,7 @@ async def keep_connected(link: Link, find: AddressFinder, versionless: Versionle
         except AeorError as error:
             link.handle_disconnect(error)
             if link.context.shut_out is not None:
-                await link.context.shut_out.hear(link.record.peer_id, error)
+                await link.context.shut_out.record_error(link.record.peer_id, error)
         except BaseException as error:
             is_ours = isinstance(error, asyncio.CancelledError)
             link.handle_disconnect(

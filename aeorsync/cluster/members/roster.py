@@ -306,7 +306,7 @@ class ShutOut:
             self._renew_at = now + RENEW_S
             self._is_removed = bool(await bridge.run(REMOVED.read, self._repository))
 
-    async def hear(self, peer: int, error: AeorError) -> None:
+    async def record_error(self, peer: int, error: AeorError) -> None:
         """Record the error that ended a connection; a removal is durable on return."""
         kind = next((kind for kind in _WHY if isinstance(error, kind)), None)
         # The peer may also report its own removal. All releases name the node in the message.

@@ -77,7 +77,7 @@ async def after(repository: Repository, *heard: AeorError) -> ShutOut:
     made = ShutOut(repository)
     await made.begin()
     for error in heard:
-        await made.hear(8, error)
+        await made.record_error(8, error)
     return made
 
 
