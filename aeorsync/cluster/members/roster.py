@@ -280,14 +280,14 @@ class ShutOut:
         """Start as accepted; `begin` loads a permanent removal."""
         self._repository = repository
         self._node_id = repository.head.node
-        self._said: dict[int, str] = {}
+        self._reasons_by_peer: dict[int, str] = {}
         self._is_removed = False
         self._renew_at = 0.0
 
     @property
     def reason(self) -> str | None:
         """Why this node rejects writes; None if it accepts them. Safe from any thread."""
-        why = _WHY[RemovedError] if self._is_removed else next(iter([*self._said.values()]), None)
+        why = _WHY[RemovedError] if self._is_removed else next(iter([*self._reasons_by_peer.values()]), None)
         if why is None:
             return None
         return (
@@ -318,14 +318,14 @@ class ShutOut:
         if isinstance(until, int):
             await bridge.run(self._note_revoked, until)
         if kind is not RemovedError:
-            self._said[peer] = _WHY[kind]
+            self._reasons_by_peer[peer] = _WHY[kind]
         elif not self._is_removed:
             self._is_removed = True
             await bridge.run(partial(REMOVED.write, self._repository, value=True))
 
     def accept(self, peer: int) -> None:
         """Record that a peer accepts this node."""
-        self._said.pop(peer, None)
+        self._reasons_by_peer.pop(peer, None)
 
     def _note_revoked(self, until: int) -> None:
         if until > (REVOKED_UNTIL.read(self._repository) or 0):
