@@ -134,14 +134,14 @@ class Tombstones:
                     await contradicted.wait()
             contradicted.clear()
             try:
-                report = await bridge.run(self.tend)
+                report = await bridge.run(self.collect)
             except AeorError as error:
                 _log.warning("graves not tended", reason=error.message)
                 continue
             if report.forgotten:
                 _log.info("graves", forgotten=report.forgotten, waiting=report.waiting)
 
-    def tend(self) -> ForgetReport:
+    def collect(self) -> ForgetReport:
         """Publish this node's knowledge if needed, then drop tombstones. Blocking; durable."""
         survey = self._plan()
         if survey.is_retracted:

@@ -82,7 +82,7 @@ def test_it_is_collected_when_a_deleted_file_is_and_no_sooner(node, clock) -> No
     graves = Tombstones(node, clock, retention_s=30 * 86_400)
     for days, left in ((20, [b"loser"]), (10, [])):
         clock.now += days * DAY_MS
-        graves.tend()
+        graves.collect()
         collect(node, clock)
         with node.view() as view:
             known = find_settlement(view, "/f", settled.id)

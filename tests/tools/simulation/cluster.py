@@ -178,7 +178,7 @@ class Cluster:
 
     def tend(self, node: Sim) -> None:
         before = node.entries()
-        node.graves.tend()
+        node.graves.collect()
         for key in before.keys() - node.entries().keys():
             self.forgotten.setdefault(key, []).append(before[key])
 

@@ -166,7 +166,7 @@ async def _tend(run: Small, at: int) -> None:
 def _tend_node(node: Node) -> None:
     node.is_tending = True
     try:
-        node.graves.tend()
+        node.graves.collect()
     finally:
         node.is_tending = False
 
