@@ -149,7 +149,7 @@ class Tombstones:
         # A push that began earlier may still bring a deleted file to a member that is then polled.
         may_publish = self._is_quiet() or not self._polls.read_replies()
         if (survey.is_silent and may_publish) or survey.is_retracted:
-            self._tell(survey.known)
+            self._publish_knowledge(survey.known)
             survey = self._plan()
         forgotten = 0
         while True:
@@ -215,7 +215,7 @@ class Tombstones:
             known, must_publish, is_retracted and can_publish, droppable, waiting, unheard, everybody
         )
 
-    def _tell(self, known: Knowledge) -> None:
+    def _publish_knowledge(self, known: Knowledge) -> None:
         vector = to_vector(known)
         if vector is not None:
             self._members.acknowledge(Ack(self._node, self._wall.now_ms(), vector))
