@@ -66,7 +66,7 @@ class ForgetPlan:
     """
 
     known: Knowledge
-    is_silent: bool
+    must_publish: bool
     is_retracted: bool
     ripe: Sequence[tuple[bytes, Entry]]
     waiting: int
@@ -148,7 +148,7 @@ class Tombstones:
             _log.warning("this database is an older copy of itself, put back", node=self._node)
         # A push that began earlier may still bring a deleted file to a member that is then polled.
         may_publish = self._is_quiet() or not self._polls.read_replies()
-        if (survey.is_silent and may_publish) or survey.is_retracted:
+        if (survey.must_publish and may_publish) or survey.is_retracted:
             self._publish_knowledge(survey.known)
             survey = self._plan()
         forgotten = 0
