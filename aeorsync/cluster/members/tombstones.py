@@ -68,7 +68,7 @@ class ForgetPlan:
     known: Knowledge
     must_publish: bool
     is_retracted: bool
-    ripe: Sequence[tuple[bytes, Entry]]
+    droppable: Sequence[tuple[bytes, Entry]]
     waiting: int
     unheard: Sequence[Unheard]
     members: frozenset[int]
@@ -153,9 +153,9 @@ class Tombstones:
             survey = self._plan()
         forgotten = 0
         while True:
-            if survey.ripe:
-                forgotten += self._repository.forget(survey.ripe).result()
-            if len(survey.ripe) < BATCH:
+            if survey.droppable:
+                forgotten += self._repository.forget(survey.droppable).result()
+            if len(survey.droppable) < BATCH:
                 polled = self._poll(survey)
                 return ForgetReport(forgotten + polled, survey.waiting - polled)
             survey = self._plan()
