@@ -354,7 +354,7 @@ class Member:
             return PushPolicy(sync_paths=paths, excludes=excludes)
         record = self.rights.taking(link.record)
         takes = record.enabled and record.pulls
-        return PushPolicy(takes and link.is_active, takes, record.sync_paths, record.exceptions)
+        return PushPolicy(takes and link.is_active, takes, record.sync_paths, record.effective_excludes)
 
     def wake(self, node_id: int, *, repair: bool = False, address: str | None = None) -> None:
         """Pull from a peer that reported changes, without waiting for the next interval.

@@ -186,7 +186,7 @@ class _Push:
             receipt=self._receipt,
             knowledge=self._knowledge(page, known),
             sync_paths=link.sync_paths,
-            excludes=link.exceptions,
+            excludes=link.effective_excludes,
             kept_back=page.kept_back,
             said_filters=link.said_filters,
         )
@@ -365,7 +365,7 @@ def _record(context: PeerContext, reply: OfferReply, cursor: Cursor) -> None:
     mark = PushRecord(
         node_id=context.link.peer_id,
         database=context.database,
-        offered=(context.link.sync_paths, context.link.exceptions),
+        offered=(context.link.sync_paths, context.link.effective_excludes),
         taken=_accepted_filters(reply),
         cursor=print_cursor(cursor),
         receipt=reply.receipt,

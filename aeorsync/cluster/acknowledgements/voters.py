@@ -345,7 +345,7 @@ class OwnVote:
         # All pages up to this cursor were recorded, so what they had is durable here.
         is_whole = not (report.is_partial or self._repository.placement.owes)
         cursor = report.reached if is_whole else None
-        paths, excludes = link.said_filters or (link.sync_paths, link.exceptions)
+        paths, excludes = link.said_filters or (link.sync_paths, link.effective_excludes)
         return Taken(cursor, paths, excludes, await self.standing())
 
     async def record_complete_pull(self, node_id: int) -> None:

@@ -95,7 +95,7 @@ class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
         return self.direction is not Direction.PULL
 
     @property
-    def exceptions(self) -> tuple[str, ...] | None:
+    def effective_excludes(self) -> tuple[str, ...] | None:
         """The exclusion globs, including one that encodes the start time."""
         if self.start_time is None:
             return self.excludes
@@ -103,19 +103,19 @@ class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
 
     def check(self) -> None:
         """Raise BadRequestError if there are more exclusions than the peer can read."""
-        if len(self.exceptions or ()) > MAX_FILTERS:
+        if len(self.effective_excludes or ()) > MAX_FILTERS:
             text = f"a link with a start_time has at most {MAX_FILTERS - 1} excludes"
             raise BadRequestError(f"{text}; nothing was changed")
 
     @property
     def leaves_out(self) -> bool:
         """Whether this node has a filter for the link."""
-        return bool(self.sync_paths or self.exceptions)
+        return bool(self.sync_paths or self.effective_excludes)
 
     @property
     def filter(self) -> Filter:
         """The filter of this node."""
-        return Filter.parse(self.sync_paths, self.exceptions)
+        return Filter.parse(self.sync_paths, self.effective_excludes)
 
     @property
     def is_filtered(self) -> bool:
@@ -174,14 +174,14 @@ class CursorRecord(msgspec.Struct, frozen=True, kw_only=True):
     sync_paths: tuple[str, ...] | None  # `LinkRecord.sync_paths` during these pulls
     cursor: str
     synced_at: int  # in milliseconds since the Unix epoch
-    excludes: tuple[str, ...] | None = None  # `LinkRecord.exceptions` during these pulls
+    excludes: tuple[str, ...] | None = None  # `LinkRecord.effective_excludes` during these pulls
 
     def fits(self, link: LinkRecord, database: int) -> bool:
         """Return whether the next pull may resume here: filters and database are unchanged."""
         return (
             self.node_id == link.node_id
             and self.database == database
-            and (self.sync_paths, self.excludes) == (link.sync_paths, link.exceptions)
+            and (self.sync_paths, self.excludes) == (link.sync_paths, link.effective_excludes)
         )
 
 
@@ -201,7 +201,7 @@ class PushRecord(msgspec.Struct, frozen=True, kw_only=True):
         return (
             self.node_id == link.node_id
             and self.database == database
-            and self.offered == (link.sync_paths, link.exceptions)
+            and self.offered == (link.sync_paths, link.effective_excludes)
         )
 
 

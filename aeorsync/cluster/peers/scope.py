@@ -100,7 +100,7 @@ def scope_of_links(node_id: int | None, links: Sequence[LinkRecord]) -> PeerScop
 def scope_of_all(links: Sequence[LinkRecord]) -> PeerScope:
     """Return the paths that pass the filters of all these links."""
     included = {link.sync_paths for link in links if link.sync_paths}
-    excluded = dict.fromkeys(chain.from_iterable(link.exceptions or () for link in links))
+    excluded = dict.fromkeys(chain.from_iterable(link.effective_excludes or () for link in links))
     if len(included) > 1 or len(excluded) > MAX_FILTERS:
         # The paths that match two lists of globs cannot be written as one list, so none pass.
         return _scope(NOTHING)
@@ -171,7 +171,7 @@ def _narrowed(link: LinkRecord, rights: Filters, others: Filters) -> LinkRecord:
     """
     if rights == others == EVERYTHING:
         return link
-    said = (link.sync_paths, link.exceptions)
+    said = (link.sync_paths, link.effective_excludes)
     paths, excludes = both((link.sync_paths, link.excludes), rights)
     return msgspec.structs.replace(link, sync_paths=paths, excludes=excludes, said_filters=said)
 

@@ -227,7 +227,7 @@ async def observe(context: PeerContext, cursor: str | None) -> DiffPage:
         cursor,
         link.sync_paths,
         context.asker,
-        link.exceptions,
+        link.effective_excludes,
         knowledge=knowledge,
         held=context.held or (head.root, head.graves),
     )
@@ -282,7 +282,7 @@ def record(context: PeerContext, cursor: str) -> None:
         node_id=context.link.peer_id,
         database=context.database,
         sync_paths=context.link.sync_paths,
-        excludes=context.link.exceptions,
+        excludes=context.link.effective_excludes,
         cursor=cursor,
         synced_at=context.now_ms,
     )

@@ -98,7 +98,7 @@ def test_a_replica_gives_nothing_and_takes_everything() -> None:
 
 def test_a_cursor_ends_when_the_rights_change() -> None:
     narrow = rights().taking(link(OTHER))
-    filters = {"sync_paths": narrow.sync_paths, "excludes": narrow.exceptions}
+    filters = {"sync_paths": narrow.sync_paths, "excludes": narrow.effective_excludes}
     mark = CursorRecord(node_id=OTHER, database=5, cursor="c", synced_at=0, **filters)
     assert (mark.fits(narrow, 5), mark.fits(link(OTHER), 5)) == (True, False)
 
