@@ -208,7 +208,7 @@ class _Push:
                     "data it received is kept"
                 )
                 raise UnavailableError(text)
-            if link.leaves_out:
+            if link.has_local_filter:
                 # A peer may request a chunk of a file that the filters hide from it.
                 allowed = await bridge.run(chunks_in_scope, context.repository, page.items)
                 missing |= {name for name in wanted if name not in allowed}
@@ -221,7 +221,7 @@ class _Push:
         """Return the knowledge vector that the peer has after this page; None if incomplete."""
         context = self._context
         is_whole = self._records and not (self.report.is_partial or page.has_more)
-        is_asked = context.asks_knowledge and not context.link.leaves_out
+        is_asked = context.asks_knowledge and not context.link.has_local_filter
         # A peer with filters has not received everything. If it removes them, `must_restart`
         # offers everything again.
         was_narrow = any(self._taken or ())

@@ -140,7 +140,7 @@ class Polls:
         sources = frozenset(
             link.node_id
             for link in LinkBook(self._repository).links()
-            if link.node_id and link.leaves_out and not (link.given_paths or link.given_excludes)
+            if link.node_id and link.has_local_filter and not (link.given_paths or link.given_excludes)
         )
         said = self.read_replies().get(self._node)
         if said is None and not sources:

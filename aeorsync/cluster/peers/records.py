@@ -108,7 +108,7 @@ class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
             raise BadRequestError(f"{text}; nothing was changed")
 
     @property
-    def leaves_out(self) -> bool:
+    def has_local_filter(self) -> bool:
         """Whether this node has a filter for the link."""
         return bool(self.sync_paths or self.effective_excludes)
 
@@ -121,7 +121,7 @@ class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
     def is_filtered(self) -> bool:
         """Whether either node has a filter; their trees are then not meant to be equal."""
         is_narrowed = self.said_filters is not None
-        return self.leaves_out or is_narrowed or bool(self.given_paths or self.given_excludes)
+        return self.has_local_filter or is_narrowed or bool(self.given_paths or self.given_excludes)
 
     @property
     def is_limited(self) -> bool:

@@ -207,7 +207,7 @@ async def _record_page(context: PeerContext, end: DiffEnd, cursor: str | None) -
     """Record the cursor of a fully applied page, and merge the peer's knowledge vector."""
     if end.cursor != cursor:
         await bridge.run(record, context, end.cursor)
-    if end.knowledge is not None and not (context.link.leaves_out or end.more):
+    if end.knowledge is not None and not (context.link.has_local_filter or end.more):
         # Everything the peer had when it sent the vector is in this node's trees by now.
         await bridge.run(context.repository.learn, dict(end.knowledge))
         context.state.known_at = end.cursor
@@ -218,7 +218,7 @@ async def observe(context: PeerContext, cursor: str | None) -> DiffPage:
     """Request the next page of the entries that changed at the peer."""
     remote, link = context.remote, context.link
     # The vector may only be learned by a node that takes everything the peer has.
-    asks = context.asks_knowledge and not link.leaves_out
+    asks = context.asks_knowledge and not link.has_local_filter
     knowledge: bool | Mark = asks
     if asks and context.state.known is not None and cursor == context.state.known_at:
         knowledge = context.state.known

@@ -105,6 +105,6 @@ def test_a_cursor_ends_when_the_rights_change() -> None:
 
 def test_trees_are_not_compared_while_either_may_not_write_everywhere() -> None:
     assert rights().taking(link(WRITER)).is_filtered
-    assert not rights().taking(link(WRITER)).leaves_out
+    assert not rights().taking(link(WRITER)).has_local_filter
     assert WRITES_ALL.taking(link(WRITER)) == link(WRITER)
     assert not link(WRITER).is_filtered
