@@ -151,7 +151,7 @@ class LinkRegistry:
         A link whose node has never responded is shown under a placeholder id.
         """
         # A real node id takes precedence over a placeholder id.
-        placeholder = (x for x in self.all.values() if x.record.goes_by(node_id))
+        placeholder = (x for x in self.all.values() if x.record.has_id(node_id))
         return self.by_node_id(node_id) or next(placeholder, None)
 
     def require(self, node_id: int) -> Link:

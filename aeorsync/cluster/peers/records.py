@@ -134,7 +134,7 @@ class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
         """The peer's node id; the id of the link until that is known."""
         return self.node_id or self.id
 
-    def goes_by(self, node_id: int) -> bool:
+    def has_id(self, node_id: int) -> bool:
         """Return whether a number is the peer's node id or its placeholder id."""
         return node_id in {self.id, self.node_id}
 
