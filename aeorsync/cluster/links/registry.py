@@ -275,7 +275,7 @@ class LinkRegistry:
             unanswered = [link for link in here if link.record.node_id is None]
             settings: dict[str, object] = {}
             for link in unanswered:
-                settings |= link.record.said()
+                settings |= link.record.explicit_settings()
             known = self.by_node_id(node_id)
             if known is not None:
                 if unanswered or not known.is_active:
@@ -290,7 +290,7 @@ class LinkRegistry:
     def _is_abandoned(self, link: Link) -> bool:
         """Return whether a link whose address another node took may be removed."""
         since = link.status.behind_since
-        is_plain = not link.record.said().keys() - {"label"}
+        is_plain = not link.record.explicit_settings().keys() - {"label"}
         is_old = since is not None and self._context.wall.now_ms() - since > ABANDONED_MS
         return is_plain and is_old and not link.is_active
 

@@ -143,7 +143,7 @@ class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
         others = [one for one in (self.address, *self.others) if one != address]
         return {"address": address, "others": tuple(others[:_MAX_OTHERS])}
 
-    def said(self) -> dict[str, object]:
+    def explicit_settings(self) -> dict[str, object]:
         """Return the settings that differ from their defaults."""
         return {
             name: getattr(self, name) for name in _TERMS if getattr(self, name) != _TERMS[name]
