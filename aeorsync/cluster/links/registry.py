@@ -202,7 +202,7 @@ class LinkRegistry:
                     raise ConflictError(f"{text}; nothing was changed")
                 changes = {**changes, "node_id": responder_id}
             if isinstance(address := changes.get("address"), str):
-                changes = {**changes, **link.record.moved(address)}
+                changes = {**changes, **link.record.address_changes(address)}
             return await self._change(link, changes)
 
     async def forget(self, node_id: int) -> LinkRecord | None:
@@ -362,7 +362,7 @@ class LinkRegistry:
 
 def _moved(link: LinkRecord, address: str) -> dict[str, object]:
     """Return the field changes for a new address; none for a downgrade from ``https``."""
-    return {} if is_weaker(address, link.address) else link.moved(address)
+    return {} if is_weaker(address, link.address) else link.address_changes(address)
 
 
 def _task_name(link: Link) -> str:

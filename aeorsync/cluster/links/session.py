@@ -105,7 +105,7 @@ async def keep_connected(link: Link, find: AddressFinder, versionless: Versionle
             if link.failures:
                 address = await find(link.record)
                 if address not in {None, link.record.address}:
-                    await link.update_record(**link.record.moved(address))
+                    await link.update_record(**link.record.address_changes(address))
             await _connect(link, versionless)
         except AeorError as error:
             link.handle_disconnect(error)

@@ -138,7 +138,7 @@ class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
         """Return whether a number is the peer's node id or its placeholder id."""
         return node_id in {self.id, self.node_id}
 
-    def moved(self, address: str) -> dict[str, object]:
+    def address_changes(self, address: str) -> dict[str, object]:
         """Return the fields that change when the peer moves to another address."""
         others = [one for one in (self.address, *self.others) if one != address]
         return {"address": address, "others": tuple(others[:_MAX_OTHERS])}
