@@ -350,7 +350,7 @@ class Member:
         """Return whether this node accepts pushes from a peer, and with which filters."""
         link = self.links.by_node_id(node_id)
         if link is None:
-            paths, excludes = self.rights.of(node_id)
+            paths, excludes = self.rights.writable_paths(node_id)
             return PushPolicy(sync_paths=paths, excludes=excludes)
         record = self.rights.taking(link.record)
         takes = record.enabled and record.pulls
@@ -379,7 +379,7 @@ class Member:
     def dial_restricted_peers(self) -> list[Remote]:
         """Return a new `Remote` for each active peer with restricted write access."""
         links = active_nodes(self.links.all.values())
-        limited = [link for link in links if self.rights.of(link.record.peer_id) != EVERYTHING]
+        limited = [link for link in links if self.rights.writable_paths(link.record.peer_id) != EVERYTHING]
         return [self._context.dial(link.record.address) for link in limited]
 
     def dial_active_peers(self) -> list[Remote]:

@@ -61,7 +61,7 @@ async def list_diverged(call: Call) -> Json[DivergedReply]:
     """List what was changed on this node where it may not write, and stays here."""
     node = call.node
     paging = Paging.read(Query.of(call), _ROWS, _ROWS)
-    rights = node.member.rights.of(node.member.node_id)
+    rights = node.member.rights.writable_paths(node.member.node_id)
     if rights == EVERYTHING:
         return json_response(DivergedReply([]))
     passing = Filter.parse(*rights)

@@ -181,7 +181,7 @@ async def _kept_back(node: Node, versions: Mapping[str, Held]) -> list[str]:
 
 def _diverged(node: Node, some: Iterable[str]) -> list[str]:
     """Return the paths that were changed last on this node where it may not write."""
-    rights = node.member.rights.of(node.member.node_id)
+    rights = node.member.rights.writable_paths(node.member.node_id)
     if rights == EVERYTHING:
         return []
     passing, found = Filter.parse(*rights), []

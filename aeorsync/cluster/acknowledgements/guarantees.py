@@ -184,7 +184,7 @@ class Guarantees:
             members,
             filtered_nodes(members, records, self.positions.reported_filters()),
             is_joining=not await self.vote.is_voting(),
-            writable=PeerScope(*self._rights.of(own)),
+            writable=PeerScope(*self._rights.writable_paths(own)),
             placement=placement if placement.is_limited else None,
         )
 

@@ -139,7 +139,7 @@ class WriteRights:
         self._policies = policies
         self._roles = roles
 
-    def of(self, node_id: int) -> Filters:
+    def writable_paths(self, node_id: int) -> Filters:
         """Return where a node may write."""
         if self._roles().get(node_id, PLAIN).replica_only:
             return NOTHING
@@ -147,15 +147,15 @@ class WriteRights:
 
     def taking(self, link: LinkRecord) -> LinkRecord:
         """Return a link narrowed for incoming changes: pulls, and pushes from the peer."""
-        return _narrowed(link, self.of(link.peer_id), self.of(self._node_id))
+        return _narrowed(link, self.writable_paths(link.peer_id), self.writable_paths(self._node_id))
 
     def giving(self, link: LinkRecord) -> LinkRecord:
         """Return a link narrowed for pushes to the peer."""
-        return _narrowed(link, self.of(self._node_id), self.of(link.peer_id))
+        return _narrowed(link, self.writable_paths(self._node_id), self.writable_paths(link.peer_id))
 
     def given(self, scope: PeerScope) -> PeerScope:
         """Return ``scope`` narrowed to the paths that this node may write."""
-        return _given(scope.sync_paths, scope.excludes, self.of(self._node_id))
+        return _given(scope.sync_paths, scope.excludes, self.writable_paths(self._node_id))
 
 
 WRITES_ALL: Final = WriteRights(0)

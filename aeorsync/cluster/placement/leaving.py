@@ -277,7 +277,7 @@ class Leaving:
     @property
     def _is_writer(self) -> bool:
         """Whether the other nodes accept all changes from this node."""
-        return self._rights.of(self._node_id) == EVERYTHING
+        return self._rights.writable_paths(self._node_id) == EVERYTHING
 
     async def _others(self) -> Nodes:
         """Return the reachable nodes that replicate everything and are not leaving."""
