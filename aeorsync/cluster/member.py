@@ -352,7 +352,7 @@ class Member:
         if link is None:
             paths, excludes = self.rights.writable_paths(node_id)
             return PushPolicy(sync_paths=paths, excludes=excludes)
-        record = self.rights.taking(link.record)
+        record = self.rights.for_incoming(link.record)
         takes = record.enabled and record.pulls
         return PushPolicy(takes and link.is_active, takes, record.sync_paths, record.effective_excludes)
 
@@ -398,7 +398,7 @@ class Member:
             link.remote
             for link in sorted(active_nodes(self.links.all.values()), key=_distance)
             if link.remote is not None
-            and not (is_whole and self.rights.taking(link.record).is_filtered)
+            and not (is_whole and self.rights.for_incoming(link.record).is_filtered)
         ]
 
     def _refuse_own(self, address: str) -> None:

@@ -122,7 +122,7 @@ class AeordbSession:
             context.repository,
             self._book,
             peer.remote,
-            context.rights.taking(link.record),
+            context.rights.for_incoming(link.record),
             peer.node,
             context.wall.now_ms(),
             peer.is_first,

@@ -209,7 +209,7 @@ class NodeSession:
         return PeerContext(
             context.repository,
             self._remote,
-            context.rights.taking(self._link.record),
+            context.rights.for_incoming(self._link.record),
             context.node_id,
             self._database,
             context.wall.now_ms(),

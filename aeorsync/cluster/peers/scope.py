@@ -145,7 +145,7 @@ class WriteRights:
             return NOTHING
         return _writable(self._policies(), node_id)
 
-    def taking(self, link: LinkRecord) -> LinkRecord:
+    def for_incoming(self, link: LinkRecord) -> LinkRecord:
         """Return a link narrowed for incoming changes: pulls, and pushes from the peer."""
         return _narrowed(link, self.writable_paths(link.peer_id), self.writable_paths(self._node_id))
 

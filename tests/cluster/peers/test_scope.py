@@ -79,9 +79,9 @@ BUT_A = ["/b/x", "/b/x.tmp", "/c"]
 
 
 def test_what_a_peer_may_not_write_is_not_taken_from_it_and_filters_hold_as_well() -> None:
-    assert passing(rights().taking(link(WRITER))) == ["/a/x", *BUT_A]
-    assert passing(rights().taking(link(OTHER))) == BUT_A
-    assert passing(rights().taking(link(OTHER, 0, ("/a/**", "/b/**"), ("**/*.tmp",)))) == ["/b/x"]
+    assert passing(rights().for_incoming(link(WRITER))) == ["/a/x", *BUT_A]
+    assert passing(rights().for_incoming(link(OTHER))) == BUT_A
+    assert passing(rights().for_incoming(link(OTHER, 0, ("/a/**", "/b/**"), ("**/*.tmp",)))) == ["/b/x"]
 
 
 def test_what_this_node_may_not_write_is_given_to_nobody() -> None:
@@ -93,18 +93,18 @@ def test_what_this_node_may_not_write_is_given_to_nobody() -> None:
 
 def test_a_replica_gives_nothing_and_takes_everything() -> None:
     known = rights({OTHER: Role(replica_only=True)})
-    assert (passing(known.taking(link(OTHER))), passing(known.giving(link(OTHER)))) == ([], BUT_A)
+    assert (passing(known.for_incoming(link(OTHER))), passing(known.giving(link(OTHER)))) == ([], BUT_A)
 
 
 def test_a_cursor_ends_when_the_rights_change() -> None:
-    narrow = rights().taking(link(OTHER))
+    narrow = rights().for_incoming(link(OTHER))
     filters = {"sync_paths": narrow.sync_paths, "excludes": narrow.effective_excludes}
     mark = CursorRecord(node_id=OTHER, database=5, cursor="c", synced_at=0, **filters)
     assert (mark.fits(narrow, 5), mark.fits(link(OTHER), 5)) == (True, False)
 
 
 def test_trees_are_not_compared_while_either_may_not_write_everywhere() -> None:
-    assert rights().taking(link(WRITER)).is_filtered
-    assert not rights().taking(link(WRITER)).has_local_filter
-    assert WRITES_ALL.taking(link(WRITER)) == link(WRITER)
+    assert rights().for_incoming(link(WRITER)).is_filtered
+    assert not rights().for_incoming(link(WRITER)).has_local_filter
+    assert WRITES_ALL.for_incoming(link(WRITER)) == link(WRITER)
     assert not link(WRITER).is_filtered
