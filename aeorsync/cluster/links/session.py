@@ -219,7 +219,7 @@ class NodeSession:
 
     def _push_context(self) -> PeerContext:
         """Return the context for a new push cycle."""
-        link = self._context.rights.giving(self._link.record)
+        link = self._context.rights.for_outgoing(self._link.record)
         return msgspec.structs.replace(self._pull_context(), link=link)
 
     # Node id and clock

@@ -149,7 +149,7 @@ class WriteRights:
         """Return a link narrowed for incoming changes: pulls, and pushes from the peer."""
         return _narrowed(link, self.writable_paths(link.peer_id), self.writable_paths(self._node_id))
 
-    def giving(self, link: LinkRecord) -> LinkRecord:
+    def for_outgoing(self, link: LinkRecord) -> LinkRecord:
         """Return a link narrowed for pushes to the peer."""
         return _narrowed(link, self.writable_paths(self._node_id), self.writable_paths(link.peer_id))
 

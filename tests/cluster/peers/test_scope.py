@@ -88,12 +88,12 @@ def test_what_this_node_may_not_write_is_given_to_nobody() -> None:
     for scope in (ALL, PeerScope(("/a/**", "/b/**", "/c"), None)):
         given = rights().given(scope)
         assert (passing(given), given.said_filters) == (BUT_A, (scope.sync_paths, scope.excludes))
-    assert passing(rights().giving(link(WRITER))) == BUT_A
+    assert passing(rights().for_outgoing(link(WRITER))) == BUT_A
 
 
 def test_a_replica_gives_nothing_and_takes_everything() -> None:
     known = rights({OTHER: Role(replica_only=True)})
-    assert (passing(known.for_incoming(link(OTHER))), passing(known.giving(link(OTHER)))) == ([], BUT_A)
+    assert (passing(known.for_incoming(link(OTHER))), passing(known.for_outgoing(link(OTHER)))) == ([], BUT_A)
 
 
 def test_a_cursor_ends_when_the_rights_change() -> None:
