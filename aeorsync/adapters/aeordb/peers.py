@@ -344,7 +344,7 @@ class AeordbPullers:
         return AeordbPuller(link, await _look(link), self._given([link.record]))
 
     def _given(self, links: Sequence[LinkRecord]) -> PeerScope:
-        return self.rights.given(scope_of_all(links))
+        return self.rights.narrow_scope(scope_of_all(links))
 
 
 async def _look(link: Link) -> bool:

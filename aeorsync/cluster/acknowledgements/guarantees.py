@@ -194,7 +194,7 @@ class Guarantees:
         ``run`` is 0 if the peer sent no run id.
         """
         records = [link.record for link in self._links().values()]
-        scope = self._rights.given(scope_of_links(node_id, records))
+        scope = self._rights.narrow_scope(scope_of_links(node_id, records))
         if self.positions.is_ahead(taken, scope.mark):
             await self.vote.suspend()
         self.positions.record_acknowledgement(node_id, run, taken, scope.mark)

@@ -138,7 +138,7 @@ class LinkRegistry:
     def scope_for(self, node_id: int | None) -> PeerScope:
         """Return the paths that a node may receive; ``node_id`` is None if it sent no id."""
         links = [link.record for link in self.all.values()]
-        return self._context.rights.given(scope_of_links(node_id, links))
+        return self._context.rights.narrow_scope(scope_of_links(node_id, links))
 
     async def record_peer_filters(self, header: OfferHeader) -> None:
         """Store the filters that a pushing node applies to what it sends."""

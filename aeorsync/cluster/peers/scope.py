@@ -153,7 +153,7 @@ class WriteRights:
         """Return a link narrowed for pushes to the peer."""
         return _narrowed(link, self.writable_paths(self._node_id), self.writable_paths(link.peer_id))
 
-    def given(self, scope: PeerScope) -> PeerScope:
+    def narrow_scope(self, scope: PeerScope) -> PeerScope:
         """Return ``scope`` narrowed to the paths that this node may write."""
         return _given(scope.sync_paths, scope.excludes, self.writable_paths(self._node_id))
 

@@ -86,7 +86,7 @@ def test_what_a_peer_may_not_write_is_not_taken_from_it_and_filters_hold_as_well
 
 def test_what_this_node_may_not_write_is_given_to_nobody() -> None:
     for scope in (ALL, PeerScope(("/a/**", "/b/**", "/c"), None)):
-        given = rights().given(scope)
+        given = rights().narrow_scope(scope)
         assert (passing(given), given.said_filters) == (BUT_A, (scope.sync_paths, scope.excludes))
     assert passing(rights().for_outgoing(link(WRITER))) == BUT_A
 
