@@ -87,7 +87,7 @@ async def hear(call: Call) -> Json[CyclesNoted]:
     link = call.node.member.links.by_node_id(peer)
     address = "" if link is None else link.record.address
     if request.cycles:
-        await bridge.run(call.node.sync_stats.hear, peer, address, request.cycles)
+        await bridge.run(call.node.sync_stats.record_peer_cycles, peer, address, request.cycles)
     if request.taken is not None and call.caller.is_peer:
         run = caller_run(call.request.scope) or 0
         await call.node.member.guarantees.acknowledged(peer, request.taken, run)

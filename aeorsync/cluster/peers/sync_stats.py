@@ -309,7 +309,7 @@ class SyncStats:
         await end(report)
         return report
 
-    def hear(self, peer: int, address: str, cycles: Sequence[CycleTold]) -> None:
+    def record_peer_cycles(self, peer: int, address: str, cycles: Sequence[CycleTold]) -> None:
         """Record cycles that a peer ran with this node, as this node sees them. Blocking."""
         now_ms = self._wall.now_ms()
         self.history.add(
