@@ -123,7 +123,7 @@ class Member:
         self._tombstones: Tombstones | None = None
         knowledge_s = MAX_INTERVAL_S
         if grave_retention_s is not None:
-            self._tombstones = Tombstones(repository, wall, grave_retention_s, stats.is_quiet)
+            self._tombstones = Tombstones(repository, wall, grave_retention_s, stats.is_idle)
             knowledge_s = self._tombstones.interval_s
         self._context = LinkContext(
             repository,

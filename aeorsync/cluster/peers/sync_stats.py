@@ -248,7 +248,7 @@ class SyncStats:
         told = (run[1].tell(direction, run[0]) for direction in DIRECTIONS if (run := self._of(peer, direction)))
         return next(filter(None, told), None)
 
-    def is_quiet(self) -> bool:
+    def is_idle(self) -> bool:
         """Return whether no cycle is running. Safe from any thread."""
         return not self._running
 
