@@ -201,7 +201,7 @@ def keeping_time(node: Node, look_s: float = _LOOK_S) -> Callable[[], Awaitable[
         looked_ms = node.wall.now_ms()
         began = rested = node.wall.monotonic()
         pressed = _Pressed(node, PRESSED, lambda: node.repository.store.room.is_pressed)
-        spare = _Pressed(node, SPARE, lambda: node.member.holdings.has_spare, _MAX_SPARE_S)
+        spare = _Pressed(node, SPARE, lambda: node.member.holdings.has_surplus, _MAX_SPARE_S)
         while True:
             await bridge.run(node.repository.store.room.keep)
             await pressed.look()

@@ -81,7 +81,7 @@ class Holdings:
         self._lock = threading.Lock()
         self._released = NOTHING
         self._promised: dict[int, float] = {}
-        self.has_spare = False  # whether this node may have surplus files
+        self.has_surplus = False  # whether this node may have surplus files
         # Deleted files and old versions that a node should store but could not obtain, according
         # to the latest responses.
         self.lost: set[Spare] = set()
@@ -89,16 +89,16 @@ class Holdings:
 
     def _notice(self, committed: Committed) -> None:
         """In the writer thread: note that a file was written here that belongs elsewhere."""
-        if self.has_spare or not self._placement.is_limited:
+        if self.has_surplus or not self._placement.is_limited:
             return
         written = (row.key for row in committed.changes if not row.via)
-        self.has_spare = not all(map(self._placement.keeps, written))
+        self.has_surplus = not all(map(self._placement.keeps, written))
 
     # Releasing local files
 
     async def release(self) -> Released:
         """Return the files that this node may drop."""
-        self.has_spare = False
+        self.has_surplus = False
         if not await bridge.run(self._may_release):
             return NOTHING
         digest = await bridge.run(lambda: self._placement.digest)
@@ -108,7 +108,7 @@ class Holdings:
             return released
         confirmed = await self.confirmed(spare)
         released.narrow(one.mark for one in confirmed)
-        self.has_spare |= len(confirmed) < len(spare)
+        self.has_surplus |= len(confirmed) < len(spare)
         _log.info("files asked for", spare=len(spare), confirmed=len(released))
         return released
 

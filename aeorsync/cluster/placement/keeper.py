@@ -171,7 +171,7 @@ class Keeper:
         found = await bridge.run(self._look)
         self._last = seq, list(islice(found.lacking, _PATHS))
         size = sum(content.size for content in found.lacking)
-        self._holdings.has_spare |= bool(found.spare)
+        self._holdings.has_surplus |= bool(found.spare)
         keys = (key for key in found.lacking.values() if not is_system_key(key))
         self.moves = msgspec.structs.replace(
             self.moves,
