@@ -100,7 +100,7 @@ class Keeper:
         self._source = source
         self._replace_after_s = replace_after_s
         self._past = PastKeeper(holdings.repository, source)
-        self._told: str | None = None
+        self._reported_digest: str | None = None
         self._last: tuple[int, list[Content]] = (0, [])
         self.moves = NO_MOVES
         # Called when the placement changes, and when all assigned content has arrived.
@@ -121,10 +121,10 @@ class Keeper:
             return False  # another comparison would have the same result
         (digest, before), owes = await bridge.run(self._reason)
         is_whole = digest == before
-        if self._told not in {None, digest}:
+        if self._reported_digest not in {None, digest}:
             self.moves = msgspec.structs.replace(self.moves, is_complete=is_whole)
             self.tell(digest, self.moves)
-        self._told = digest
+        self._reported_digest = digest
         if not is_whole or owes:
             if not await self._complete():
                 return False
