@@ -117,7 +117,7 @@ class Keeper:
     async def look(self) -> bool:
         """Fetch assigned content if some may be missing; return whether all is present."""
         self._note_failed()
-        if self._is_as_it_was() and await bridge.run(self._lacks_still):
+        if self._is_unchanged() and await bridge.run(self._lacks_still):
             return False  # another comparison would have the same result
         (digest, before), owes = await bridge.run(self._reason)
         is_whole = digest == before
@@ -134,7 +134,7 @@ class Keeper:
         await self._past.look(digest)
         return True
 
-    def _is_as_it_was(self) -> bool:
+    def _is_unchanged(self) -> bool:
         """Whether no peer has been reachable and nothing has changed since the last scan."""
         is_alone = self.moves.problem == _NOBODY and not self._has_peers
         return is_alone and self._last[0] == self._repository.head.seq
