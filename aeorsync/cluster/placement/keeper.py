@@ -168,7 +168,7 @@ class Keeper:
             # Owed content is recorded before the commit that causes it becomes visible.
             await bridge.await_result(self._repository.commit(lambda _: None))
         seq = self._repository.head.seq
-        found = await bridge.run(self._look)
+        found = await bridge.run(self._scan)
         self._last = seq, list(islice(found.lacking, _PATHS))
         size = sum(content.size for content in found.lacking)
         self._holdings.has_surplus |= bool(found.spare)
@@ -199,7 +199,7 @@ class Keeper:
         # Compare again to cover the writes made in the meantime.
         return is_whole and await self._complete()
 
-    def _look(self) -> Found:
+    def _scan(self) -> Found:
         """Compare everything. Blocking."""
         whole = Found({}, [])
         with closing(survey(self._repository, find_missing=True)) as steps:
