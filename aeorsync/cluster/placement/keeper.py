@@ -195,7 +195,7 @@ class Keeper:
             return False
         is_whole = True
         for group in groups(found.lacking, _GROUP_BYTES):
-            is_whole = await self._bring(group) and is_whole
+            is_whole = await self._fetch_group(group) and is_whole
         # Compare again to cover the writes made in the meantime.
         return is_whole and await self._complete()
 
@@ -214,7 +214,7 @@ class Keeper:
     def _has_peers(self) -> bool:
         return any(link.is_active for link in self._links().values())
 
-    async def _bring(self, contents: list[Content]) -> bool:
+    async def _fetch_group(self, contents: list[Content]) -> bool:
         """Fetch files from any node that has them; return whether all arrived."""
         now = asyncio.get_running_loop().time
         began = now()
