@@ -119,7 +119,7 @@ async def remove_member(call: Call) -> Json[MemberState]:
         permissions.require_person(call, "cannot remove a node")
     node = call.node
     if node_id == node.member.node_id:
-        told = await node.member.leaving.be_removed()
+        told = await node.member.leaving.request_removal()
         return json_response(msgspec.json.decode(told, type=MemberState))
     member = await node.member.remove_member(node_id, call.intent)
     links = _links(node)

@@ -155,7 +155,7 @@ class Leaving:
         if await bridge.run(self._is_leaving):
             await self._say(by, leaving=None)
 
-    async def be_removed(self) -> bytes:
+    async def request_removal(self) -> bytes:
         """Have another node remove this node permanently; return its response.
 
         Raises ConflictError if this node may not be switched off yet.
