@@ -148,12 +148,12 @@ class Leaving:
                 " nothing was changed"
             )
         await bridge.run(self._require_enough)
-        await self._say(by, leaving=True)
+        await self._set_leaving(by, leaving=True)
 
     async def stay(self, by: Intent = OURS) -> None:
         """Cancel the departure; durable on return."""
         if await bridge.run(self._is_leaving):
-            await self._say(by, leaving=None)
+            await self._set_leaving(by, leaving=None)
 
     async def request_removal(self) -> bytes:
         """Have another node remove this node permanently; return its response.
@@ -175,7 +175,7 @@ class Leaving:
         self._now = msgspec.structs.replace(self._now, removed=True)
         return response
 
-    async def _say(self, by: Intent, *, leaving: bool | None) -> None:
+    async def _set_leaving(self, by: Intent, *, leaving: bool | None) -> None:
         await bridge.await_result(
             self._placement.roles.change(self._node_id, {"leaving": leaving}, by)
         )
