@@ -208,9 +208,9 @@ class Leaving:
                 self._now, confirmed = STAYS, None
                 self._files.forget("")
             elif not self._now.removed:
-                confirmed = await self._look(confirmed)
+                confirmed = await self._check_progress(confirmed)
 
-    async def _look(self, confirmed: str | None) -> str | None:
+    async def _check_progress(self, confirmed: str | None) -> str | None:
         """Check the progress of the handover.
 
         Takes and returns the placement digest for which all files are confirmed, or None.

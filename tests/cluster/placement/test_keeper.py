@@ -235,7 +235,7 @@ async def test_a_node_that_leaves_hands_over_old_versions_and_deleted_files(
         await leaver.leaving.begin()
         while not leaver.leaving.state.done:
             await it.run.quiet()
-            await leaver.leaving._look(None)
+            await leaver.leaving._check_progress(None)
         if leaver is second:
             break
         it.run.burned.add(leaver.id)
@@ -264,10 +264,10 @@ async def test_a_node_leaves_only_once_others_have_the_files_of_a_folder_that_lo
     there.policies.remove(FOLDER).result(0)
     await leaver.leaving.begin()
     await it.run.gather()
-    await leaver.leaving._look(None)
+    await leaver.leaving._check_progress(None)
     assert not leaver.leaving.state.done
     await it.run.quiet()
-    await leaver.leaving._look(None)
+    await leaver.leaving._check_progress(None)
     assert leaver.leaving.state.done
 
 

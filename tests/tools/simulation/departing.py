@@ -50,7 +50,7 @@ async def depart(run: "Placed", node: "PlacedNode") -> bool:
     """Switch a node off if it says that it may be; return whether it is."""
     if node not in run.up() or not node.placement.is_leaving:
         return False
-    await node.leaving._look(None)
+    await node.leaving._check_progress(None)
     if not node.leaving.state.done:
         return False
     before = _versions(run)
