@@ -233,7 +233,7 @@ class Leaving:
             if keepers and is_proven:
                 await self._hand_over_history(keepers)
         except AeorError as error:
-            self._tell(None, error.message)
+            self._update_state(None, error.message)
             return confirmed
         keeper = keepers[0] if keepers and is_proven else None
         if keeper is not None and not self._now.done:
@@ -243,7 +243,7 @@ class Leaving:
             problem = self._proof.problem or problem
         if not self._is_writer:
             problem += "; what stays here is listed by aeorsync policies diverged"
-        self._tell(keeper, problem)
+        self._update_state(keeper, problem)
         return digest
 
     async def _check_new_trees(self) -> None:
@@ -257,10 +257,10 @@ class Leaving:
         """Hand over deleted files and old versions, unless nodes that stay have got them."""
         receivers = self._history.receivers
         if not receivers or not receivers <= await self._others():
-            self._tell(None, "handing over deleted files and old versions")
+            self._update_state(None, "handing over deleted files and old versions")
             await self._history.run(keepers)
 
-    def _tell(self, keeper: int | None, problem: str) -> None:
+    def _update_state(self, keeper: int | None, problem: str) -> None:
         if self._now.removed or self._must_retry:
             return
         if keeper is None:
