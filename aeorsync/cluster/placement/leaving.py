@@ -160,7 +160,7 @@ class Leaving:
 
         Raises ConflictError if this node may not be switched off yet.
         """
-        keepers = await self._keepers() if self._now.done else []
+        keepers = await self._full_replicas() if self._now.done else []
         link = self._holdings.link_to(keepers[0]) if keepers else None
         if link is None:
             raise ConflictError(
@@ -225,7 +225,7 @@ class Leaving:
                 if not await self._files.complete(digest):
                     return None
             await self._check_new_trees()
-            keepers = await self._keepers()
+            keepers = await self._full_replicas()
             is_proven = True
             if keepers and (len(keepers) == 1 or digest):
                 past = await bridge.run(self._past)
@@ -287,7 +287,7 @@ class Leaving:
         reached = frozenset(link.record.node_id for link in links if link.record.node_id)
         return reached & voters.members - {self._node_id} - voters.filtered.keys() - leaving
 
-    async def _keepers(self) -> list[int]:
+    async def _full_replicas(self) -> list[int]:
         """Return up to two other nodes that have all fully replicated data."""
         head, others = self._repository.head, await self._others()
         past = await bridge.run(self._past)
