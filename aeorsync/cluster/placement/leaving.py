@@ -293,11 +293,11 @@ class Leaving:
         past = await bridge.run(self._past)
         taken = Nodes()
         if self._is_writer:
-            taken = await self._taken(head.seq)
+            taken = await self._acknowledged_by(head.seq)
             if not taken & others:
                 with suppress(QuorumError):  # makes all peers report their positions now
                     await self._guarantees.wait_for_majority(None, _ASK_S)
-                taken = await self._taken(head.seq)
+                taken = await self._acknowledged_by(head.seq)
         found: list[int] = []
         for node in sorted(others):
             has_tree = await self._has(node, [head.root.hex()])
@@ -311,7 +311,7 @@ class Leaving:
                     break
         return found
 
-    async def _taken(self, seq: int) -> Nodes:
+    async def _acknowledged_by(self, seq: int) -> Nodes:
         """Return the peers that have acknowledged all changes up to ``seq``."""
         positions, voters = self._guarantees.positions, await self._guarantees.voters()
         return positions.holders(seq, positions.age, voters.unsure)

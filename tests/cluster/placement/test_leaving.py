@@ -102,5 +102,5 @@ async def test_a_node_that_leaves_meanwhile_is_not_relied_on(
     ours.placement.roles = Roles(ours)
     node = Leaving(site, None, None, None)
     node._others = AsyncMock(side_effect=[frozenset([2]), frozenset(staying)])
-    node._taken, node._has = AsyncMock(return_value=frozenset([2])), AsyncMock(return_value=True)
+    node._acknowledged_by, node._has = AsyncMock(return_value=frozenset([2])), AsyncMock(return_value=True)
     assert await node._full_replicas() == staying
