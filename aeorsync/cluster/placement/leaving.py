@@ -228,7 +228,7 @@ class Leaving:
             keepers = await self._full_replicas()
             is_proven = True
             if keepers and (len(keepers) == 1 or digest):
-                past = await bridge.run(self._past)
+                past = await bridge.run(self._snapshot_roots)
                 is_proven = await self._proof.is_given(keepers[0], past)
             if keepers and is_proven:
                 await self._hand_over_history(keepers)
@@ -247,7 +247,7 @@ class Leaving:
         return digest
 
     async def _check_new_trees(self) -> None:
-        """Find out whether new snapshots are complete here; until then `_past` omits them."""
+        """Find out whether new snapshots are complete here; until then `_snapshot_roots` omits them."""
         roots = {*await bridge.run(kept_roots, self._repository)}
         if not roots.issubset(self._checked_roots):
             await self._trees.complete()
@@ -290,7 +290,7 @@ class Leaving:
     async def _full_replicas(self) -> list[int]:
         """Return up to two other nodes that have all fully replicated data."""
         head, others = self._repository.head, await self._others()
-        past = await bridge.run(self._past)
+        past = await bridge.run(self._snapshot_roots)
         taken = Nodes()
         if self._is_writer:
             taken = await self._acknowledged_by(head.seq)
@@ -316,7 +316,7 @@ class Leaving:
         positions, voters = self._guarantees.positions, await self._guarantees.voters()
         return positions.holders(seq, positions.age, voters.unsure)
 
-    def _past(self) -> list[str]:
+    def _snapshot_roots(self) -> list[str]:
         """Return the roots of all trees of snapshots and forks that this node has. Blocking."""
         whole = COMPLETE.all(self._repository)
         return [root.hex() for root in kept_roots(self._repository) if root.hex() in whole]
