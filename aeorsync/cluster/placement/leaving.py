@@ -343,7 +343,7 @@ class Handover:
     def __init__(self, repository: Repository, holdings: Holdings) -> None:
         self._repository, self._placement = repository, repository.placement
         self._holdings = holdings
-        self._sure: set[bytes] = set()
+        self._confirmed: set[bytes] = set()
         self._digest = ""
         self._left: dict[Spare, None] = {}
         self.files = self.size = 0  # not confirmed yet, as far as counted
@@ -353,7 +353,7 @@ class Handover:
 
     def forget(self, digest: str) -> None:
         """Begin again, for another placement."""
-        self._sure.clear()
+        self._confirmed.clear()
         self._digest = digest
         self.deleted = 0
         self.problem = None
@@ -395,7 +395,7 @@ class Handover:
         return self._placement.is_leaving and self._placement.digest == self._digest
 
     def _add(self, spare: Collection[Spare]) -> None:
-        fresh = [one for one in spare if one not in self._left and one.mark not in self._sure]
+        fresh = [one for one in spare if one not in self._left and one.mark not in self._confirmed]
         self._left.update(dict.fromkeys(fresh))
         self._count(fresh, 1)
 
@@ -413,9 +413,9 @@ class Handover:
         later = [one for one in some if one not in confirmed and one not in lost]
         done = set(some).difference(later)
         self._left.update(dict.fromkeys(later))
-        if len(self._sure) > _MAX_SURE:
-            self._sure.clear()  # they may be requested again
-        self._sure.update(one.mark for one in confirmed)
+        if len(self._confirmed) > _MAX_SURE:
+            self._confirmed.clear()  # they may be requested again
+        self._confirmed.update(one.mark for one in confirmed)
         self._count(done, -1)
         self.deleted += len(done - confirmed)
         self.problem = None if done else await bridge.run(self._obstacle, later[0])
