@@ -388,7 +388,7 @@ class Handover:
         now, is_whole = asyncio.get_running_loop().time, True
         until = now() + seconds
         while len(self._left) > max_left and now() < until and await bridge.run(self._is_current):
-            is_whole = await self._ask() and is_whole
+            is_whole = await self._confirm_batch() and is_whole
         return is_whole and len(self._left) <= max_left
 
     def _is_current(self) -> bool:
@@ -399,7 +399,7 @@ class Handover:
         self._left.update(dict.fromkeys(fresh))
         self._count(fresh, 1)
 
-    async def _ask(self) -> bool:
+    async def _confirm_batch(self) -> bool:
         """Request confirmations for one batch; return whether all files are confirmed.
 
         Unconfirmed files move to the end of the queue.
