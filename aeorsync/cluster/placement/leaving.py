@@ -229,7 +229,7 @@ class Leaving:
             is_proven = True
             if keepers and (len(keepers) == 1 or digest):
                 past = await bridge.run(self._snapshot_roots)
-                is_proven = await self._proof.is_given(keepers[0], past)
+                is_proven = await self._proof.verify(keepers[0], past)
             if keepers and is_proven:
                 await self._hand_over_history(keepers)
         except AeorError as error:
@@ -460,7 +460,7 @@ class Proof:
         # The unreadable file or the progress so far; None before the first request.
         self.problem: str | None = None
 
-    async def is_given(self, node: int, past: list[str]) -> bool:
+    async def verify(self, node: int, past: list[str]) -> bool:
         """Have a node read all files that it has not read yet; return whether it has them all.
 
         ``past`` are the hex roots of the trees of snapshots and forks.
