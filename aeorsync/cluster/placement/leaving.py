@@ -454,7 +454,7 @@ class Proof:
     def __init__(self, repository: Repository, holdings: Holdings) -> None:
         self._repository = repository
         self._holdings = holdings
-        self._sure: set[bytes] = set()
+        self._verified: set[bytes] = set()
         self._done: tuple[int, bytes, list[str]] | None = None
         self._node: int | None = None
         # The unreadable file or the progress so far; None before the first request.
@@ -469,23 +469,23 @@ class Proof:
         if self._done == asked:
             return True
         if self._node != node:
-            self._node, self._sure = node, set()
+            self._node, self._verified = node, set()
         steps = all_files(self._repository, map(bytes.fromhex, past))
         try:
             while (found := await bridge.run(next, steps, None)) is not None:
-                files = [one for one in found if one.mark not in self._sure]
+                files = [one for one in found if one.mark not in self._verified]
                 kept = await self._holdings.kept_by(node, files)
-                self._sure.update(one.mark for one in kept)
+                self._verified.update(one.mark for one in kept)
                 lacking = next((one for one in files if one not in kept), None)
                 if lacking is not None:
                     self.problem = f"node {node} cannot read {from_key(lacking.key)} yet"
                     return False
                 self.problem = (
-                    f"node {node} is verifying its files first: {len(self._sure)} are intact"
+                    f"node {node} is verifying its files first: {len(self._verified)} are intact"
                 )
         finally:
             await bridge.run(steps.close)
-        if len(self._sure) > _MAX_READ:
-            self._sure.clear()  # they are read again if anything changes
+        if len(self._verified) > _MAX_READ:
+            self._verified.clear()  # they are read again if anything changes
         self._done, self.problem = asked, None
         return True
