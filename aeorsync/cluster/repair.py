@@ -141,7 +141,7 @@ class _Repair:
             if is_whole or self._exceeds_limit():
                 return self.report
             if passes == PASSES:
-                self.report.pulled = self.report.pulled.refusing(Problem("/", _NOT_HELD))
+                self.report.pulled = self.report.pulled.with_problem(Problem("/", _NOT_HELD))
                 return self.report
             await asyncio.sleep(_RETRY_PAUSE_S * passes)
 

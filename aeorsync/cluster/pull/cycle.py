@@ -93,7 +93,7 @@ class Report(msgspec.Struct, frozen=True):
             awaited=min(filter(None, (self.awaited, complete.awaited)), default=0),
         )
 
-    def refusing(self, problem: Problem) -> "Report":
+    def with_problem(self, problem: Problem) -> "Report":
         """Return this report with a problem added at the front."""
         problems = (problem, *self.problems)[:MAX_PROBLEMS]
         return msgspec.structs.replace(
