@@ -77,7 +77,7 @@ class Report(msgspec.Struct, frozen=True):
         first = self.problems[0]
         return f"{self.problem_count} not taken, first {first.path}: {first.text}"
 
-    def plus(self, complete: Complete, applied: Applied, told: int) -> "Report":
+    def with_page(self, complete: Complete, applied: Applied, told: int) -> "Report":
         """Return this report with the results of one more page added."""
         return msgspec.structs.replace(
             self,
@@ -164,7 +164,7 @@ async def run_cycle(
     async with aclosing(prepared(_completed(context, pages))) as taken:
         async for page, plan, complete in taken:
             applied = await apply(context, complete.news)
-            report = report.plus(complete, applied, plan.told)
+            report = report.with_page(complete, applied, plan.told)
             if ahead is None and not (lists_all or report.is_partial):
                 await _record_page(context, page.end, cursor)
             cursor = page.end.cursor
