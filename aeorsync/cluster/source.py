@@ -130,8 +130,8 @@ class ContentFetcher:
                 _log.info("no files from a peer", peer=remote.address, reason=error.message)
                 problem = error.message
                 continue
-            left = list(fetched.spoiled)
-            reasons = (one for one in fetched.spoiled.values() if not is_missing(one))
+            left = list(fetched.failed)
+            reasons = (one for one in fetched.failed.values() if not is_missing(one))
             problem = next(reasons, problem)
         return left, problem
 

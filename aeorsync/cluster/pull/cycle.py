@@ -258,7 +258,7 @@ async def fetch(context: PeerContext, plan: Plan, inline: InlineFiles = NO_INLIN
         repository, remote, contents, pasts, plan.held, plan.records, progress=progress
     )
     chunks, size = fetched.chunks + inline.chunks, fetched.bytes + inline.bytes
-    complete = await bridge.run(without_spoiled, repository, plan, fetched.spoiled)
+    complete = await bridge.run(without_spoiled, repository, plan, fetched.failed)
     return Complete(complete.news, complete.problems, chunks, size, fetched.awaited)
 
 

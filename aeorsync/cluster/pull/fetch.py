@@ -69,7 +69,7 @@ class Fetched(msgspec.Struct, frozen=True):
 
     chunks: int
     bytes: int  # size of the stored chunks as transferred
-    spoiled: Spoiled  # files that could not be completed; all others are stored and verified
+    failed: Spoiled  # files that could not be completed; all others are stored and verified
     # Free bytes needed for the smallest file that did not fit on this node's disk; 0 if all
     # fitted.
     awaited: int = 0
