@@ -561,7 +561,7 @@ async def _complete(
         found = await bridge.run(find_missing_that_fit, repository, group, lost, space)
         if found.wanted:
             return Complete([], []), list(islice(found.wanted, limits.MAX_LACKING))
-        failed.update(found.spoiled)
+        failed.update(found.failed)
         whole += found.kept
     held = plan.held
     failed |= await prove(repository, [content for content in whole if content not in held])

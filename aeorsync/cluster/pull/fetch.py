@@ -201,7 +201,7 @@ class _Haul:
         # After each round every wanted chunk is stored or lost, and none is requested twice.
         while True:
             found, bases, hashes = await bridge.run(partial(self._look, needs_data=needs_data))
-            failed.update(found.spoiled)
+            failed.update(found.failed)
             self.contents = found.kept
             if not found.wanted:
                 break
@@ -282,7 +282,7 @@ class MissingChunks(msgspec.Struct, frozen=True):
     # Chunk ids with the expected size of each (0 for a manifest piece), in the order of the files.
     wanted: dict[bytes, int]
     kept: list[Content]  # the files that may still be completed
-    spoiled: Spoiled
+    failed: Spoiled
     # Whether the wanted chunks are manifest pieces; the data chunks are then not known yet.
     are_pieces: bool
 
@@ -317,7 +317,7 @@ def find_missing_that_fit(
     if not misfits:
         return found
     rest = find_missing(repository, [c for c in found.kept if c not in misfits], lost)
-    return msgspec.structs.replace(rest, spoiled=found.spoiled | misfits | rest.spoiled)
+    return msgspec.structs.replace(rest, failed=found.failed | misfits | rest.failed)
 
 
 def _why_spoiled(repository: Repository, content: Content, lost: dict[bytes, str]) -> str | None:
