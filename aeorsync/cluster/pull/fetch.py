@@ -101,7 +101,7 @@ async def fetch_contents(  # the files to fetch, and hints about them
         after -= sum(content.size for content in group)
         verified = {content for content in group if content in held}
         download = _Haul(repository, remote, group, space, verified, pasts, progress, after)
-        failed.update(await download.bring(is_own=is_own))
+        failed.update(await download.run(is_own=is_own))
         chunks += download.chunks
         size += download.size
     return Fetched(chunks, size, failed, space.awaited)
@@ -117,7 +117,7 @@ async def fetch_manifests(
     space = SpaceCheck(repository, contents)
     for group in groups(contents):
         download = _Haul(repository, remote, group, space, set(group), {}, Progress())
-        await download.bring(needs_data=False)
+        await download.run(needs_data=False)
 
 
 class SpaceCheck:
@@ -195,7 +195,7 @@ class _Haul:
     chunks: int = 0
     size: int = 0  # size as transferred
 
-    async def bring(self, *, needs_data: bool = True, is_own: bool = False) -> Spoiled:
+    async def run(self, *, needs_data: bool = True, is_own: bool = False) -> Spoiled:
         """Fetch and verify all files, or only their manifests; return the failed files."""
         failed: Spoiled = {}
         # After each round every wanted chunk is stored or lost, and none is requested twice.
