@@ -200,7 +200,7 @@ class _Haul:
         failed: Spoiled = {}
         # After each round every wanted chunk is stored or lost, and none is requested twice.
         while True:
-            found, bases, hashes = await bridge.run(partial(self._look, needs_data=needs_data))
+            found, bases, hashes = await bridge.run(partial(self._find_missing, needs_data=needs_data))
             failed.update(found.failed)
             self.contents = found.kept
             if not found.wanted:
@@ -220,7 +220,7 @@ class _Haul:
         unproven = [content for content in self.contents if content not in self.proven]
         return failed | await prove(self.repository, unproven)
 
-    def _look(self, *, needs_data: bool) -> "tuple[MissingChunks, Bases, FileHashes | None]":
+    def _find_missing(self, *, needs_data: bool) -> "tuple[MissingChunks, Bases, FileHashes | None]":
         """Return the missing chunks, their delta bases, and a hasher for large files. Blocking."""
         found = find_missing_that_fit(self.repository, self.contents, self.lost, self.space)
         if not (found.wanted and (needs_data or found.are_pieces)):
