@@ -260,7 +260,7 @@ class _Haul:
 
         async def work() -> None:
             for batch in waiting:
-                self._lose(await self.remote.chunks(batch, take, "own" if is_own else None, bases))
+                self._mark_lost(await self.remote.chunks(batch, take, "own" if is_own else None, bases))
 
         await task_group(*(work() for _ in range(min(IN_FLIGHT, len(ready)))))
         if bad:
@@ -268,11 +268,11 @@ class _Haul:
             # and repairs them before it sends them again. Or a delta base is damaged here: this
             # time whole chunks are sent.
             again, bad = sorted(bad), {}
-            self._lose(await self.remote.chunks(again[:BATCH_IDS], take, manner="checked"))
+            self._mark_lost(await self.remote.chunks(again[:BATCH_IDS], take, manner="checked"))
             self.lost.update(bad)
-            self._lose(again[BATCH_IDS:])
+            self._mark_lost(again[BATCH_IDS:])
 
-    def _lose(self, names: Iterable[bytes]) -> None:
+    def _mark_lost(self, names: Iterable[bytes]) -> None:
         self.lost.update((name, f"{_MISSING} {name.hex()}") for name in names)
 
 
