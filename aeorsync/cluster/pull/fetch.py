@@ -187,7 +187,7 @@ class _Haul:
     remote: Remote
     contents: list[Content]  # the files that have not failed so far
     space: SpaceCheck
-    proven: set[Content]
+    verified: set[Content]
     pasts: Mapping[Content, Content]
     progress: Progress
     after: int = 0  # bytes of the files that come after these
@@ -214,10 +214,10 @@ class _Haul:
                     raise
                 continue
             if hashes is not None:
-                self.proven.update(await bridge.run(hashes.proven))
+                self.verified.update(await bridge.run(hashes.proven))
             if self.chunks - before == len(found.wanted) and not found.are_pieces:
                 break  # all chunks arrived and are stored, so another lookup would find nothing
-        unproven = [content for content in self.contents if content not in self.proven]
+        unproven = [content for content in self.contents if content not in self.verified]
         return failed | await prove(self.repository, unproven)
 
     def _find_missing(self, *, needs_data: bool) -> "tuple[MissingChunks, Bases, FileHashes | None]":
@@ -250,7 +250,7 @@ class _Haul:
         async def take(chunks: list[Chunk | Delta]) -> None:
             store = partial(receive, are_plain=are_plain, is_ours=self.space.are_ours)
             received = await bridge.run(store, self.repository, chunks, singles, hashes)
-            self.proven.update(received.proven)
+            self.verified.update(received.proven)
             bad.update(received.bad)
             good = [chunk for chunk in chunks if chunk.id not in received.bad]
             self.chunks += len(good)
