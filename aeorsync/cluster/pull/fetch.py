@@ -250,7 +250,7 @@ class _Haul:
         async def take(chunks: list[Chunk | Delta]) -> None:
             store = partial(receive, are_plain=are_plain, is_ours=self.space.are_ours)
             received = await bridge.run(store, self.repository, chunks, singles, hashes)
-            self.verified.update(received.proven)
+            self.verified.update(received.verified)
             bad.update(received.bad)
             good = [chunk for chunk in chunks if chunk.id not in received.bad]
             self.chunks += len(good)
@@ -342,7 +342,7 @@ def is_missing(reason: str) -> bool:
 class Received(msgspec.Struct, frozen=True):
     """The result of storing some chunks."""
 
-    proven: list[Content]  # files that consist of one of these chunks and match their content hash
+    verified: list[Content]  # files that consist of one of these chunks and match their content hash
     # Chunks whose bytes do not match their ids, with the error message of each.
     bad: dict[bytes, str]
 
