@@ -137,7 +137,7 @@ class SpaceCheck:
         self._ours = ours
         self._refused: set[Content] = set()
 
-    def misfits(
+    def files_without_space(
         self, contents: Sequence[Content], wanted: Mapping[bytes, int]
     ) -> dict[Content, str]:
         """Return the files that do not fit, with the reason for each.
@@ -313,7 +313,7 @@ def find_missing_that_fit(
 ) -> MissingChunks:
     """Find the missing chunks of the files that fit on disk; fail the others. Blocking."""
     found = find_missing(repository, contents, lost)
-    misfits = space.misfits(found.kept, found.wanted)
+    misfits = space.files_without_space(found.kept, found.wanted)
     if not misfits:
         return found
     rest = find_missing(repository, [c for c in found.kept if c not in misfits], lost)
