@@ -214,7 +214,7 @@ class _Haul:
                     raise
                 continue
             if hashes is not None:
-                self.verified.update(await bridge.run(hashes.proven))
+                self.verified.update(await bridge.run(hashes.verified_files))
             if self.chunks - before == len(found.wanted) and not found.are_pieces:
                 break  # all chunks arrived and are stored, so another lookup would find nothing
         unproven = [content for content in self.contents if content not in self.verified]

@@ -97,7 +97,7 @@ class FileHashes:
                 finally:
                     track.lock.release()
 
-    def proven(self) -> list[Content]:
+    def verified_files(self) -> list[Content]:
         """Hash the rest of all files; return those that match their content hashes."""
         self.advance()
         return [track.content for track in self._tracks if self._is_proven(track)]

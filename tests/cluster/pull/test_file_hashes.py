@@ -45,7 +45,7 @@ def test_a_file_is_proven_in_whatever_order_it_comes(
     if seed is not None:
         Random(seed).shuffle(names)
     told = fed(repository, content, names)
-    assert told.proven() == [content]
+    assert told.verified_files() == [content]
     assert 0 <= told._held <= most + MAX_CHUNK
 
 
@@ -53,5 +53,5 @@ def test_a_file_of_another_hash_or_without_its_beginning_is_not_proven(
     repository: Repository,
 ) -> None:
     content, names = content_of(repository, "/big"), ids_of(repository, "/big")
-    assert fed(repository, replace(content, hash=bytes(32)), names).proven() == []
-    assert fed(repository, content, [name for name in names if name != names[0]]).proven() == []
+    assert fed(repository, replace(content, hash=bytes(32)), names).verified_files() == []
+    assert fed(repository, content, [name for name in names if name != names[0]]).verified_files() == []
