@@ -100,9 +100,9 @@ class FileHashes:
     def verified_files(self) -> list[Content]:
         """Hash the rest of all files; return those that match their content hashes."""
         self.advance()
-        return [track.content for track in self._tracks if self._is_proven(track)]
+        return [track.content for track in self._tracks if self._is_verified(track)]
 
-    def _is_proven(self, track: _Track) -> bool:
+    def _is_verified(self, track: _Track) -> bool:
         if not track.at > 0:
             return False
         with track.lock:
