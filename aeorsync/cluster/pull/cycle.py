@@ -246,14 +246,14 @@ def _plan_page(repository: Repository, page: DiffPage, wanted: Filter) -> tuple[
 async def fetch(context: PeerContext, plan: Plan, inline: InlineFiles = NO_INLINE) -> Complete:
     """Fetch the files of a plan; entries whose files are unavailable become problems."""
     repository, remote, progress = context.repository, context.remote, context.progress
-    if manifests := {one for item in plan.news for one in item.elsewhere if one.depth}:
+    if manifests := {one for item in plan.new_entries for one in item.elsewhere if one.depth}:
         await fetch_manifests(repository, remote, manifests)
     if contents := plan.needed:
         progress.plan(contents)
     if not contents or inline.is_all:
         progress.left = 0
-        return Complete(plan.news, plan.problems, inline.chunks, inline.bytes)
-    pasts = {content: item.past for item in plan.news for content in item.contents if item.past}
+        return Complete(plan.new_entries, plan.problems, inline.chunks, inline.bytes)
+    pasts = {content: item.past for item in plan.new_entries for content in item.contents if item.past}
     fetched = await fetch_contents(
         repository, remote, contents, pasts, plan.held, plan.records, progress=progress
     )

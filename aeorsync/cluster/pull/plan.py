@@ -54,23 +54,23 @@ class Plan(msgspec.Struct, frozen=True):
     """The classified entries of one page."""
 
     told: int  # number of entries the peer sent
-    news: list[News]
+    new_entries: list[News]
     problems: list[Problem]
 
     @property
     def held(self) -> set[Content]:
         """The local files at these paths, which were verified when they were stored."""
-        return {content for item in self.news for content in item.held}
+        return {content for item in self.new_entries for content in item.held}
 
     @property
     def needed(self) -> dict[Content, bytes]:
         """The distinct files that the new entries need, each with one of its tree keys."""
-        return {content: item.key for item in self.news for content in item.contents}
+        return {content: item.key for item in self.new_entries for content in item.contents}
 
     @property
     def records(self) -> set[Content]:
         """The needed files that are records of the cluster: small, and needed by every node."""
-        ours = (item.contents for item in self.news if is_system_key(item.key))
+        ours = (item.contents for item in self.new_entries if is_system_key(item.key))
         return {content for contents in ours for content in contents if content.size <= RECORD}
 
 
@@ -118,7 +118,7 @@ def without_spoiled(repository: Repository, plan: Plan, failed: Spoiled) -> Comp
     failed = _serious(repository, plan, failed)
     news: list[News] = []
     problems = list(plan.problems)
-    for item in plan.news:
+    for item in plan.new_entries:
         reason = next((failed[c] for c in item.contents if c in failed), None)
         if reason is None:
             news.append(item)
@@ -138,7 +138,7 @@ def _serious(repository: Repository, plan: Plan, failed: Spoiled) -> Spoiled:
         return failed
     everywhere = {
         content
-        for item in plan.news
+        for item in plan.new_entries
         if not placement.is_limited_at(item.key)
         for content in item.contents
     }

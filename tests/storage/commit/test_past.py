@@ -226,7 +226,7 @@ def test_what_was_thinned_out_does_not_come_back_from_a_node_that_still_has_it(
     clock.now += 2 * HOUR_MS
     assert (thin(node), past(node)) == (1, {b"two": "replaced"})
     with other.view() as view:
-        assert make_plan(node, [pack(list(view.tombstones(system=True)))]).news == []
+        assert make_plan(node, [pack(list(view.tombstones(system=True)))]).new_entries == []
 
 
 def test_what_a_node_that_keeps_nothing_replaces_is_kept_by_the_others(node, clock) -> None:

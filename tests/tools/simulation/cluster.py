@@ -207,10 +207,10 @@ class Cluster:
         key = to_key(parse(path, allow_system=True))
         items = [item for item in _stored(server) if (item[0] + b"\0").startswith(key + b"\0")]
         plan = make_plan(asker.repository, [pack(items)])
-        for item in plan.news:
+        for item in plan.new_entries:
             names = [c.refs[:32] for c in item.contents if c.refs]
             asker.repository.receive(server.repository.stored_chunks(names))
-        news = [(item.key, item.entry) for item in plan.news]
+        news = [(item.key, item.entry) for item in plan.new_entries]
         asker.repository.apply(news, server.id).result(timeout=30)
         self.note()
 
