@@ -426,7 +426,7 @@ class PushReceiver:
         if lacking:
             self._expect(sender, lacking)
             return msgspec.structs.replace(reply, lacking=[name.hex() for name in lacking])
-        items = [(item.key, item.entry) for item in complete.news]
+        items = [(item.key, item.entry) for item in complete.new_entries]
         applied = await bridge.await_result(repository.apply(items, sender))
         self._expected.pop(sender, None)
         knowledge = offer.header.knowledge

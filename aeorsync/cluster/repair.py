@@ -237,7 +237,7 @@ class _Repair:
         repository = self.context.repository
         plan = await bridge.run(make_plan, repository, [pack(items)], self.context.link.filter)
         complete = await fetch(self.context, plan)
-        applied = await apply(self.context, complete.news)
+        applied = await apply(self.context, complete.new_entries)
         self.report.pulled = self.report.pulled.with_page(complete, applied, plan.told)
 
     async def _refetch_node(self, lost: _LostNodeError) -> None:

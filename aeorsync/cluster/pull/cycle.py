@@ -82,7 +82,7 @@ class Report(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(
             self,
             told=self.told + told,
-            skipped=self.skipped + told - len(complete.news) - len(complete.problems),
+            skipped=self.skipped + told - len(complete.new_entries) - len(complete.problems),
             changed=self.changed + applied.changed,
             files=self.files + applied.files,
             conflicts=self.conflicts + applied.conflicts,
@@ -163,7 +163,7 @@ async def run_cycle(
     pages = prepared(_pages(context, cursor))
     async with aclosing(prepared(_completed(context, pages))) as taken:
         async for page, plan, complete in taken:
-            applied = await apply(context, complete.news)
+            applied = await apply(context, complete.new_entries)
             report = report.with_page(complete, applied, plan.told)
             if ahead is None and not (lists_all or report.is_partial):
                 await _record_page(context, page.end, cursor)
@@ -259,7 +259,7 @@ async def fetch(context: PeerContext, plan: Plan, inline: InlineFiles = NO_INLIN
     )
     chunks, size = fetched.chunks + inline.chunks, fetched.bytes + inline.bytes
     complete = await bridge.run(without_spoiled, repository, plan, fetched.failed)
-    return Complete(complete.news, complete.problems, chunks, size, fetched.awaited)
+    return Complete(complete.new_entries, complete.problems, chunks, size, fetched.awaited)
 
 
 async def apply(context: PeerContext, news: list[News]) -> Applied:

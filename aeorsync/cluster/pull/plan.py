@@ -77,7 +77,7 @@ class Plan(msgspec.Struct, frozen=True):
 class Complete(msgspec.Struct, frozen=True):
     """The part of a plan that can be applied."""
 
-    news: list[News]  # entries whose chunks are all here
+    new_entries: list[News]  # entries whose chunks are all here
     problems: list[Problem]  # problems of the plan, and entries whose files could not be fetched
     chunks: int = 0
     bytes: int = 0  # size of the fetched chunks as transferred
