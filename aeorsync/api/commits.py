@@ -40,7 +40,7 @@ from aeorsync.api.web.endpoint import (
 )
 from aeorsync.api.web.idempotency import find_stored_response, response_of
 from aeorsync.api.web.json_body import convert_json
-from aeorsync.cluster.write_responses import ask_about
+from aeorsync.cluster.write_responses import query_peers_for_response
 from aeorsync.core import modes, paths
 from aeorsync.core.auth.access import Op, missing
 from aeorsync.core.hashing import HASH_SIZE, content_hash, parse_hash, parse_ids
@@ -142,7 +142,7 @@ async def committed(call: Call) -> Json[CommitReply] | Response:
     node, owner, name = call.node, call.caller.owner, call.request.path_params["op"]
     stored = await _find(node, owner, name)
     if stored is None:
-        stored, _ = await ask_about(node.member.dial_active_peers(), owner, name)
+        stored, _ = await query_peers_for_response(node.member.dial_active_peers(), owner, name)
     if stored is None:
         raise NotFoundError("no commit of that name is remembered")
     return response_of(stored)

@@ -25,7 +25,7 @@ _DEADLINE_S: Final = 3.0
 _COPIED_HEADERS: Final = ("content-type", "etag", "cache-control")
 
 
-async def ask_about(
+async def query_peers_for_response(
     remotes: Sequence[Remote], owner: bytes, name: str
 ) -> tuple[Answer | None, str | None]:
     """Return the original response to a write, and the address of the peer that has it.

@@ -24,7 +24,7 @@ from starlette.responses import Response
 from starlette.types import Scope
 
 from aeorsync.api.state.node import Node
-from aeorsync.cluster.write_responses import ask_about
+from aeorsync.cluster.write_responses import query_peers_for_response
 from aeorsync.core.kept_answers import NONCE_SIZE, Answer, AnswerKey
 from aeorsync.errors import AeorError, BadRequestError, ReusedIdError
 from aeorsync.runtime import bridge, randomness
@@ -105,7 +105,7 @@ class IdempotentRequest:
         self._digest = digest
         first, address = await bridge.run(find_stored_response, self._node, self._key), None
         if first is None and self._is_repeat:
-            first, address = await ask_about(
+            first, address = await query_peers_for_response(
                 self._node.member.dial_active_peers(), self._owner, self._id
             )
         if first is None:
