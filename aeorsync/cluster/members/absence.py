@@ -76,7 +76,7 @@ from aeorsync.storage.store.notes import FLAG, Note, packed
 from aeorsync.storage.tree.views import View, is_system_key
 from aeorsync.wire.tree_nodes import NodesHeader
 
-PATIENCE_S: Final = 60.0
+RELIABLE_PEER_WAIT_S: Final = 60.0
 """Seconds to wait for a peer whose response is reliable."""
 EXAMPLES: Final = 100
 """Maximum number of listed paths that need a user's decision."""
@@ -212,7 +212,7 @@ class Absence:
         if for_node and self._is_overdue():
             if self._held_since is None:
                 self._held_since = self._wall.monotonic()
-            if self._wall.monotonic() - self._held_since < PATIENCE_S:
+            if self._wall.monotonic() - self._held_since < RELIABLE_PEER_WAIT_S:
                 raise AwayError(
                     "this node was alone for a long time and must first check for missed deletions"
                 )
@@ -287,7 +287,7 @@ class Absence:
             return
         if not found.is_reliable:
             self._unreliable_peers.add(node_id)
-            is_patient = self._wall.monotonic() - self._began < PATIENCE_S
+            is_patient = self._wall.monotonic() - self._began < RELIABLE_PEER_WAIT_S
             if is_patient and not self._others <= self._unreliable_peers:
                 return
         await self._end("no local file was deleted elsewhere")

@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from aeorsync.cluster.members import absence
-from aeorsync.cluster.members.absence import APART, PATIENCE_S, Absence, Found
+from aeorsync.cluster.members.absence import APART, RELIABLE_PEER_WAIT_S, Absence, Found
 from aeorsync.cluster.peers.records import LinkBook, LinkRecord
 from aeorsync.core import dots
 from aeorsync.core.paths import SYSTEM, join, parse, to_key
@@ -109,7 +109,7 @@ async def test_one_that_would_know_is_believed(node: Returning) -> None:
     assert (await node.start(after_days=1)).is_over, "that it runs was noted"
 
 
-@pytest.mark.parametrize(("second", "later_s"), [(9, 0), (8, PATIENCE_S)], ids=["all", "patience"])
+@pytest.mark.parametrize(("second", "later_s"), [(9, 0), (8, RELIABLE_PEER_WAIT_S)], ids=["all", "patience"])
 async def test_one_that_may_lack_the_same_counts_when_no_better_one_shows_up(
     node: Returning, second: int, later_s: float
 ) -> None:
@@ -203,7 +203,7 @@ async def test_who_ran_alone_for_long_lets_a_node_wait_until_it_has_asked_or_can
     if is_reached:
         await node.hear(8, UNSURE)
     else:
-        node.clock.now += int(PATIENCE_S * 1000)
+        node.clock.now += int(RELIABLE_PEER_WAIT_S * 1000)
     await away.require_may_sync(for_node=True)
     await (await node.start(after_days=1)).require_may_sync(for_node=True)
 
