@@ -78,7 +78,7 @@ from aeorsync.wire.tree_nodes import NodesHeader
 
 RELIABLE_PEER_WAIT_S: Final = 60.0
 """Seconds to wait for a peer whose response is reliable."""
-EXAMPLES: Final = 100
+MAX_EXAMPLES: Final = 100
 """Maximum number of listed paths that need a user's decision."""
 APART: Final = Note("life", "apart", FLAG)
 """Local flag of a node that joins another cluster with its files, until it has compared them."""
@@ -195,7 +195,7 @@ class Absence:
         if self._found is None:
             return Return(since, None, (), self._is_apart)
         paths = [from_key(key) for key in self._found]
-        return Return(since, len(paths), tuple(sorted(paths)[:EXAMPLES]), self._is_apart)
+        return Return(since, len(paths), tuple(sorted(paths)[:MAX_EXAMPLES]), self._is_apart)
 
     async def require_may_sync(self, *, for_node: bool = False) -> None:
         """Raise AwayError if this node may not sync yet with a client or another node.
