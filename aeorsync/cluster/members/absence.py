@@ -82,7 +82,7 @@ MAX_EXAMPLES: Final = 100
 """Maximum number of listed paths that need a user's decision."""
 APART: Final = Note("life", "apart", FLAG)
 """Local flag of a node that joins another cluster with its files, until it has compared them."""
-UNMET: Final = Note("life", "unmet", packed(int))
+NO_CONTACT_SINCE: Final = Note("life", "unmet", packed(int))
 """Local record of when the node last ran before a start, until it has contacted a peer."""
 _FOUND: Final = Note("life", "found", packed(dict[bytes, tuple[Dot, ...]]))
 _LAST: Final = Note("life", "last", packed(int))
@@ -309,7 +309,7 @@ class Absence:
         if self._no_contact_since is not None:
             self._no_contact_since = None
             with suppress(AeorError):  # the disk is full; at worst the check runs once more
-                await bridge.run(UNMET.remove, self._repository)
+                await bridge.run(NO_CONTACT_SINCE.remove, self._repository)
 
     def _is_overdue(self) -> bool:
         """Return whether this node has had no peer contact for the retention time."""
@@ -335,11 +335,11 @@ class Absence:
 
     def _note_start(self) -> None:
         """Record that this node has not contacted a peer yet, if it has any."""
-        self._no_contact_since = UNMET.read(self._repository)
+        self._no_contact_since = NO_CONTACT_SINCE.read(self._repository)
         with suppress(AeorError):  # a full disk, or a damaged record that a peer will repair
             if self._no_contact_since is None and self._since and self._other_members():
                 self._no_contact_since = self._since
-                UNMET.write(self._repository, self._since)
+                NO_CONTACT_SINCE.write(self._repository, self._since)
 
     def _linked_members(self) -> frozenset[int]:
         """Return the ids of the other members; none if this node has no links."""

@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.members.absence import UNMET, end_absence
+from aeorsync.cluster.members.absence import NO_CONTACT_SINCE, end_absence
 from aeorsync.cluster.peers.records import LinkBook, PartedNodes
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.merge import visible_versions
@@ -46,7 +46,7 @@ def go_alone(folder: DataFolder, repository: Repository) -> SigningKey:
     for address in JOINED.all(repository):
         JOINED.at(address).remove(repository)
     JOINING.remove(repository)
-    UNMET.remove(repository)
+    NO_CONTACT_SINCE.remove(repository)
     end_absence(repository)  # the old cluster's deletions no longer apply
     _take_new_id(repository)
     Members(repository).leave()
