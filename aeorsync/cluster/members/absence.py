@@ -95,7 +95,7 @@ _Judge: TypeAlias = Callable[[Entry, Entry | None, Knowledge], Fate]
 """`fate_of`, with its ``apart`` argument already bound."""
 _NODES: Final = 128
 _PASSES: Final = 10
-_BREATH_S: Final = 0.05
+_RETRY_PAUSE_S: Final = 0.05
 _ALONE: Final = (
     "if no node will ever respond, stop this node and make it standalone: aeorsync leave -D DATA"
 )
@@ -446,7 +446,7 @@ async def find_deleted(repository: Repository, remote: Remote, *, apart: bool = 
     itself. ``apart`` says that the two were in different clusters until now.
     """
     for attempt in range(_PASSES):
-        await asyncio.sleep(attempt * _BREATH_S)
+        await asyncio.sleep(attempt * _RETRY_PAUSE_S)
         try:
             return await _look(repository, remote, apart=apart)
         except _MovedError:
