@@ -91,7 +91,7 @@ _BATCH: Final = 1000
 
 Entries: TypeAlias = dict[bytes, tuple[Dot, ...]]
 """Dots of the versions of this node, by tree key."""
-_Judge: TypeAlias = Callable[[Entry, Entry | None, Knowledge], Fate]
+_FateFunction: TypeAlias = Callable[[Entry, Entry | None, Knowledge], Fate]
 """`fate_of`, with its ``apart`` argument already bound."""
 _NODES: Final = 128
 _PASSES: Final = 10
@@ -494,7 +494,7 @@ def _add(  # arguments are bound with `partial`
     found: Found,
     known: Knowledge,
     ours: Knowledge,
-    judge: _Judge,
+    judge: _FateFunction,
     view: View,
     differences: Iterable[Difference],
 ) -> None:
@@ -514,7 +514,7 @@ def _add(  # arguments are bound with `partial`
 
 
 def _add_deleted(
-    found: Found, known: Knowledge, judge: _Judge, view: View, differences: Iterable[Difference]
+    found: Found, known: Knowledge, judge: _FateFunction, view: View, differences: Iterable[Difference]
 ) -> None:
     """Decide about the entries for which the peer still has a tombstone."""
     for key, _, there in differences:
