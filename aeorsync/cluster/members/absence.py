@@ -121,7 +121,7 @@ class Return(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class MissedDeletions:
     """The result of comparing this node with a peer."""
 
     # Entries that are live here, and that the peer deleted.
@@ -264,7 +264,7 @@ class Absence:
         await self._end("resolved by a user", deleted=count, returned=len(found) - count)
         return count
 
-    async def _evaluate(self, node_id: int, found: Found) -> None:
+    async def _evaluate(self, node_id: int, found: MissedDeletions) -> None:
         if self._found is not None or (self.is_over and not self._is_overdue()):
             return  # another peer responded first
         system = {key: dots for key, dots in found.entries.items() if is_system_key(key)}
@@ -350,7 +350,7 @@ class Absence:
         others = (member.node_id for member in members if not member.is_removed)
         return frozenset(others) - {self._repository.head.node}
 
-    def _apply_findings(self, found: Found, system: Entries, files: Entries) -> None:
+    def _apply_findings(self, found: MissedDeletions, system: Entries, files: Entries) -> None:
         """Apply the changes that need no decision. Storing ``files`` comes last and is final."""
         for at in range(0, len(found.obsolete_tombstones), _BATCH):
             self._repository.forget(found.obsolete_tombstones[at : at + _BATCH]).result()
@@ -432,7 +432,7 @@ class _MovedError(Exception):
     """The peer's trees changed during the comparison, which must restart."""
 
 
-async def find_deleted(repository: Repository, remote: Remote, *, apart: bool = False) -> Found:
+async def find_deleted(repository: Repository, remote: Remote, *, apart: bool = False) -> MissedDeletions:
     """Compare this node with a peer.
 
         knowledge     request the peer's knowledge vector, without entries
@@ -452,23 +452,23 @@ async def find_deleted(repository: Repository, remote: Remote, *, apart: bool = 
         except _MovedError:
             continue
         except NotFoundError:
-            return Found(is_reliable=False)  # the peer serves no tree nodes, or filters them
+            return MissedDeletions(is_reliable=False)  # the peer serves no tree nodes, or filters them
     raise UnavailableError(f"{remote.address} changes faster than this node can read it")
 
 
-async def _look(repository: Repository, remote: Remote, *, apart: bool) -> Found:
+async def _look(repository: Repository, remote: Remote, *, apart: bool) -> MissedDeletions:
     header = (await remote.nodes([])).header
     head = repository.head
     if (head.root, head.graves) == _roots(header):
-        return Found(is_reliable=not header.away)
+        return MissedDeletions(is_reliable=not header.away)
     known = await _knowledge(remote, _roots(header))
     if known is None:
-        return Found(is_reliable=False)
+        return MissedDeletions(is_reliable=False)
     header = (await remote.nodes([])).header
     lives, graves = _roots(header)
     ours = repository.known()
     is_sure = not header.away and (apart or is_within(ours, known))
-    found = Found(is_reliable=is_sure)
+    found = MissedDeletions(is_reliable=is_sure)
     judge = partial(fate_of, apart=apart)
     await _descend(repository, remote, lives, partial(_add, found, known, ours, judge), which=0)
     if found.entries or apart:
@@ -491,7 +491,7 @@ def _roots(header: NodesHeader) -> tuple[bytes, bytes]:
 
 
 def _add(  # arguments are bound with `partial`
-    found: Found,
+    found: MissedDeletions,
     known: Knowledge,
     ours: Knowledge,
     judge: _FateFunction,
@@ -514,7 +514,7 @@ def _add(  # arguments are bound with `partial`
 
 
 def _add_deleted(
-    found: Found, known: Knowledge, judge: _FateFunction, view: View, differences: Iterable[Difference]
+    found: MissedDeletions, known: Knowledge, judge: _FateFunction, view: View, differences: Iterable[Difference]
 ) -> None:
     """Decide about the entries for which the peer still has a tombstone."""
     for key, _, there in differences:

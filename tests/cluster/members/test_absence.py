@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from aeorsync.cluster.members import absence
-from aeorsync.cluster.members.absence import APART, RELIABLE_PEER_WAIT_S, Absence, Found
+from aeorsync.cluster.members.absence import APART, RELIABLE_PEER_WAIT_S, Absence, MissedDeletions
 from aeorsync.cluster.peers.records import LinkBook, LinkRecord
 from aeorsync.core import dots
 from aeorsync.core.paths import SYSTEM, join, parse, to_key
@@ -21,7 +21,7 @@ from tests.support.nodes import wait_until
 from tests.support.repositories import entry_at, files, memory_repository, put
 
 DAY_S = 86_400
-SURE, UNSURE = Found(), Found(is_reliable=False)
+SURE, UNSURE = MissedDeletions(), MissedDeletions(is_reliable=False)
 
 
 class Returning:
@@ -30,7 +30,7 @@ class Returning:
     def __init__(self) -> None:
         self.clock = SetClock()
         self.repository = memory_repository(7, self.clock)
-        self.answers: list[Found] = []
+        self.answers: list[MissedDeletions] = []
         Members(self.repository).write([7, 8, 9])
         LinkBook(self.repository).save(LinkRecord(id=8, address="http://8"))
         put(self.repository, "/x", b"x")
@@ -41,7 +41,7 @@ class Returning:
         await self.absence.begin()
         return self.absence
 
-    async def hear(self, peer: int, answer: Found) -> None:
+    async def hear(self, peer: int, answer: MissedDeletions) -> None:
         """Look at a peer, with this outcome."""
         self.answers.append(answer)
         connection = SimpleNamespace(look_only=lambda: None)
@@ -49,11 +49,11 @@ class Returning:
             peer, lambda: SimpleNamespace(connection=connection, close=AsyncMock())
         )
 
-    def forgotten(self, path: str = "/x") -> Found:
+    def forgotten(self, path: str = "/x") -> MissedDeletions:
         """The answer of a peer that has deleted a file, and forgotten that."""
         key = to_key(parse(path, allow_system=True))
         with self.repository.view() as view:
-            return Found({key: tuple(version.dot for version in view.entry(key).versions)})
+            return MissedDeletions({key: tuple(version.dot for version in view.entry(key).versions)})
 
 
 @pytest.fixture
@@ -229,7 +229,7 @@ async def test_a_look_that_is_cut_short_brings_no_deleted_key_back(
     node: Returning, *, restarts: bool
 ) -> None:
     path = old_key(node)
-    answer = Found(node.forgotten(path).entries | node.forgotten().entries)
+    answer = MissedDeletions(node.forgotten(path).entries | node.forgotten().entries)
     away = await node.start()
     away._delete = Mock(side_effect=UnavailableError("the disk is full"))
     with pytest.raises(UnavailableError, match="full"):
