@@ -238,7 +238,7 @@ class Absence:
             await self._evaluate(node_id, found)
         pending_state = self.tell()
         if pending_state is not None:
-            raise AwayError(_meaning(pending_state))
+            raise AwayError(_describe_pending(pending_state))
 
     async def decide(self, *, deletes: bool, author: int = NOBODY) -> int:
         """Apply a user's decision and resume syncing; return the number of deleted files.
@@ -283,7 +283,7 @@ class Absence:
             return
         pending = None if self._found is None else self.tell()
         if pending is not None:  # found by this peer, or by another one meanwhile
-            _log.warning("a person has to decide", why=_meaning(pending))
+            _log.warning("a person has to decide", why=_describe_pending(pending))
             return
         if not found.is_reliable:
             self._unreliable_peers.add(node_id)
@@ -407,7 +407,7 @@ def _delete(items: Sequence[tuple[bytes, tuple[Dot, ...]]], draft: Draft) -> int
     return count
 
 
-def _meaning(pending_state: Return) -> str:
+def _describe_pending(pending_state: Return) -> str:
     """Return the message that explains the pending decision and how to make it."""
     day = datetime.fromtimestamp(pending_state.since / 1000, UTC).date()
     away = f"this node was away since {day}, longer than deletions are remembered"
