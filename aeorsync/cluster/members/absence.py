@@ -448,7 +448,7 @@ async def find_deleted(repository: Repository, remote: Remote, *, apart: bool = 
     for attempt in range(_PASSES):
         await asyncio.sleep(attempt * _RETRY_PAUSE_S)
         try:
-            return await _look(repository, remote, apart=apart)
+            return await _compare_once(repository, remote, apart=apart)
         except _MovedError:
             continue
         except NotFoundError:
@@ -456,7 +456,7 @@ async def find_deleted(repository: Repository, remote: Remote, *, apart: bool = 
     raise UnavailableError(f"{remote.address} changes faster than this node can read it")
 
 
-async def _look(repository: Repository, remote: Remote, *, apart: bool) -> MissedDeletions:
+async def _compare_once(repository: Repository, remote: Remote, *, apart: bool) -> MissedDeletions:
     header = (await remote.nodes([])).header
     head = repository.head
     if (head.root, head.graves) == _roots(header):
