@@ -428,7 +428,7 @@ def _describe_pending(pending_state: Return) -> str:
     )
 
 
-class _MovedError(Exception):
+class _TreeChangedError(Exception):
     """The peer's trees changed during the comparison, which must restart."""
 
 
@@ -449,7 +449,7 @@ async def find_deleted(repository: Repository, remote: Remote, *, apart: bool = 
         await asyncio.sleep(attempt * _RETRY_PAUSE_S)
         try:
             return await _compare_once(repository, remote, apart=apart)
-        except _MovedError:
+        except _TreeChangedError:
             continue
         except NotFoundError:
             return MissedDeletions(is_reliable=False)  # the peer serves no tree nodes, or filters them
@@ -482,7 +482,7 @@ async def _knowledge(remote: Remote, roots: tuple[bytes, bytes]) -> Knowledge | 
     # The peer sends no entries to a node that claims to have the same trees.
     page = await remote.diff(None, None, None, knowledge=True, held=roots)
     if page.end.more or page.parts:
-        raise _MovedError
+        raise _TreeChangedError
     return None if page.end.knowledge is None else dict(page.end.knowledge)
 
 
@@ -564,5 +564,5 @@ async def _nodes(remote: Remote, descent: Descent) -> AsyncIterator[dict[bytes, 
     while names := descent.wanted(_NODES):
         response = await remote.nodes(names)
         if response.missing:
-            raise _MovedError
+            raise _TreeChangedError
         yield response.bodies
