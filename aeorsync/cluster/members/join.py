@@ -55,7 +55,7 @@ REFUSED: Final = 7
 UNREACHABLE: Final = 8
 """Exit code: the cluster did not respond."""
 Dial = Callable[[str, Mint | None], Remote]
-_traded: Final[dict[tuple[str, str], tuple[str, str | None]]] = {}
+_redeemed: Final[dict[tuple[str, str], tuple[str, str | None]]] = {}
 """Redeemed codes, by address and code. A code works only once, but startup may be repeated, for
 example after a merge prompt."""
 
@@ -137,8 +137,8 @@ async def with_code(
     """
     if not looks_like_code(secret):
         return secret, known
-    if (address, secret) in _traded:
-        return _traded[address, secret]
+    if (address, secret) in _redeemed:
+        return _redeemed[address, secret]
     with refusals():
         try:
             welcome = await take(address, Code.parse(secret), Guest(name, is_node=True))
@@ -146,7 +146,7 @@ async def with_code(
             raise StartupError(f"cannot join: {error.message}", REFUSED) from error
         if address.startswith("https:") and await shows(address, welcome.authority):
             known = fingerprint(welcome.authority)
-    _traded[address, secret] = welcome.key, known
+    _redeemed[address, secret] = welcome.key, known
     return welcome.key, known
 
 
