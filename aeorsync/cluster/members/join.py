@@ -61,7 +61,7 @@ example after a merge prompt."""
 
 WOULD_MERGE: Final = 13
 """Exit code: joining would merge two clusters, and the user has not agreed to that."""
-_MOST_NAMED: Final = 3
+_MAX_NAMED: Final = 3
 _SYSTEM_KEYS: Final = (to_key(SYSTEM), below(to_key(SYSTEM))[1])
 
 
@@ -333,8 +333,8 @@ def _meaning(has: ClusterContents, ours: str, target: str, theirs: str) -> list[
         keys,
     ]
     if has.other_members or has.linked:
-        known = ", ".join(has.linked[:_MOST_NAMED]) or "the other nodes"
-        more = f" and {len(has.linked) - _MOST_NAMED} more" if has.linked[_MOST_NAMED:] else ""
+        known = ", ".join(has.linked[:_MAX_NAMED]) or "the other nodes"
+        more = f" and {len(has.linked) - _MAX_NAMED} more" if has.linked[_MAX_NAMED:] else ""
         lines.append(
             f"The current peers ({known}{more}) are cut off until each of them joins, too."
         )
