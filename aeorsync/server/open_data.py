@@ -21,7 +21,7 @@ from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.members.absence import APART
 from aeorsync.cluster.members.join import (
     Dial,
-    Joining,
+    JoiningNode,
     dial,
     dialer,
     join,
@@ -226,7 +226,7 @@ async def ask_to_join(
     if settings.join is None or settings.join_token is None:
         return None
     gate.report("joining", f"Asking {settings.join} for admission.", 0.1)
-    joining = Joining(node_id, own_url(settings, port), name=settings.name or None)
+    joining = JoiningNode(node_id, own_url(settings, port), name=settings.name or None)
     result = await join(settings.join, settings.join_token, joining, dial)
     return GrantedJoin(
         settings.join,

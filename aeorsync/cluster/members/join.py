@@ -66,7 +66,7 @@ _SYSTEM_KEYS: Final = (to_key(SYSTEM), below(to_key(SYSTEM))[1])
 
 
 @dataclass(frozen=True, slots=True)
-class Joining:
+class JoiningNode:
     """The node that wants to join."""
 
     node_id: int
@@ -105,7 +105,7 @@ def dialer(trust: Callable[[], SSLContext | MemberTrust]) -> Dial:
     return dial
 
 
-async def join(target: str, secret: str, joining: Joining, dial: Dial = dial) -> JoinResult:
+async def join(target: str, secret: str, joining: JoiningNode, dial: Dial = dial) -> JoinResult:
     """Join the cluster of the node at ``target``.
 
     ``secret`` is a root API key, or a root token. StartupError if the cluster refuses this node,

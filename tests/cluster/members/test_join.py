@@ -4,7 +4,7 @@ import httpx
 import msgspec
 import pytest
 
-from aeorsync.cluster.members.join import REFUSED, UNREACHABLE, Joining, join
+from aeorsync.cluster.members.join import REFUSED, UNREACHABLE, JoiningNode, join
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError
 from aeorsync.remote.connection import Connection, Mint
@@ -15,7 +15,7 @@ from tests.support.peer import answer
 
 KEY = SigningKey(bytes(range(32)))
 API_KEY = "aeor_k_" + "a" * 16 + "_" + "b" * 64
-US = Joining(7, "http://me:6830", "me")
+US = JoiningNode(7, "http://me:6830", "me")
 NO_CLOCK = httpx.ConnectError("gone")
 
 
