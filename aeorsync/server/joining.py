@@ -33,7 +33,7 @@ from aeorsync.cluster.members.join import (
     dialer,
     refusals,
     token_for,
-    with_code,
+    redeem_code,
 )
 from aeorsync.cluster.peers.records import LinkRecord, news, parse_terms
 from aeorsync.config.settings import Settings
@@ -132,7 +132,7 @@ class Joiner:
     async def _join(self, request: JoiningRequest, *, is_host: bool) -> JoiningReply:
         address, given = parse_address(request.address), request.fingerprint
         name = self.settings.name or gethostname()
-        secret, known = await with_code(
+        secret, known = await redeem_code(
             address, request.key, given and parse_fingerprint(given), name
         )
         dial = dialer(any_certificate)

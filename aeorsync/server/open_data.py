@@ -26,7 +26,7 @@ from aeorsync.cluster.members.join import (
     dialer,
     join,
     require_consent,
-    with_code,
+    redeem_code,
 )
 from aeorsync.config.settings import AuthMode, Settings
 from aeorsync.core.auth import tokens
@@ -176,7 +176,7 @@ async def _open_folder(
 async def _approach(settings: Settings, address: str, dial: Dial) -> tuple[Settings, Dial]:
     """Find out whom to trust at the node to join, and trade a short code for a token there."""
     name, secret = settings.name or gethostname(), settings.join_token or ""
-    token, known = await with_code(address, secret, settings.fingerprint, name)
+    token, known = await redeem_code(address, secret, settings.fingerprint, name)
     settings = msgspec.structs.replace(settings, join_token=token, fingerprint=known)
     return settings, await dial_first(address, known, dial)
 

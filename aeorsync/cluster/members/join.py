@@ -126,7 +126,7 @@ async def join(target: str, secret: str, joining: JoiningNode, dial: Dial = dial
     return JoinResult(key, reply.responding_node_id, is_foreign, reply.left)
 
 
-async def with_code(
+async def redeem_code(
     address: str, secret: str, known: str | None, name: str
 ) -> tuple[str, str | None]:
     """Redeem an invitation code for join credentials; return a key or token unchanged.
