@@ -1,6 +1,6 @@
 """Decides whether to trust the node that a new one joins, whose authority it cannot know yet."""
 
-from aeorsync.cluster.members.join import Dial, dialer, refusals
+from aeorsync.cluster.members.join import Dial, dialer, as_startup_errors
 from aeorsync.config.settings import Exit
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import StartupError
@@ -37,7 +37,7 @@ async def dial_first(address: str, given: str | None, dial: Dial) -> Dial:
         return dial
     if given is None and await is_trusted(dial(address, None).connection):
         return dial
-    with refusals():
+    with as_startup_errors():
         authority = await ask_authority(address)
     if authority is None:
         if given is None:

@@ -31,7 +31,7 @@ from aeorsync.cluster.members.join import (
     Dial,
     MergeError,
     dialer,
-    refusals,
+    as_startup_errors,
     token_for,
     redeem_code,
 )
@@ -138,12 +138,12 @@ class Joiner:
         dial = dialer(any_certificate)
         if request.verify_tls:
             dial = await dial_first(address, known, self.dial)
-        with refusals():
+        with as_startup_errors():
             token = await token_for(address, secret, dial)
         remote = dial(address, lambda: token)
         try:
             is_alone = await self.member.roster.present() <= {self.member.node_id}
-            with refusals():
+            with as_startup_errors():
                 may_invite = (is_host or not is_alone) and await _is_alone(remote)
             if may_invite:
                 try:

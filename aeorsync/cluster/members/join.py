@@ -112,7 +112,7 @@ async def join(target: str, secret: str, joining: JoiningNode, dial: Dial = dial
     or does not answer.
     """
     request = JoinRequest(joining.own_url, joining.label, joining.node_id)
-    with refusals():
+    with as_startup_errors():
         # Not in the body: nodes of the first release refuse a body with a field they do not know.
         query = f"?{urlencode({'name': joining.name})}" if joining.name else ""
         reply, is_foreign = await _ask(parse_address(target), secret, request, dial, query)
@@ -139,7 +139,7 @@ async def redeem_code(
         return secret, known
     if (address, secret) in _redeemed:
         return _redeemed[address, secret]
-    with refusals():
+    with as_startup_errors():
         try:
             welcome = await take(address, Code.parse(secret), Guest(name, is_node=True))
         except (BadRequestError, UnauthorizedError) as error:
@@ -151,7 +151,7 @@ async def redeem_code(
 
 
 @contextmanager
-def refusals() -> Iterator[None]:
+def as_startup_errors() -> Iterator[None]:
     """Convert errors from requests to the target cluster into startup errors."""
     try:
         yield
@@ -284,7 +284,7 @@ async def require_consent(
     has = await bridge.run(contents_of_cluster, repository)
     if has.is_empty:
         return
-    with refusals():
+    with as_startup_errors():
         cluster = await _look(parse_address(target), secret, ours, dial)
     if not (cluster.is_ours or cluster.names & {*names}):
         raise MergeError(_meaning(has, next(iter(names), "without a key"), target, cluster.name))
