@@ -115,7 +115,7 @@ async def join(target: str, secret: str, joining: JoiningNode, dial: Dial = dial
     with as_startup_errors():
         # Not in the body: nodes of the first release refuse a body with a field they do not know.
         query = f"?{urlencode({'name': joining.name})}" if joining.name else ""
-        reply, is_foreign = await _ask(parse_address(target), secret, request, dial, query)
+        reply, is_foreign = await _request_join(parse_address(target), secret, request, dial, query)
     if reply.responding_node_id == joining.node_id:
         raise StartupError(f"cannot join: {target} is this node itself", REFUSED)
     try:
@@ -166,7 +166,7 @@ def as_startup_errors() -> Iterator[None]:
         raise StartupError(text, REFUSED) from error
 
 
-async def _ask(
+async def _request_join(
     address: str, secret: str, request: JoinRequest, dial: Dial, query: str
 ) -> tuple[JoinReply, bool]:
     token = await token_for(address, secret, dial)
