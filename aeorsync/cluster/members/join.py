@@ -285,12 +285,12 @@ async def require_consent(
     if has.is_empty:
         return
     with as_startup_errors():
-        cluster = await _look(parse_address(target), secret, ours, dial)
+        cluster = await _fetch_cluster_identity(parse_address(target), secret, ours, dial)
     if not (cluster.is_ours or cluster.names & {*names}):
         raise MergeError(_meaning(has, next(iter(names), "without a key"), target, cluster.name))
 
 
-async def _look(address: str, secret: str, ours: Mint | None, dial: Dial) -> _Cluster:
+async def _fetch_cluster_identity(address: str, secret: str, ours: Mint | None, dial: Dial) -> _Cluster:
     """Request the name of a node's cluster, without changing anything."""
     token = await token_for(address, secret, dial)
     remote = dial(address, lambda: token)
