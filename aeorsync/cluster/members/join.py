@@ -287,7 +287,7 @@ async def require_consent(
     with as_startup_errors():
         cluster = await _fetch_cluster_identity(parse_address(target), secret, ours, dial)
     if not (cluster.is_ours or cluster.names & {*names}):
-        raise MergeError(_meaning(has, next(iter(names), "without a key"), target, cluster.name))
+        raise MergeError(_describe_merge(has, next(iter(names), "without a key"), target, cluster.name))
 
 
 async def _fetch_cluster_identity(address: str, secret: str, ours: Mint | None, dial: Dial) -> _Cluster:
@@ -318,7 +318,7 @@ async def _fetch_cluster_identity(address: str, secret: str, ours: Mint | None, 
     return _Cluster("", frozenset(), is_ours=True)
 
 
-def _meaning(has: ClusterContents, ours: str, target: str, theirs: str) -> list[str]:
+def _describe_merge(has: ClusterContents, ours: str, target: str, theirs: str) -> list[str]:
     """Return the lines that explain the consequences of a merge."""
     there = f"cluster {theirs}" if theirs else "another cluster"
     one = f"This node has data of its own, and {target} belongs to another cluster."
