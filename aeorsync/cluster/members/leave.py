@@ -26,7 +26,7 @@ from aeorsync.storage.records.placement import EVERYWHERE
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import JOINED, leave_key
 
-EXAMPLES: Final = 10
+MAX_EXAMPLES: Final = 10
 
 
 def go_alone(folder: DataFolder, repository: Repository) -> SigningKey:
@@ -112,7 +112,7 @@ def find_orphans(repository: Repository, node_id: int) -> Orphans:
                 path = from_key(key)
                 if version.kind == Kind.FILE and placement.holders(path) == (node_id,):
                     count, size = count + 1, size + version.content.size
-                    examples += [path] if count <= EXAMPLES else []
+                    examples += [path] if count <= MAX_EXAMPLES else []
     return Orphans(tuple(unwritten), tuple(unkept), count, size, tuple(examples))
 
 
