@@ -174,7 +174,7 @@ def leave(
     from aeorsync.cluster.members.join import contents_of_cluster  # noqa: PLC0415
     from aeorsync.cluster.members.leave import (  # noqa: PLC0415
         find_orphans,
-        go_alone,
+        make_standalone,
         told,
     )
     from aeorsync.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415
@@ -197,7 +197,7 @@ def leave(
             "standalone. Future changes will not sync in either direction."
         )
         confirm("\n".join((*lines, question)), is_agreed=yes)
-        new = go_alone(folder, repository).fingerprint
+        new = make_standalone(folder, repository).fingerprint
         has, now = contents_of_cluster(repository), repository.head.node
     facts = {"left": old, "cluster": new, "node_id": str(node), "new_node_id": str(now)}
     quoted = shlex.quote(str(data))

@@ -29,7 +29,7 @@ from aeorsync.storage.signing_key import JOINED, leave_key
 MAX_EXAMPLES: Final = 10
 
 
-def go_alone(folder: DataFolder, repository: Repository) -> SigningKey:
+def make_standalone(folder: DataFolder, repository: Repository) -> SigningKey:
     """Remove all links and members, and make a new node id and signing key. Blocking.
 
     The key is replaced first: a node that is interrupted and still has the old one would be linked

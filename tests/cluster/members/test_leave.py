@@ -8,7 +8,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.cluster.members.absence import APART, Absence
-from aeorsync.cluster.members.leave import Orphans, find_orphans, go_alone, told
+from aeorsync.cluster.members.leave import Orphans, find_orphans, make_standalone, told
 from aeorsync.core.paths import parse
 from aeorsync.core.replication.topology import Topology
 from aeorsync.storage.data_folder import DataFolder, open_repository
@@ -35,7 +35,7 @@ async def test_a_node_that_left_votes_alone_and_has_nothing_to_decide(folder: Da
         joined = Absence(repository, FakeClock(), None)
         await joined.begin()
         assert joined.tell() is not None, "it waits for the cluster that it joins"
-        go_alone(folder, repository)
+        make_standalone(folder, repository)
         alone = Absence(repository, FakeClock(), None)
         await alone.begin()
         await alone.require_may_sync()
@@ -46,7 +46,7 @@ def test_who_is_cut_short_while_leaving_cannot_be_linked_again(folder: DataFolde
     with closing(open_repository(folder, 7)) as repository:
         old = kept_or_new(folder, repository)
         with patch.object(repository, "commit", side_effect=SystemExit), pytest.raises(SystemExit):
-            go_alone(folder, repository)
+            make_standalone(folder, repository)
         assert folder.kept_key().fingerprint != old.fingerprint
 
 
@@ -57,7 +57,7 @@ def test_who_leaves_is_another_node_that_may_write_where_it_could(folder: DataFo
         repository.policies.change(parse("/films"), {"writers": (8,)}).result()
         Members(repository).write((7, 8))
         Members(repository).remove(7)
-        go_alone(folder, repository)
+        make_standalone(folder, repository)
     with closing(open_repository(folder, 9)) as repository:
         own, members = repository.head.node, Members(repository)
         assert own not in {7, 8, 9}
