@@ -6,7 +6,7 @@ from aeorsync.api.cluster.placement import work_of_all
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import parse_id
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
-from aeorsync.cluster.members.leave import Orphans, find_orphans, told
+from aeorsync.cluster.members.leave import Orphans, find_orphans, describe_orphans
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import bridge
 
@@ -40,7 +40,7 @@ async def show_orphans(call: Call) -> Json[OrphansReply]:
     names = await bridge.run(member.names)
     name = names.get(node_id) or f"node {node_id}"
     lacking = sum(one.moves.lacking for one in await work_of_all(node) if one.node_id != node_id)
-    lines = told(found, name)
+    lines = describe_orphans(found, name)
     if lacking:
         lines.append(
             f"Other nodes still have to fetch {lacking:,} files, which may be on {name} alone:"

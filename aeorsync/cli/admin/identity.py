@@ -175,7 +175,7 @@ def leave(
     from aeorsync.cluster.members.leave import (  # noqa: PLC0415
         find_orphans,
         make_standalone,
-        told,
+        describe_orphans,
     )
     from aeorsync.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415
     from aeorsync.storage.identities import new_node_id  # noqa: PLC0415
@@ -189,7 +189,7 @@ def leave(
         except StartupError:
             old = "whose key is lost"
         node = repository.head.node
-        lines = told(find_orphans(repository, node), f"node {node}")
+        lines = describe_orphans(find_orphans(repository, node), f"node {node}")
         if yes and lines:
             typer.echo("\n".join(lines), err=True)
         question = (

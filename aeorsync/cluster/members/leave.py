@@ -116,7 +116,7 @@ def find_orphans(repository: Repository, node_id: int) -> Orphans:
     return Orphans(tuple(unwritten), tuple(unkept), count, size, tuple(examples))
 
 
-def told(found: Orphans, name: str) -> list[str]:
+def describe_orphans(found: Orphans, name: str) -> list[str]:
     """Return the warnings about what a node would leave behind, if any."""
     lines = []
     if found.unwritten:

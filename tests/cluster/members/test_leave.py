@@ -8,7 +8,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.cluster.members.absence import APART, Absence
-from aeorsync.cluster.members.leave import Orphans, find_orphans, make_standalone, told
+from aeorsync.cluster.members.leave import Orphans, find_orphans, make_standalone, describe_orphans
 from aeorsync.core.paths import parse
 from aeorsync.core.replication.topology import Topology
 from aeorsync.storage.data_folder import DataFolder, open_repository
@@ -99,5 +99,5 @@ def test_files_with_one_copy_are_named_with_the_node_that_has_it(repository: Rep
     found = [find_orphans(repository, node) for node in (7, 8)]
     assert sum(one.files for one in found) == 40
     assert all(0 < one.files == one.bytes / 4 for one in found)
-    [line] = told(found[0], "nas")
+    [line] = describe_orphans(found[0], "nas")
     assert "on nas alone" in line
