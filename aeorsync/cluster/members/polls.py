@@ -46,7 +46,7 @@ _HASH: Final = 16
 _MAX_RECORD: Final = 1 << 23
 
 
-class Held(IntEnum):
+class PathState(IntEnum):
     """What a member has at the path of a tombstone."""
 
     NOTHING = 0
@@ -200,7 +200,7 @@ class Polls:
         waiting = {one.key: one for one in unheard}
         free = []
         for at, one in enumerate(asked):
-            if any(second[node][at] >= Held.SOMETHING_ELSE for node in one.by):
+            if any(second[node][at] >= PathState.SOMETHING_ELSE for node in one.by):
                 self.kept.add(one.key)
             elif waiting.get(one.key) == one and all(
                 first[node][at] == second[node][at] for node in one.by
@@ -252,10 +252,10 @@ def can_answer(
     return all(node in answers and answers[node].sources & knowing for node in unheard)
 
 
-def _compared(here: bytes | None, tombstone: bytes) -> Held:
+def _compared(here: bytes | None, tombstone: bytes) -> PathState:
     if here is None:
-        return Held.NOTHING
-    return Held.THE_TOMBSTONE if here == tombstone else Held.SOMETHING_ELSE
+        return PathState.NOTHING
+    return PathState.THE_TOMBSTONE if here == tombstone else PathState.SOMETHING_ELSE
 
 
 def _hash(data: bytes) -> bytes:
