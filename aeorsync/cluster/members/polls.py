@@ -54,7 +54,7 @@ class PathState(IntEnum):
     SOMETHING_ELSE = 2
 
 
-class Question(msgspec.Struct, frozen=True, array_like=True):
+class TombstoneQuery(msgspec.Struct, frozen=True, array_like=True):
     """A node's query about tombstones. It contains no paths, because it bypasses filters.
 
     Attributes:
@@ -84,7 +84,7 @@ class Answers(msgspec.Struct, frozen=True, array_like=True):
     held: dict[bytes, bytes]
 
 
-_R = TypeVar("_R", Question, Answers)
+_R = TypeVar("_R", TombstoneQuery, Answers)
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +145,7 @@ class Polls:
         said = self.read_replies().get(self._node)
         if said is None and not sources:
             return
-        questions = self._read(QUESTIONS, Question).values() if sources else ()
+        questions = self._read(QUESTIONS, TombstoneQuery).values() if sources else ()
         # A file in transit is not stored yet, although its sender may already have acknowledged.
         if not self._is_quiet():
             return
@@ -157,7 +157,7 @@ class Polls:
         if answers != said:
             self._write(ANSWERS, answers)
 
-    def _held(self, question: Question) -> bytes:
+    def _held(self, question: TombstoneQuery) -> bytes:
         paths = {path for path, _ in question.tombstones}
         with self._repository.view() as view:
             entries = chain(view.walk(system=True), view.tombstones(system=True))
@@ -214,14 +214,14 @@ class Polls:
         """Publish a query, or withdraw the open query if there are no tombstones."""
         self._poll = None
         if not asked:
-            standing = self._read(QUESTIONS, Question).get(self._node)
+            standing = self._read(QUESTIONS, TombstoneQuery).get(self._node)
             if standing is not None and standing.tombstones:
-                self._write(QUESTIONS, Question(self._node, b"", []))
+                self._write(QUESTIONS, TombstoneQuery(self._node, b"", []))
             return
         head = self._repository.head
         tombstones = [(_hash(one.key), _hash(encode_entry(one.entry))) for one in asked]
         mark = _hash(msgspec.msgpack.encode((self._node, head.root, head.stamp, tombstones)))
-        self._write(QUESTIONS, Question(self._node, mark, tombstones))
+        self._write(QUESTIONS, TombstoneQuery(self._node, mark, tombstones))
         self._poll = _Poll(mark, asked, members, first)
 
     def _read(self, folder: TreePath, kind: type[_R]) -> dict[int, _R]:
@@ -238,7 +238,7 @@ class Polls:
                         found[record.node_id] = record
         return found
 
-    def _write(self, folder: TreePath, record: Question | Answers) -> None:
+    def _write(self, folder: TreePath, record: TombstoneQuery | Answers) -> None:
         content = self._repository.store_small(msgspec.msgpack.encode(record))
         path, file = join(folder, str(self._node)), FileState(content, "application/msgpack")
         self._repository.commit(lambda draft: put_file(draft, path, file)).result()
