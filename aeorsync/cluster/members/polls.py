@@ -68,7 +68,7 @@ class TombstoneQuery(msgspec.Struct, frozen=True, array_like=True):
     tombstones: list[tuple[bytes, bytes]]
 
 
-class Answers(msgspec.Struct, frozen=True, array_like=True):
+class TombstoneReplies(msgspec.Struct, frozen=True, array_like=True):
     """A partial replica's replies to all open queries.
 
     Attributes:
@@ -84,7 +84,7 @@ class Answers(msgspec.Struct, frozen=True, array_like=True):
     held: dict[bytes, bytes]
 
 
-_R = TypeVar("_R", TombstoneQuery, Answers)
+_R = TypeVar("_R", TombstoneQuery, TombstoneReplies)
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,9 +131,9 @@ class Polls:
         self._poll: _Poll | None = None
         self.kept: set[bytes] = set()
 
-    def read_replies(self) -> dict[int, Answers]:
+    def read_replies(self) -> dict[int, TombstoneReplies]:
         """Return the latest replies of the partial replicas, by node id."""
-        return self._read(ANSWERS, Answers)
+        return self._read(ANSWERS, TombstoneReplies)
 
     def reply_to_queries(self) -> None:
         """Reply to all queries if this node is a partial replica; durable on return."""
@@ -153,7 +153,7 @@ class Polls:
         held = {
             one.id: before.get(one.id) or self._held(one) for one in questions if one.tombstones
         }
-        answers = Answers(self._node, sources, frozenset(self._members.all()), held)
+        answers = TombstoneReplies(self._node, sources, frozenset(self._members.all()), held)
         if answers != said:
             self._write(ANSWERS, answers)
 
@@ -238,14 +238,14 @@ class Polls:
                         found[record.node_id] = record
         return found
 
-    def _write(self, folder: TreePath, record: TombstoneQuery | Answers) -> None:
+    def _write(self, folder: TreePath, record: TombstoneQuery | TombstoneReplies) -> None:
         content = self._repository.store_small(msgspec.msgpack.encode(record))
         path, file = join(folder, str(self._node)), FileState(content, "application/msgpack")
         self._repository.commit(lambda draft: put_file(draft, path, file)).result()
 
 
 def can_answer(
-    unheard: frozenset[int], members: frozenset[int], answers: Mapping[int, Answers]
+    unheard: frozenset[int], members: frozenset[int], answers: Mapping[int, TombstoneReplies]
 ) -> bool:
     """Whether the replies of the members that have not acknowledged a tombstone count."""
     knowing = members - unheard
