@@ -88,7 +88,7 @@ _R = TypeVar("_R", TombstoneQuery, TombstoneReplies)
 
 
 @dataclass(frozen=True, slots=True)
-class Unheard:
+class UnacknowledgedTombstone:
     """An old tombstone that only the partial replicas in ``by`` have not acknowledged."""
 
     key: bytes
@@ -108,7 +108,7 @@ class _Poll:
     """
 
     id: bytes
-    asked: Sequence[Unheard]
+    asked: Sequence[UnacknowledgedTombstone]
     members: frozenset[int]
     first: Mapping[int, bytes] | None
 
@@ -164,7 +164,7 @@ class Polls:
             here = {path: _hash(data) for key, data in entries if (path := _hash(key)) in paths}
         return bytes(_compared(here.get(path), entry) for path, entry in question.tombstones)
 
-    def ask(self, unheard: Sequence[Unheard], members: frozenset[int]) -> list[Unheard]:
+    def ask(self, unheard: Sequence[UnacknowledgedTombstone], members: frozenset[int]) -> list[UnacknowledgedTombstone]:
         """Advance the poll by one step, and return the tombstones that can be dropped.
 
         Args:
@@ -191,11 +191,11 @@ class Polls:
 
     def _droppable(
         self,
-        asked: Sequence[Unheard],
+        asked: Sequence[UnacknowledgedTombstone],
         first: Mapping[int, bytes],
         second: Mapping[int, bytes],
-        unheard: Sequence[Unheard],
-    ) -> list[Unheard]:
+        unheard: Sequence[UnacknowledgedTombstone],
+    ) -> list[UnacknowledgedTombstone]:
         """Return the unchanged tombstones that both rounds of replies allow dropping."""
         waiting = {one.key: one for one in unheard}
         free = []
@@ -209,7 +209,7 @@ class Polls:
         return free
 
     def _publish_query(
-        self, asked: Sequence[Unheard], members: frozenset[int], first: Mapping[int, bytes] | None
+        self, asked: Sequence[UnacknowledgedTombstone], members: frozenset[int], first: Mapping[int, bytes] | None
     ) -> None:
         """Publish a query, or withdraw the open query if there are no tombstones."""
         self._poll = None

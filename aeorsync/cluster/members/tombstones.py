@@ -17,7 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from aeorsync.cluster.members.polls import MAX_ASKED, Polls, Unheard, can_answer
+from aeorsync.cluster.members.polls import MAX_ASKED, Polls, UnacknowledgedTombstone, can_answer
 from aeorsync.core.paths import join, to_key
 from aeorsync.core.replication.knowledge import (
     Ack,
@@ -70,7 +70,7 @@ class ForgetPlan:
     is_retracted: bool
     droppable: Sequence[tuple[bytes, Entry]]
     waiting: int
-    unheard: Sequence[Unheard]
+    unheard: Sequence[UnacknowledgedTombstone]
     members: frozenset[int]
 
 
@@ -178,7 +178,7 @@ class Tombstones:
         known = self._repository.known()
         limit = self._repository.proven.now_ms() - self._retention_ms
         droppable: list[tuple[bytes, Entry]] = []
-        unheard: list[Unheard] = []
+        unheard: list[UnacknowledgedTombstone] = []
         waiting = 0
         must_publish = False
         members = [m.node_id for m in self._members.all().values() if not m.is_removed]
@@ -208,7 +208,7 @@ class Tombstones:
                     pairs = zip(members, vectors, strict=True)
                     by = frozenset(node for node, vector in pairs if not knows(vector, entry))
                     if self._node not in by and can_answer(by, everybody, answers):
-                        unheard.append(Unheard(key, entry, by))
+                        unheard.append(UnacknowledgedTombstone(key, entry, by))
         can_publish = to_vector(known) is not None
         must_publish = (must_publish or is_late) and can_publish and self._node in members
         return ForgetPlan(
