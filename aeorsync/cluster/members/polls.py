@@ -40,7 +40,7 @@ from aeorsync.storage.repository import Repository
 
 QUESTIONS: Final = join(SYSTEM, "questions")
 ANSWERS: Final = join(SYSTEM, "answers")
-MAX_ASKED: Final = 20_000
+MAX_POLLED: Final = 20_000
 """Maximum number of tombstones in one query."""
 _HASH: Final = 16
 _MAX_RECORD: Final = 1 << 23

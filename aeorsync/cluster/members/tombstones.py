@@ -17,7 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from aeorsync.cluster.members.polls import MAX_ASKED, Polls, UnacknowledgedTombstone, can_answer
+from aeorsync.cluster.members.polls import MAX_POLLED, Polls, UnacknowledgedTombstone, can_answer
 from aeorsync.core.paths import join, to_key
 from aeorsync.core.replication.knowledge import (
     Ack,
@@ -204,7 +204,7 @@ class Tombstones:
                     continue
                 waiting += 1
                 must_publish = must_publish or not knows(ours or {}, entry)
-                if answers and len(unheard) < MAX_ASKED and key not in self._polls.kept:
+                if answers and len(unheard) < MAX_POLLED and key not in self._polls.kept:
                     pairs = zip(members, vectors, strict=True)
                     by = frozenset(node for node, vector in pairs if not knows(vector, entry))
                     if self._node not in by and can_answer(by, everybody, answers):
