@@ -113,7 +113,7 @@ class _Poll:
     first: Mapping[int, bytes] | None
 
 
-class Polls:
+class TombstonePolls:
     """Sends and answers the queries of one node. Blocking; for one thread at a time.
 
     A restart discards the open query, which is then sent again.

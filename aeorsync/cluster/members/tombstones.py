@@ -17,7 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from aeorsync.cluster.members.polls import MAX_POLLED, Polls, UnacknowledgedTombstone, can_answer
+from aeorsync.cluster.members.polls import MAX_POLLED, TombstonePolls, UnacknowledgedTombstone, can_answer
 from aeorsync.core.paths import join, to_key
 from aeorsync.core.replication.knowledge import (
     Ack,
@@ -106,7 +106,7 @@ class Tombstones:
         self._wall = wall
         self._retention_ms = int(retention_s * 1000)
         self._is_quiet = is_quiet
-        self._polls = Polls(repository, is_quiet)
+        self._polls = TombstonePolls(repository, is_quiet)
         self._kept_since = wall.now_ms()
         self.interval_s = interval_s(retention_s)
 
