@@ -244,7 +244,7 @@ class TombstonePolls:
         self._repository.commit(lambda draft: put_file(draft, path, file)).result()
 
 
-def can_answer(
+def can_poll(
     unheard: frozenset[int], members: frozenset[int], answers: Mapping[int, TombstoneReplies]
 ) -> bool:
     """Whether the replies of the members that have not acknowledged a tombstone count."""

@@ -17,7 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from aeorsync.cluster.members.polls import MAX_POLLED, TombstonePolls, UnacknowledgedTombstone, can_answer
+from aeorsync.cluster.members.polls import MAX_POLLED, TombstonePolls, UnacknowledgedTombstone, can_poll
 from aeorsync.core.paths import join, to_key
 from aeorsync.core.replication.knowledge import (
     Ack,
@@ -207,7 +207,7 @@ class Tombstones:
                 if answers and len(unheard) < MAX_POLLED and key not in self._polls.kept:
                     pairs = zip(members, vectors, strict=True)
                     by = frozenset(node for node, vector in pairs if not knows(vector, entry))
-                    if self._node not in by and can_answer(by, everybody, answers):
+                    if self._node not in by and can_poll(by, everybody, answers):
                         unheard.append(UnacknowledgedTombstone(key, entry, by))
         can_publish = to_vector(known) is not None
         must_publish = (must_publish or is_late) and can_publish and self._node in members
