@@ -37,7 +37,7 @@ from aeorsync.storage.records.roles import ROLES
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
 
-_WAY_BACK: Final = (
+_REMOVED_HINT: Final = (
     "was removed from the cluster. It keeps its files: stop it, and make it a standalone "
     "node with aeorsync leave -D DATA; to bring its files back into the cluster, then start "
     "it with --join URL --merge"
@@ -177,7 +177,7 @@ class Roster:
         self.revocations.refuse(node_id, None)
         if await self.is_removed(node_id):
             who = "this node" if node_id == self.node_id else f"node {node_id}"
-            raise RemovedError(f"{who} {_WAY_BACK}")
+            raise RemovedError(f"{who} {_REMOVED_HINT}")
 
     async def remove(self, node_id: int, by: Intent = OURS) -> Membership:
         """Remove a node from the cluster permanently; removing it again changes nothing."""
