@@ -51,7 +51,7 @@ _REMEMBERED: Final = 100
 
 RENEW_S: Final = 5.0
 """Seconds between checks for a removal that another process recorded."""
-OF_ITS_OWN: Final = (
+STANDALONE_HINT: Final = (
     "to make this node standalone, with all its files, stop it and run: aeorsync leave -D DATA"
 )
 _WHY: Final[dict[type[AeorError], str]] = {
@@ -292,7 +292,7 @@ class ShutOut:
             return None
         return (
             f"{why}. Writes to this node would never reach the other nodes, so nothing was "
-            f"changed. Write to another node; {OF_ITS_OWN}"
+            f"changed. Write to another node; {STANDALONE_HINT}"
         )
 
     async def begin(self) -> None:
