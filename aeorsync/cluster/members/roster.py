@@ -54,7 +54,7 @@ RENEW_S: Final = 5.0
 STANDALONE_HINT: Final = (
     "to make this node standalone, with all its files, stop it and run: aeorsync leave -D DATA"
 )
-_WHY: Final[dict[type[AeorError], str]] = {
+_REASONS: Final[dict[type[AeorError], str]] = {
     RemovedError: "this node was removed from its cluster",
     TwinError: "two machines run as this node, since a data folder was copied: stop one of them",
     RevokedError: "the certificate of this node was revoked",
@@ -287,7 +287,7 @@ class ShutOut:
     @property
     def reason(self) -> str | None:
         """Why this node rejects writes; None if it accepts them. Safe from any thread."""
-        why = _WHY[RemovedError] if self._is_removed else next(iter([*self._reasons_by_peer.values()]), None)
+        why = _REASONS[RemovedError] if self._is_removed else next(iter([*self._reasons_by_peer.values()]), None)
         if why is None:
             return None
         return (
@@ -308,17 +308,17 @@ class ShutOut:
 
     async def record_error(self, peer: int, error: AeorError) -> None:
         """Record the error that ended a connection; a removal is durable on return."""
-        kind = next((kind for kind in _WHY if isinstance(error, kind)), None)
+        kind = next((kind for kind in _REASONS if isinstance(error, kind)), None)
         # The peer may also report its own removal. All releases name the node in the message.
         if kind is None or f"node {self._node_id} " not in error.told:
             return
         if self.reason is None:
-            _log.error("takes no more changes", reason=_WHY[kind], said_by=peer)
+            _log.error("takes no more changes", reason=_REASONS[kind], said_by=peer)
         until = error.details.get("revoked_until")
         if isinstance(until, int):
             await bridge.run(self._note_revoked, until)
         if kind is not RemovedError:
-            self._reasons_by_peer[peer] = _WHY[kind]
+            self._reasons_by_peer[peer] = _REASONS[kind]
         elif not self._is_removed:
             self._is_removed = True
             await bridge.run(partial(REMOVED.write, self._repository, value=True))
