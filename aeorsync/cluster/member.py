@@ -35,7 +35,7 @@ from aeorsync.cluster.links.registry import (
 from aeorsync.cluster.links.versionless import VersionlessPeers
 from aeorsync.cluster.members.absence import Absence
 from aeorsync.cluster.members.join import Dial, dial
-from aeorsync.cluster.members.roster import Roster, ShutOut
+from aeorsync.cluster.members.roster import Roster, RejectionState
 from aeorsync.cluster.members.tombstones import MAX_INTERVAL_S, Tombstones
 from aeorsync.cluster.members.upkeep import thin_regularly
 from aeorsync.cluster.on_demand import RepairSummary, TriggerReport, repair_all, run_cycles
@@ -117,7 +117,7 @@ class Member:
         self.roles.give(role)
         self.rights = WriteRights(self.node_id, lambda: repository.policies.table, self.roles.all)
         self.absence = Absence(repository, wall, grave_retention_s)
-        self.shut_out = ShutOut(repository)
+        self.shut_out = RejectionState(repository)
         self._own_url = own_url
         stats = stats or SyncStats(wall=wall)
         self._tombstones: Tombstones | None = None

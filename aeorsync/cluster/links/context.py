@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
 from aeorsync.cluster.members.absence import Absence
-from aeorsync.cluster.members.roster import Roster, ShutOut
+from aeorsync.cluster.members.roster import Roster, RejectionState
 from aeorsync.cluster.peers.records import LinkDefaults, LinkRecord
 from aeorsync.cluster.peers.scope import WRITES_ALL, WriteRights
 from aeorsync.cluster.peers.sync_stats import SyncStats
@@ -36,7 +36,7 @@ class LinkContext:
     commits: Bus[Committed] | None = None
     roster: Roster | None = None  # None to record no members
     absence: Absence | None = None  # None to skip the check
-    shut_out: ShutOut | None = None
+    shut_out: RejectionState | None = None
     # Seconds after which a peer is asked again for its knowledge vector.
     knowledge_s: float = 3600.0
     defaults: LinkDefaults = field(default_factory=LinkDefaults)

@@ -262,7 +262,7 @@ class DuplicateNodes:
             node.run, node.heard = run, now
 
 
-class ShutOut:
+class RejectionState:
     """Tracks whether the cluster rejects this node. Belongs to one event loop.
 
     Writes on a rejected node cannot reach the cluster.

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from aeorsync.api.web import problems
-from aeorsync.cluster.members.roster import SILENT_S, TWIN_S, DuplicateNodes, ShutOut
+from aeorsync.cluster.members.roster import SILENT_S, TWIN_S, DuplicateNodes, RejectionState
 from aeorsync.core.auth.certificates import Authority
 from aeorsync.core.auth.serials import Serial
 from aeorsync.core.auth.tokens import SigningKey
@@ -73,8 +73,8 @@ def said(kind: type[AeorError], about: int = 1) -> AeorError:
     return error
 
 
-async def after(repository: Repository, *heard: AeorError) -> ShutOut:
-    made = ShutOut(repository)
+async def after(repository: Repository, *heard: AeorError) -> RejectionState:
+    made = RejectionState(repository)
     await made.begin()
     for error in heard:
         await made.record_error(8, error)
