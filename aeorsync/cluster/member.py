@@ -36,7 +36,7 @@ from aeorsync.cluster.links.versionless import VersionlessPeers
 from aeorsync.cluster.members.absence import Absence
 from aeorsync.cluster.members.join import Dial, dial
 from aeorsync.cluster.members.roster import Roster, RejectionState
-from aeorsync.cluster.members.tombstones import MAX_INTERVAL_S, Tombstones
+from aeorsync.cluster.members.tombstones import MAX_INTERVAL_S, TombstoneCollector
 from aeorsync.cluster.members.upkeep import thin_regularly
 from aeorsync.cluster.on_demand import RepairSummary, TriggerReport, repair_all, run_cycles
 from aeorsync.cluster.peers.records import (
@@ -120,10 +120,10 @@ class Member:
         self.shut_out = RejectionState(repository)
         self._own_url = own_url
         stats = stats or SyncStats(wall=wall)
-        self._tombstones: Tombstones | None = None
+        self._tombstones: TombstoneCollector | None = None
         knowledge_s = MAX_INTERVAL_S
         if grave_retention_s is not None:
-            self._tombstones = Tombstones(repository, wall, grave_retention_s, stats.is_idle)
+            self._tombstones = TombstoneCollector(repository, wall, grave_retention_s, stats.is_idle)
             knowledge_s = self._tombstones.interval_s
         self._context = LinkContext(
             repository,

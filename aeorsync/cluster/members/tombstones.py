@@ -82,7 +82,7 @@ class ForgetReport:
     waiting: int
 
 
-class Tombstones:
+class TombstoneCollector:
     """Drops the tombstones of one node when all members have acknowledged them."""
 
     def __init__(

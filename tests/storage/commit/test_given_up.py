@@ -6,7 +6,7 @@ So is the version that both sides were made from: who combines them needs it.
 import pytest
 
 from aeorsync.cluster.feed import is_wanted
-from aeorsync.cluster.members.tombstones import Tombstones
+from aeorsync.cluster.members.tombstones import TombstoneCollector
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import to_key
@@ -79,7 +79,7 @@ def test_it_is_collected_when_a_deleted_file_is_and_no_sooner(node, clock) -> No
     put(node, "/deleted", b"deleted")
     settled = do(node, resolve, "/f", "winner")
     do(node, delete, "/deleted")
-    graves = Tombstones(node, clock, retention_s=30 * 86_400)
+    graves = TombstoneCollector(node, clock, retention_s=30 * 86_400)
     for days, left in ((20, [b"loser"]), (10, [])):
         clock.now += days * DAY_MS
         graves.collect()

@@ -11,7 +11,7 @@ from typing import Any, cast
 
 from aeorsync.api.cluster import diff
 from aeorsync.cluster.feed import ReaderFilter
-from aeorsync.cluster.members.tombstones import Tombstones
+from aeorsync.cluster.members.tombstones import TombstoneCollector
 from aeorsync.cluster.peers.records import LinkBook, LinkRecord
 from aeorsync.cluster.pull.cycle import PeerContext, run_cycle
 from aeorsync.cluster.pull.plan import make_plan
@@ -109,7 +109,7 @@ class Sim:
     def open(self) -> None:
         self.repository = Repository(self.store, self.clock)
         self.members = Members(self.repository)
-        self.graves = Tombstones(self.repository, self.clock, RETENTION_S, lambda: self.is_quiet)
+        self.graves = TombstoneCollector(self.repository, self.clock, RETENTION_S, lambda: self.is_quiet)
         # After a start each peer is asked for everything once, as a link does.
         self.fresh = set()
 

@@ -75,7 +75,7 @@ def _keep_incarnation(self: Draft) -> None:
     self.owns_incarnation = True
 
 
-def _forgets_early(self: tombstones.Tombstones) -> object:
+def _forgets_early(self: tombstones.TombstoneCollector) -> object:
     survey = self._plan()
     with self._repository.view() as view:
         every = [(key, decode_entry(data)) for key, data in view.tombstones()]
@@ -112,7 +112,7 @@ DEFECTS: dict[str, Defect] = {
     "records the cursor before it applies": lambda: patch(
         "tests.tools.simulation.small.run_cycle", _record_first
     ),
-    "forgets graves early": _patched(tombstones.Tombstones, "tend", _forgets_early),
+    "forgets graves early": _patched(tombstones.TombstoneCollector, "tend", _forgets_early),
     "takes every writer to have seen all": _patched(Draft, "write", _write_as_if_all_was_seen),
     "mints on under an old incarnation": _patched(Draft, "_renew_incarnation", _keep_incarnation),
     "stamps by the wall clock alone": _patched(

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from copy import copy
 from dataclasses import dataclass, field
 
-from aeorsync.cluster.members.tombstones import Tombstones
+from aeorsync.cluster.members.tombstones import TombstoneCollector
 from aeorsync.cluster.push import PushReceiver
 from aeorsync.core.paths import to_key
 from aeorsync.core.tree import merkle
@@ -99,7 +99,7 @@ class Node:
     disk: Disk = field(init=False)
     repository: Repository = field(init=False)
     members: Members = field(init=False)
-    graves: Tombstones = field(init=False)
+    graves: TombstoneCollector = field(init=False)
     offers: PushReceiver = field(init=False)
     life: int = 0
     commits: int = 0
@@ -124,7 +124,7 @@ class Node:
         self.pushed.clear()
         self.repository = Repository(self.disk, self.clock)
         self.members = Members(self.repository)
-        self.graves = Tombstones(self.repository, self.clock, RETENTION_S)
+        self.graves = TombstoneCollector(self.repository, self.clock, RETENTION_S)
         self.offers = PushReceiver()
 
     def copy(self, clock: Clock, history: History) -> "Node":
