@@ -16,7 +16,7 @@ from aeorsync.storage.maintenance.thinning import thin
 from aeorsync.storage.repository import Repository
 
 THINNING_S: Final = 600.0
-_IDLE_PART: Final = 50
+_IDLE_FACTOR: Final = 50
 """The pause after a scan of all replaced versions, as a multiple of the scan's duration."""
 
 PAUSE_S: Final = 2.0
@@ -42,7 +42,7 @@ async def thin_regularly(repository: Repository) -> None:
         else:
             if removed:
                 _log.info("versions thinned out", removed=removed)
-        pause_s = max(THINNING_S, _IDLE_PART * (loop.time() - began))
+        pause_s = max(THINNING_S, _IDLE_FACTOR * (loop.time() - began))
 
 
 async def purge_regularly(repository: Repository, purging: Purging) -> None:
@@ -63,5 +63,5 @@ async def purge_regularly(repository: Repository, purging: Purging) -> None:
                 pause_s = backoff(failures, RETRY_S, _MAX_RETRY_S, jitter=1)
             else:
                 failures = 0
-                pause_s = min(RETRY_S, max(PAUSE_S, _IDLE_PART * (loop.time() - began)))
+                pause_s = min(RETRY_S, max(PAUSE_S, _IDLE_FACTOR * (loop.time() - began)))
         await asyncio.sleep(pause_s)
