@@ -21,7 +21,7 @@ from aeorsync.core.replication.peer_state import LinkState
 LAGGY_MS: Final = 5_000
 UNHEALTHY_MS: Final = 10_000
 
-PATIENCE_MS: Final = 60_000
+RECONNECT_GRACE_MS: Final = 60_000
 """Time after a disconnect during which a peer is expected to reconnect soon."""
 
 
@@ -104,5 +104,5 @@ def _has_more(peer: PeerState, now_ms: int) -> bool:
     """Return whether the link is paused or push-only, or changes are expected soon."""
     if not peer.enabled or peer.direction is Direction.PUSH:
         return True
-    is_soon = peer.state == LinkState.ACTIVE.value or now_ms - peer.since < PATIENCE_MS
+    is_soon = peer.state == LinkState.ACTIVE.value or now_ms - peer.since < RECONNECT_GRACE_MS
     return peer.behind_since is not None and is_soon

@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.cluster.peers.behind import (
     LAGGY_MS,
-    PATIENCE_MS,
+    RECONNECT_GRACE_MS,
     UNHEALTHY_MS,
     SyncHealth,
     pending_paths,
@@ -84,7 +84,7 @@ PENDING = {
     "in step": (peer(), []),
     "news": (peer(behind_ms=9), BOTH),
     "just lost": (peer(3, "disconnected", 10**9, since=NOW - 1), BOTH),
-    "lost": (peer(3, "disconnected", 10**9, since=NOW - 10 * PATIENCE_MS), []),
+    "lost": (peer(3, "disconnected", 10**9, since=NOW - 10 * RECONNECT_GRACE_MS), []),
     "paused": (peer(3, "disconnected", enabled=False), BOTH),
     "takes nothing": (peer(direction=Direction.PUSH), BOTH),
     "only": (peer(sync_paths=("/a",)), ["/b"]),
