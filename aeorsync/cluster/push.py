@@ -36,7 +36,7 @@ from aeorsync.cluster.feed import (
     entry_frames,
     read_page,
 )
-from aeorsync.cluster.peers.records import LinkBook, PushRecord
+from aeorsync.cluster.peers.records import LinkStore, PushRecord
 from aeorsync.cluster.peers.scope import scope_of_all
 from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, PeerContext, Report
 from aeorsync.cluster.pull.fetch import (
@@ -115,7 +115,7 @@ async def run_push(
     and records no position, because the entries that the peer rejected must be offered again. A
     push that a user requested runs even if the peer pulls by itself.
     """
-    mark = await bridge.run(LinkBook(context.repository).pushed, context.link)
+    mark = await bridge.run(LinkStore(context.repository).pushed, context.link)
     if mark is not None and not mark.fits(context.link, context.database):
         mark = None
     push = _Push(context, mark, ahead, is_asked_for=is_asked_for)
@@ -371,7 +371,7 @@ def _record(context: PeerContext, reply: OfferReply, cursor: Cursor) -> None:
         receipt=reply.receipt,
         pushed_at=context.now_ms,
     )
-    LinkBook(context.repository).save_pushed(context.link, mark)
+    LinkStore(context.repository).save_pushed(context.link, mark)
 
 
 class PushPolicy(msgspec.Struct, frozen=True):

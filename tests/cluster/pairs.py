@@ -15,7 +15,7 @@ from aeorsync.cluster.links.session import keep_connected
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.records import (
     CursorRecord,
-    LinkBook,
+    LinkStore,
     LinkRecord,
     PeerState,
     SyncStatus,
@@ -67,7 +67,7 @@ async def linked(
         ours, ours.head.node, FakeClock(), peer.remote, interval, lambda: 0.0, commits=commits
     )
     record = LinkRecord(id=1, address=ADDRESS, **terms)
-    LinkBook(ours).save(record)
+    LinkStore(ours).save(record)
     link = Link(site, record, claim)
     async with beside(keep_connected(link, nowhere, versionless_peers(ours))):
         yield link
@@ -143,7 +143,7 @@ def state(member: Member) -> PeerState:
 
 def recorded(ours: Repository, peer: FakePeer) -> CursorRecord | None:
     """How far we have followed the peer."""
-    return LinkBook(ours).cursor(context(ours, peer).link)
+    return LinkStore(ours).cursor(context(ours, peer).link)
 
 
 def put_each(repository: Repository, bodies: dict[str, bytes]) -> None:

@@ -8,7 +8,7 @@ import pytest
 from aeorsync.cluster import on_demand
 from aeorsync.cluster.links import link as link_module
 from aeorsync.cluster.links import registry, session
-from aeorsync.cluster.peers.records import Direction, LinkBook
+from aeorsync.cluster.peers.records import Direction, LinkStore
 from aeorsync.errors import BadRequestError, ConflictError, CorruptError, NotFoundError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.node_facts import NodeFacts
@@ -84,7 +84,7 @@ async def test_adding_a_peer_again_changes_only_what_is_given(
         assert (again.enabled, again.state, again.reason) == (False, "disconnected", "paused")
         await add(member, B, enabled=True, label="east", sync_paths=["/b/**"])
         assert (state(member).label, state(member).sync_paths) == ("east", ("/b/**",))
-    [record] = LinkBook(ours).links()
+    [record] = LinkStore(ours).links()
     assert (record.label, record.sync_paths) == ("east", ("/b/**",))
 
 
@@ -163,7 +163,7 @@ async def test_what_needs_no_new_connection_leaves_it_alone(
         assert (changed.label, changed.sync_paths, changed.bandwidth_limit) == ("b", None, 9999)
         await arrived(ours, "/q/b")
         assert peer.listeners == [stream]
-    [record] = LinkBook(ours).links()
+    [record] = LinkStore(ours).links()
     assert (record.label, record.bandwidth_limit) == ("b", 9999)
 
 
@@ -171,7 +171,7 @@ async def test_one_bad_term_and_nothing_is_changed(ours: Repository, network: Ne
     async with network.member(B) as member:
         with pytest.raises(BadRequestError):
             await member.change_peer(2, PeerTerms(label="new", direction="sideways"))
-        assert state(member).label is LinkBook(ours).links()[0].label is None
+        assert state(member).label is LinkStore(ours).links()[0].label is None
 
 
 async def test_a_paused_link_moves_nothing_and_stays_paused_over_a_restart(
@@ -221,7 +221,7 @@ async def test_a_removed_peer_is_told_and_forgotten(
         assert peer.said("/sync/leave") == [{"node_id": 1, "told": 2}]
         with pytest.raises(NotFoundError):
             await member.remove_peer(2)
-        assert member.peers() == peer.listeners == LinkBook(ours).links() == []
+        assert member.peers() == peer.listeners == LinkStore(ours).links() == []
         assert ours.notes("cursors") == {}
         await add(member, B)
     assert [body.get("cursor") for body in peer.said("/sync/diff")].count(None) == 2
@@ -250,7 +250,7 @@ async def test_who_is_left_forgets_the_link_and_tells_nobody(
     async with network.member(B) as member:
         assert (await member.forget_peer(2)).address == B
         assert await member.forget_peer(2) is None
-        assert member.peers() == peer.asked("/sync/leave") == LinkBook(ours).links() == []
+        assert member.peers() == peer.asked("/sync/leave") == LinkStore(ours).links() == []
 
 
 # Triggers

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from aeorsync.cluster import feed, push
-from aeorsync.cluster.peers.records import LinkBook
+from aeorsync.cluster.peers.records import LinkStore
 from aeorsync.cluster.push import PushPolicy, PushReport, run_push
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.replication.knowledge import Knowledge
@@ -44,7 +44,7 @@ def pushed_with_knowledge(ours: Repository, peer: FakePeer, **link: object) -> P
 
 
 def is_recorded(ours: Repository, peer: FakePeer) -> bool:
-    return LinkBook(ours).pushed(context(ours, peer).link) is not None
+    return LinkStore(ours).pushed(context(ours, peer).link) is not None
 
 
 def test_everything_we_have_arrives_page_by_page_and_then_one_question_is_enough(
@@ -334,7 +334,7 @@ def test_whatever_happens_a_push_and_a_pull_make_both_equal(
                 case "pull":
                     cycle(ours, peer)
                 case "forget":
-                    LinkBook(ours).remove(context(ours, peer).link)
+                    LinkStore(ours).remove(context(ours, peer).link)
                 case (here, operation):
                     perform(ours if here else theirs, operation)
         assert not pushed(ours, peer).is_partial

@@ -54,7 +54,7 @@ from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.session import ClockOffError
 from aeorsync.cluster.links.status import ANSWER_S, SILENT_PULLS
 from aeorsync.cluster.links.versionless import StatesRequest
-from aeorsync.cluster.peers.records import LinkBook, LinkRecord
+from aeorsync.cluster.peers.records import LinkStore, LinkRecord
 from aeorsync.cluster.peers.scope import PeerScope, WriteRights, scope_of_all
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.merge import visible_versions
@@ -180,7 +180,7 @@ class AeordbPeers:
         """Return one page of changes; empty while the peer's files could not be looked at."""
         refuse_shared(self._repository.store)
         since = request.since
-        pullers = AeordbPullers(links, rights, self._book, LinkBook(self._repository))
+        pullers = AeordbPullers(links, rights, self._book, LinkStore(self._repository))
         puller = await pullers.find(request)
         reader_filter = msgspec.structs.replace(request.reader_filter, given=puller.given)
         if not puller.is_ready:
@@ -311,7 +311,7 @@ class AeordbPullers:
     links: Mapping[int, Link]
     rights: WriteRights
     book: AeordbPeerBook
-    links_book: LinkBook
+    links_book: LinkStore
 
     async def find(self, request: StatesRequest) -> AeordbPuller:
         """Identify the AeorDB node that sent a request, and pull from it if there is a link."""
@@ -364,7 +364,7 @@ async def _look(link: Link) -> bool:
 
 
 def _may_be(
-    records: Sequence[LinkRecord], book: AeordbPeerBook, links_book: LinkBook
+    records: Sequence[LinkRecord], book: AeordbPeerBook, links_book: LinkStore
 ) -> list[LinkRecord]:
     """Return the links whose peer may be an AeorDB node. Blocking.
 

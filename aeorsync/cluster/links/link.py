@@ -21,7 +21,7 @@ import msgspec
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.loops import PushLoop, RepairLoop, Waiters
 from aeorsync.cluster.links.status import LinkStatus, PeerPresence
-from aeorsync.cluster.peers.records import LinkBook, LinkRecord, PeerState
+from aeorsync.cluster.peers.records import LinkStore, LinkRecord, PeerState
 from aeorsync.cluster.peers.sync_stats import PeerChanged, StoppedError
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.globs import Filter
@@ -82,7 +82,7 @@ class Link:
         self.context = context
         self.throttle = Throttle(self._bandwidth * 1000)
         self._claim = claim
-        self._book = LinkBook(context.repository)
+        self._book = LinkStore(context.repository)
         self._ahead: str | None = None
         self._is_stopped = False
         self._hurry = asyncio.Event()

@@ -34,7 +34,7 @@ from aeorsync.cluster.links.versionless import VersionlessPeers
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import (
     RESTARTING,
-    LinkBook,
+    LinkStore,
     LinkRecord,
     PeerState,
     Removal,
@@ -89,7 +89,7 @@ class LinkRegistry:
         context.direct_sources = self.direct_sources
         self._roster = roster
         self._versionless = versionless
-        self._book = LinkBook(context.repository)
+        self._book = LinkStore(context.repository)
         self._supervisor: Supervisor | None = None
         self._lock = asyncio.Lock()
         self._met: dict[str, int] = {}

@@ -33,7 +33,7 @@ import msgspec
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.status import ANSWER_S
 from aeorsync.cluster.links.versionless import Session, VersionlessPeers
-from aeorsync.cluster.peers.records import LinkBook, LinkRecord, is_id
+from aeorsync.cluster.peers.records import LinkStore, LinkRecord, is_id
 from aeorsync.cluster.pull.cycle import PeerContext, PullState, Report, recorded_cursor, run_cycle
 from aeorsync.cluster.repair import run_first_cycle
 from aeorsync.core.replication.peer_state import (
@@ -97,7 +97,7 @@ _log = get_logger(__name__)
 
 async def keep_connected(link: Link, find: AddressFinder, versionless: VersionlessPeers) -> None:
     """Connect a link, and again whenever the connection is lost; runs until cancelled."""
-    mark = await bridge.run(LinkBook(link.context.repository).cursor, link.record)
+    mark = await bridge.run(LinkStore(link.context.repository).cursor, link.record)
     link.status.restore_last_sync(mark.synced_at if mark else None)
     while True:
         link.note_attempt()

@@ -52,7 +52,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from aeorsync.cluster.members.tombstones import interval_s
-from aeorsync.cluster.peers.records import LinkBook
+from aeorsync.cluster.peers.records import LinkStore
 from aeorsync.core.dots import NOBODY
 from aeorsync.core.hashing import parse_hash
 from aeorsync.core.hlc import wall_ms
@@ -343,7 +343,7 @@ class Absence:
 
     def _linked_members(self) -> frozenset[int]:
         """Return the ids of the other members; none if this node has no links."""
-        return self._other_members() if LinkBook(self._repository).links() else frozenset()
+        return self._other_members() if LinkStore(self._repository).links() else frozenset()
 
     def _other_members(self) -> frozenset[int]:
         members = Members(self._repository).all().values()

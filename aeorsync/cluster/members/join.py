@@ -15,7 +15,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from aeorsync.cluster.peers.records import LinkBook
+from aeorsync.cluster.peers.records import LinkStore
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.auth import api_keys
 from aeorsync.core.auth.codes import Code, looks_like_code
@@ -254,7 +254,7 @@ def contents_of_cluster(repository: Repository) -> ClusterContents:
         users=len(accounts.users.all()),
         keys=sum(not key.is_revoked for key in accounts.all()),
         snapshots=len(snapshots(repository)),
-        linked=tuple(link.address for link in LinkBook(repository).links()),
+        linked=tuple(link.address for link in LinkStore(repository).links()),
     )
 
 

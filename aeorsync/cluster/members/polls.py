@@ -29,7 +29,7 @@ from typing import Final, TypeVar
 import msgspec
 from blake3 import blake3
 
-from aeorsync.cluster.peers.records import LinkBook
+from aeorsync.cluster.peers.records import LinkStore
 from aeorsync.core.paths import SYSTEM, TreePath, join, name
 from aeorsync.core.versions import Entry, encode_entry
 from aeorsync.errors import UNREADABLE
@@ -139,7 +139,7 @@ class TombstonePolls:
         """Reply to all queries if this node is a partial replica; durable on return."""
         sources = frozenset(
             link.node_id
-            for link in LinkBook(self._repository).links()
+            for link in LinkStore(self._repository).links()
             if link.node_id and link.has_local_filter and not (link.given_paths or link.given_excludes)
         )
         said = self.read_replies().get(self._node)

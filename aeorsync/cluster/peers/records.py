@@ -29,7 +29,7 @@ from aeorsync.wire.limits import MAX_BANDWIDTH, MAX_FILTERS
 from aeorsync.wire.peers import PeerTerms
 
 _LINKS: Final = Notes("links", packed(dict[str, Any]))
-"""The fields of each `LinkRecord`, by its id; see `LinkBook.save`."""
+"""The fields of each `LinkRecord`, by its id; see `LinkStore.save`."""
 _MAX_ID: Final = (1 << 63) - 1
 _MAX_OTHERS: Final = 4
 _FORM: Final = {"form": 2}
@@ -211,7 +211,7 @@ _CURSORS: Final = Notes("cursors", packed(CursorRecord))
 _PUSHES: Final = Notes("pushes", packed(PushRecord))
 
 
-class LinkBook:
+class LinkStore:
     """Stores the links of this node and their cursors. Blocking; safe from any thread."""
 
     def __init__(self, repository: Repository) -> None:

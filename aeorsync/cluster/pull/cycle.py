@@ -20,7 +20,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.inline import NO_INLINE, InlineFiles, store_inline
-from aeorsync.cluster.peers.records import CursorRecord, LinkBook, LinkRecord
+from aeorsync.cluster.peers.records import CursorRecord, LinkStore, LinkRecord
 from aeorsync.cluster.peers.sync_stats import Progress
 from aeorsync.cluster.pull.fetch import fetch_contents, fetch_manifests
 from aeorsync.cluster.pull.plan import Complete, News, Plan, Problem, make_plan, without_spoiled
@@ -286,7 +286,7 @@ def record(context: PeerContext, cursor: str) -> None:
         cursor=cursor,
         synced_at=context.now_ms,
     )
-    LinkBook(context.repository).save_cursor(context.link, recorded)
+    LinkStore(context.repository).save_cursor(context.link, recorded)
     context.state.recorded = recorded
 
 
@@ -294,6 +294,6 @@ async def recorded_cursor(context: PeerContext) -> str | None:
     """Return the peer's cursor up to which this node has everything; None without one."""
     recorded = context.state.recorded
     if recorded is None:
-        recorded = await bridge.run(LinkBook(context.repository).cursor, context.link)
+        recorded = await bridge.run(LinkStore(context.repository).cursor, context.link)
         context.state.recorded = recorded
     return recorded.cursor if recorded and recorded.fits(context.link, context.database) else None

@@ -12,7 +12,7 @@ import pytest
 from aeorsync.cluster.links import link as link_module
 from aeorsync.cluster.links import session
 from aeorsync.cluster.links.link import Link
-from aeorsync.cluster.peers.records import Direction, LinkBook, LinkDefaults
+from aeorsync.cluster.peers.records import Direction, LinkStore, LinkDefaults
 from aeorsync.cluster.pull.cycle import Report, run_cycle
 from aeorsync.errors import AeorError, ConflictError, UnavailableError
 from aeorsync.storage.records.revocations import Revocations
@@ -53,7 +53,7 @@ async def test_a_link_pulls_at_once_and_remembers_whom_it_met_and_when(
         assert abs(told.clock_offset_ms) < 10_000
         assert status(link).total_syncs >= 1
     assert peer.said("/sync/wake") == [{"node_id": 1}]
-    assert LinkBook(ours).links()[0].node_id == 2
+    assert LinkStore(ours).links()[0].node_id == 2
     peer.down = True
     async with linked(ours, peer) as link:
         await until(lambda: status(link).total_failures)
@@ -167,7 +167,7 @@ async def test_nothing_is_pulled_in_the_direction_push_and_who_waits_is_told(
         await asyncio.sleep(0.03)
         assert peer.asked("/sync/diff") == []
         await link.update_record(direction=Direction.BOTH, bandwidth_limit=7, excludes=("/x/**",))
-        assert LinkBook(ours).links() == [link.record]
+        assert LinkStore(ours).links() == [link.record]
         await arrived(ours, "/a")
 
 

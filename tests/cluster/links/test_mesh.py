@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from aeorsync.cluster.links import mesh
 from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.records import LinkBook, LinkRecord, PartedNodes, Remover
+from aeorsync.cluster.peers.records import LinkStore, LinkRecord, PartedNodes, Remover
 from aeorsync.core.paths import join
 from aeorsync.core.replication.topology import Topology
 from aeorsync.storage.changes.operations import FileState, put_file
@@ -129,7 +129,7 @@ async def test_a_filter_divides_the_mesh_also_after_its_link_was_removed(
     ours: Repository, network: Network
 ) -> None:
     Members(ours).write([5, 6])
-    LinkBook(ours).save(LinkRecord(id=5, address="http://e:1", node_id=5, excludes=("/x",)))
+    LinkStore(ours).save(LinkRecord(id=5, address="http://e:1", node_id=5, excludes=("/x",)))
     async with network.member(B, facts=ME) as member:
         await looked(ours, network)
         say(ours, 5, linked=(1, 6))
@@ -146,7 +146,7 @@ async def test_the_rest_of_a_star_meets_again_unless_somebody_has_divided_it(
     with closing(memory_repository(node=5)) as network.ours:
         ours = network.ours
         Members(ours).write([2, 3, 5])
-        LinkBook(ours).save(LinkRecord(id=3, address=C, node_id=3))
+        LinkStore(ours).save(LinkRecord(id=3, address=C, node_id=3))
         say(ours, 2, addresses=(B,), topology=Topology.EXPLICIT)
         say(ours, 3, linked=(2, 5), limited=(2,) if between == "a filter" else ())
         if between == "a removed link":

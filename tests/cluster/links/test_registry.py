@@ -5,7 +5,7 @@ import pytest
 
 from aeorsync.cluster.links.registry import ABANDONED_MS
 from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.records import LinkBook, PeerState
+from aeorsync.cluster.peers.records import LinkStore, PeerState
 from aeorsync.errors import ConflictError
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.repository import Repository
@@ -58,7 +58,7 @@ async def test_an_address_that_was_named_before_anybody_answered_belongs_to_who_
         network.peers, peer.down = {NEW: peer}, False
         await until(lambda: len(member.peers()) == 1 and is_at(member, 2, NEW))
         assert (state(member).label, state(member).bandwidth_limit) == ("b", 9)
-    assert [link.address for link in LinkBook(ours).links()] == [NEW]
+    assert [link.address for link in LinkStore(ours).links()] == [NEW]
 
 
 async def test_two_nodes_that_swap_their_addresses_are_followed_each_with_its_own(

@@ -10,7 +10,7 @@ import pytest
 
 from aeorsync.cluster.members import absence
 from aeorsync.cluster.members.absence import APART, RELIABLE_PEER_WAIT_S, Absence, MissedDeletions
-from aeorsync.cluster.peers.records import LinkBook, LinkRecord
+from aeorsync.cluster.peers.records import LinkStore, LinkRecord
 from aeorsync.core import dots
 from aeorsync.core.paths import SYSTEM, join, parse, to_key
 from aeorsync.errors import AwayError, ConflictError, UnavailableError
@@ -32,7 +32,7 @@ class Returning:
         self.repository = memory_repository(7, self.clock)
         self.answers: list[MissedDeletions] = []
         Members(self.repository).write([7, 8, 9])
-        LinkBook(self.repository).save(LinkRecord(id=8, address="http://8"))
+        LinkStore(self.repository).save(LinkRecord(id=8, address="http://8"))
         put(self.repository, "/x", b"x")
 
     async def start(self, after_days: int = 40) -> Absence:
@@ -68,7 +68,7 @@ def node(monkeypatch: pytest.MonkeyPatch) -> Iterator[Returning]:
 
 async def test_who_ran_within_the_retention_or_is_alone_asks_nobody(node: Returning) -> None:
     assert (await node.start(after_days=29)).is_over
-    book = LinkBook(node.repository)
+    book = LinkStore(node.repository)
     book.remove(book.links()[0])
     assert (await node.start()).is_over
 

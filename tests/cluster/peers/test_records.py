@@ -6,7 +6,7 @@ import pytest
 from aeorsync.cluster.peers.records import (
     CursorRecord,
     Direction,
-    LinkBook,
+    LinkStore,
     LinkRecord,
     is_id,
     news,
@@ -94,7 +94,7 @@ def test_an_id_fits_63_bits_and_is_not_zero(number: int, *, is_one: bool) -> Non
 
 
 def test_links_and_cursors_are_remembered_until_they_are_removed(ours: Repository) -> None:
-    book = LinkBook(ours)
+    book = LinkStore(ours)
     first = LinkRecord(id=9, address="http://a", added_at=1)
     second = LinkRecord(id=2, address="http://b", node_id=5, sync_paths=("/x/**",), added_at=2)
     book.save(second)
@@ -115,7 +115,7 @@ def test_links_and_cursors_are_remembered_until_they_are_removed(ours: Repositor
 def test_a_link_of_an_older_version_has_as_its_own_only_what_somebody_had_changed(
     ours: Repository,
 ) -> None:
-    book = LinkBook(ours)
+    book = LinkStore(ours)
     plain = {"id": 1, "address": "http://a", "compression": "zstd", "bandwidth_limit": 0}
     changed = {**plain, "id": 2, "compression": "gzip", "bandwidth_limit": 500}
     for record in (plain, changed):
@@ -127,5 +127,5 @@ def test_a_link_of_an_older_version_has_as_its_own_only_what_somebody_had_change
 
 def test_a_link_keeps_what_was_said_of_it_even_if_that_is_the_usual(ours: Repository) -> None:
     link = LinkRecord(id=1, address="http://a", compression=Encoding.ZSTD, bandwidth_limit=0)
-    LinkBook(ours).save(link)
-    assert LinkBook(ours).links() == [link]
+    LinkStore(ours).save(link)
+    assert LinkStore(ours).links() == [link]
