@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
-from aeorsync.cluster.peers.records import PartedNodes
+from aeorsync.cluster.peers.records import UnlinkedNodes
 from aeorsync.core.replication.topology import part_of
 from aeorsync.errors import (
     AeorError,
@@ -70,7 +70,7 @@ class Roster:
         self.revocations = Revocations(repository)
         self._repository = repository
         self.facts = NodeFactsBook(repository, own)
-        self.parted = PartedNodes(repository)
+        self.parted = UnlinkedNodes(repository)
         self.node_id = repository.head.node
         self._records = Members(repository)
         self._gone = FollowedRecords(repository, MEMBERS, self._records.gone, frozenset[int]())

@@ -506,7 +506,7 @@ class Remover(Enum):
     THERE = "there"
 
 
-class PartedNodes:
+class UnlinkedNodes:
     """The nodes whose links a user removed. Blocking; safe from any thread."""
 
     def __init__(self, repository: Repository) -> None:

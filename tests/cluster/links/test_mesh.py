@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from aeorsync.cluster.links import mesh
 from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.records import LinkStore, LinkRecord, PartedNodes, Remover
+from aeorsync.cluster.peers.records import LinkStore, LinkRecord, UnlinkedNodes, Remover
 from aeorsync.core.paths import join
 from aeorsync.core.replication.topology import Topology
 from aeorsync.storage.changes.operations import FileState, put_file
@@ -150,7 +150,7 @@ async def test_the_rest_of_a_star_meets_again_unless_somebody_has_divided_it(
         say(ours, 2, addresses=(B,), topology=Topology.EXPLICIT)
         say(ours, 3, linked=(2, 5), limited=(2,) if between == "a filter" else ())
         if between == "a removed link":
-            PartedNodes(ours).add(2, Remover.HERE)
+            UnlinkedNodes(ours).add(2, Remover.HERE)
         Members(ours).remove(3)
         async with network.member(facts=NodeFacts("me")) as member:
             await until(lambda: member.links.by_node_id(3) is None)
@@ -166,7 +166,7 @@ async def test_who_is_to_have_no_link_gets_none_by_taking_the_address_of_a_peer(
     else:
         say(ours, 3, topology=Topology.EXPLICIT, limited=(2,) if between == "a filter" else ())
     if between == "a removed link":
-        PartedNodes(ours).add(3, Remover.HERE)
+        UnlinkedNodes(ours).add(3, Remover.HERE)
     async with network.member(B, facts=ME) as member:
         await until(lambda: member.roster.facts.own.linked == (2,))
         network.peers = {B: third}
