@@ -45,7 +45,7 @@ from aeorsync.cluster.peers.records import (
     PeerState,
     Removal,
     Remover,
-    parse_terms,
+    parse_peer_settings,
 )
 from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.cluster.peers.sync_stats import CycleStopped, SyncStats
@@ -232,7 +232,7 @@ class Member:
         requested from the node. Raises ConflictError if the address is this node's own, and
         RemovedError if the node was removed from the cluster.
         """
-        address, changes = parse_address(address), parse_terms(terms, self._context.wall.now_ms())
+        address, changes = parse_address(address), parse_peer_settings(terms, self._context.wall.now_ms())
         self._refuse_own(address)
         if node_id is None:
             node_id = await fetch_node_id(self._context, address)
@@ -261,7 +261,7 @@ class Member:
         files that were skipped, and narrower filters delete nothing. Raises ConflictError if a
         different node responds at the new address.
         """
-        changes = parse_terms(terms, self._context.wall.now_ms())
+        changes = parse_peer_settings(terms, self._context.wall.now_ms())
         answering = None
         if isinstance(address := changes.get("address"), str):
             self._refuse_own(address)
@@ -277,7 +277,7 @@ class Member:
 
         If the peer does not respond, nothing is changed.
         """
-        parse_terms(terms, self._context.wall.now_ms())
+        parse_peer_settings(terms, self._context.wall.now_ms())
         if isinstance(terms.direction, str):
             remote = self._context.dial(self.links.require(node_id).record.address)
             try:

@@ -35,7 +35,7 @@ from aeorsync.cluster.members.join import (
     token_for,
     redeem_code,
 )
-from aeorsync.cluster.peers.records import LinkRecord, news, parse_terms
+from aeorsync.cluster.peers.records import LinkRecord, news, parse_peer_settings
 from aeorsync.config.settings import Settings
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.auth import tokens
@@ -112,7 +112,7 @@ class Joiner:
         """
         if self._lock.locked() or self._has_joined:
             raise BusyError("this node is joining a cluster already")
-        changes = parse_terms(request, SystemClock().now_ms())
+        changes = parse_peer_settings(request, SystemClock().now_ms())
         msgspec.structs.replace(LinkRecord(id=0, address=""), **changes).check()
         async with self._lock:
             try:

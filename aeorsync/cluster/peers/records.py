@@ -420,7 +420,7 @@ class LinkDefaults:
     replace_after_s: float = 600.0
 
 
-def parse_terms(terms: PeerTerms, now_ms: int) -> dict[str, object]:
+def parse_peer_settings(terms: PeerTerms, now_ms: int) -> dict[str, object]:
     """Return the fields of a `LinkRecord` that ``terms`` sets, with their values.
 
     An invalid value raises a BadRequestError that lists the allowed values.

@@ -11,7 +11,7 @@ import pytest
 
 from aeorsync.cluster.members.absence import Absence
 from aeorsync.cluster.on_demand import TriggerReport
-from aeorsync.cluster.peers.records import Direction, PeerState, Removal, SyncStatus, parse_terms
+from aeorsync.cluster.peers.records import Direction, PeerState, Removal, SyncStatus, parse_peer_settings
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.auth.tokens import SYNC
@@ -57,7 +57,7 @@ class FakeMember:
     async def add_peer(
         self, address: str, terms: PeerTerms, node_id: int | None = None
     ) -> PeerState:
-        changes = parse_terms(terms, 0)
+        changes = parse_peer_settings(terms, 0)
         self.asked.append(changes)
         node_id = node_id or 1000 + len(self.links)
         peer = peer_state(node_id, parse_address(address), terms.label or None)
@@ -67,7 +67,7 @@ class FakeMember:
         return await self.add_peer(address, terms, node_id)
 
     async def change_peer(self, node_id: int, terms: PeerTerms) -> PeerState:
-        self.asked.append(parse_terms(terms, 0))
+        self.asked.append(parse_peer_settings(terms, 0))
         if node_id not in self.links:
             raise NotFoundError("no such peer")
         return self.links[node_id]

@@ -12,7 +12,7 @@ from aeorsync.cluster.peers.records import (
     news,
     parse_filters,
     parse_label,
-    parse_terms,
+    parse_peer_settings,
 )
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.repository import Repository
@@ -38,8 +38,8 @@ def test_labels_and_filters_are_bounded() -> None:
 
 
 def test_what_is_left_out_is_not_touched_and_what_is_null_is_taken_back() -> None:
-    assert parse_terms(PeerTerms(), NOW) == {}
-    taken_back = parse_terms(PeerPatch(label=None, sync_paths=None, excludes=[]), NOW)
+    assert parse_peer_settings(PeerTerms(), NOW) == {}
+    taken_back = parse_peer_settings(PeerPatch(label=None, sync_paths=None, excludes=[]), NOW)
     assert taken_back == {"label": None, "sync_paths": None, "excludes": None}
 
 
@@ -47,7 +47,7 @@ def test_words_become_what_they_mean() -> None:
     terms = PeerPatch(
         address="HTTP://B:1/", direction="push", compression="none", bandwidth_limit=MAX_BANDWIDTH
     )
-    assert parse_terms(terms, NOW) == {
+    assert parse_peer_settings(terms, NOW) == {
         "address": "http://b:1",
         "direction": Direction.PUSH,
         "compression": Encoding.NONE,
@@ -66,7 +66,7 @@ def test_words_become_what_they_mean() -> None:
 )
 def test_a_refusal_names_what_is_allowed(terms: PeerTerms, told: str) -> None:
     with pytest.raises(BadRequestError, match=told):
-        parse_terms(terms, NOW)
+        parse_peer_settings(terms, NOW)
 
 
 def test_only_what_differs_is_news() -> None:

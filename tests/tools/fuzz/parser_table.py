@@ -843,7 +843,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "terms",
-        lambda data: terms.parse_terms(parse_body(data, wire_terms.PeerPatch), 1 << 42),
+        lambda data: terms.parse_peer_settings(parse_body(data, wire_terms.PeerPatch), 1 << 42),
         [
             JSON(
                 wire_terms.PeerPatch(
