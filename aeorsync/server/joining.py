@@ -35,7 +35,7 @@ from aeorsync.cluster.members.join import (
     token_for,
     redeem_code,
 )
-from aeorsync.cluster.peers.records import LinkRecord, news, parse_peer_settings
+from aeorsync.cluster.peers.records import LinkRecord, changed_fields, parse_peer_settings
 from aeorsync.config.settings import Settings
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.auth import tokens
@@ -244,7 +244,7 @@ class Joiner:
             is_refused = is_told or isinstance(error, NotFoundError)
             if is_refused and node_id not in await self.member.roster.present():
                 if stored.id in before:
-                    old = news(stored, msgspec.structs.asdict(before[stored.id]))
+                    old = changed_fields(stored, msgspec.structs.asdict(before[stored.id]))
                     await links.change(node_id, old, None)
                 else:
                     await links.forget(node_id)

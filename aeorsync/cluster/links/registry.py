@@ -39,7 +39,7 @@ from aeorsync.cluster.peers.records import (
     PeerState,
     Removal,
     is_id,
-    news,
+    changed_fields,
 )
 from aeorsync.cluster.peers.scope import PeerScope, scope_of_links
 from aeorsync.core.addresses import encrypted, is_weaker, parse_address, seen_as
@@ -323,7 +323,7 @@ class LinkRegistry:
         return link.peer_state()
 
     async def _change(self, link: Link, changes: dict[str, object]) -> PeerState:
-        changes = news(link.record, changes)
+        changes = changed_fields(link.record, changes)
         if RESTARTING.isdisjoint(changes):
             if changes:
                 await link.update_record(**changes)

@@ -437,7 +437,7 @@ def parse_peer_settings(terms: PeerTerms, now_ms: int) -> dict[str, object]:
     }
 
 
-def news(record: LinkRecord, changes: dict[str, object]) -> dict[str, object]:
+def changed_fields(record: LinkRecord, changes: dict[str, object]) -> dict[str, object]:
     """Return the changes whose values differ from those of the record."""
     return {name: value for name, value in changes.items() if getattr(record, name) != value}
 

@@ -9,7 +9,7 @@ from aeorsync.cluster.peers.records import (
     LinkStore,
     LinkRecord,
     is_id,
-    news,
+    changed_fields,
     parse_filters,
     parse_label,
     parse_peer_settings,
@@ -71,7 +71,7 @@ def test_a_refusal_names_what_is_allowed(terms: PeerTerms, told: str) -> None:
 
 def test_only_what_differs_is_news() -> None:
     record = LinkRecord(id=1, address="http://b:1", label="b")
-    assert news(record, {"label": "b", "enabled": True, "excludes": ("/a",)}) == {
+    assert changed_fields(record, {"label": "b", "enabled": True, "excludes": ("/a",)}) == {
         "excludes": ("/a",)
     }
 
