@@ -33,7 +33,7 @@ from aeorsync.cluster.links.session import keep_connected
 from aeorsync.cluster.links.versionless import VersionlessPeers
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import (
-    RESTARTING,
+    RESTART_FIELDS,
     LinkStore,
     LinkRecord,
     PeerState,
@@ -324,7 +324,7 @@ class LinkRegistry:
 
     async def _change(self, link: Link, changes: dict[str, object]) -> PeerState:
         changes = changed_fields(link.record, changes)
-        if RESTARTING.isdisjoint(changes):
+        if RESTART_FIELDS.isdisjoint(changes):
             if changes:
                 await link.update_record(**changes)
             link.retry_now()

@@ -38,7 +38,7 @@ _PLAIN: Final = {"compression": "zstd", "bandwidth_limit": 0}
 """The values that mean "not set" in older records."""
 
 E = TypeVar("E", bound=Enum)
-RESTARTING: Final = frozenset({"address", "enabled"})
+RESTART_FIELDS: Final = frozenset({"address", "enabled"})
 """Fields whose change requires a restart of the link."""
 
 _PARTED: Final = Notes("parted", TEXT)
