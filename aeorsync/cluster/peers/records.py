@@ -146,11 +146,11 @@ class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
     def explicit_settings(self) -> dict[str, object]:
         """Return the settings that differ from their defaults."""
         return {
-            name: getattr(self, name) for name in _TERMS if getattr(self, name) != _TERMS[name]
+            name: getattr(self, name) for name in _DEFAULT_SETTINGS if getattr(self, name) != _DEFAULT_SETTINGS[name]
         }
 
 
-_TERMS: Final[dict[str, object]] = {
+_DEFAULT_SETTINGS: Final[dict[str, object]] = {
     name: getattr(LinkRecord(id=0, address=""), name)
     for name in (
         "label",
