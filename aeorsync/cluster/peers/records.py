@@ -462,7 +462,7 @@ def parse_filters(globs: Sequence[str] | None) -> tuple[str, ...] | None:
     return read
 
 
-def _word(name: str, words: type[E], text: str) -> E:
+def _parse_choice(name: str, words: type[E], text: str) -> E:
     try:
         return words(text)
     except ValueError as error:
@@ -483,9 +483,9 @@ _PARSERS: Final[dict[str, Callable[[Any], object]]] = {
     "label": parse_label,
     "sync_paths": parse_filters,
     "excludes": parse_filters,
-    "direction": partial(_word, "direction", Direction),
+    "direction": partial(_parse_choice, "direction", Direction),
     "enabled": bool,
-    "compression": partial(_word, "compression", Encoding),
+    "compression": partial(_parse_choice, "compression", Encoding),
     "bandwidth_limit": _bandwidth,
 }
 
