@@ -43,7 +43,7 @@ from aeorsync.cluster.peers.records import (
     LinkDefaults,
     LinkRecord,
     PeerState,
-    Removal,
+    LinkRemoval,
     Remover,
     parse_peer_settings,
 )
@@ -304,7 +304,7 @@ class Member:
             await self.absence.record_peer_contact()
         return peer
 
-    async def remove_peer(self, node_id: int) -> Removal:
+    async def remove_peer(self, node_id: int) -> LinkRemoval:
         """Remove the link to a peer, then ask the peer to do the same, within `LEAVE_S`.
 
         The mesh does not recreate the link until a user adds it again.

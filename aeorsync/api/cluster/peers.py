@@ -18,7 +18,7 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, NO_STORE, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.replies import ListReply
-from aeorsync.cluster.peers.records import PeerState, Removal
+from aeorsync.cluster.peers.records import PeerState, LinkRemoval
 from aeorsync.core.addresses import parse_address, seen_as
 from aeorsync.core.paths import SYSTEM, join
 from aeorsync.errors import (
@@ -143,7 +143,7 @@ async def change_peer(call: Call) -> Json[PeerState]:
 )
 async def remove_peer(call: Call) -> Json[RemovedReply]:
     """Remove a link, on both ends if the other one can be reached."""
-    removal: Removal = await call.node.member.remove_peer(_peer_id(call))
+    removal: LinkRemoval = await call.node.member.remove_peer(_peer_id(call))
     return json_response(
         RemovedReply(
             removed=True,

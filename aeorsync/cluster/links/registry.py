@@ -37,7 +37,7 @@ from aeorsync.cluster.peers.records import (
     LinkStore,
     LinkRecord,
     PeerState,
-    Removal,
+    LinkRemoval,
     is_id,
     changed_fields,
 )
@@ -516,7 +516,7 @@ async def set_remote_direction(remote: Remote, node_id: int, direction: str) -> 
         await remote.connection.call("PATCH", f"/sync/peers/{node_id}", body)
 
 
-async def notify_removal(context: LinkContext, record: LinkRecord) -> Removal:
+async def notify_removal(context: LinkContext, record: LinkRecord) -> LinkRemoval:
     """Ask a peer to remove its link to this node; a failure is returned, not raised."""
     remote = context.dial(record.address)
     try:
@@ -524,10 +524,10 @@ async def notify_removal(context: LinkContext, record: LinkRecord) -> Removal:
         await remote.leave(context.node_id, record.node_id, LEAVE_S)
     except AeorError as error:
         _log.warning("peer was not told", peer=record.address, why=error.message)
-        return Removal(record.peer_id, peer_told=False, reason=error.message)
+        return LinkRemoval(record.peer_id, peer_told=False, reason=error.message)
     finally:
         await remote.close()
-    return Removal(record.peer_id, peer_told=True)
+    return LinkRemoval(record.peer_id, peer_told=True)
 
 
 class PresenceWatch:

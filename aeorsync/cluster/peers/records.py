@@ -491,7 +491,7 @@ _PARSERS: Final[dict[str, Callable[[Any], object]]] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Removal:
+class LinkRemoval:
     """The result of removing a link."""
 
     node_id: int

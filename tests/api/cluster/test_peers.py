@@ -11,7 +11,7 @@ import pytest
 
 from aeorsync.cluster.members.absence import Absence
 from aeorsync.cluster.on_demand import TriggerReport
-from aeorsync.cluster.peers.records import Direction, PeerState, Removal, SyncStatus, parse_peer_settings
+from aeorsync.cluster.peers.records import Direction, PeerState, LinkRemoval, SyncStatus, parse_peer_settings
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.auth.tokens import SYNC
@@ -72,10 +72,10 @@ class FakeMember:
             raise NotFoundError("no such peer")
         return self.links[node_id]
 
-    async def remove_peer(self, node_id: int) -> Removal:
+    async def remove_peer(self, node_id: int) -> LinkRemoval:
         if self.links.pop(node_id, None) is None:
             raise NotFoundError("no such peer")
-        return Removal(node_id, peer_told=False, reason="it is down")
+        return LinkRemoval(node_id, peer_told=False, reason="it is down")
 
     async def forget_peer(self, node_id: int) -> PeerState | None:
         return self.links.pop(node_id, None)
