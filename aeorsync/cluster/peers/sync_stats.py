@@ -33,7 +33,7 @@ from aeorsync.storage.records.sync_history import (
 )
 from aeorsync.wire.peers import CycleTold
 
-MAX_TOLD: Final = 256
+MAX_EVENTS: Final = 256
 MAX_PEERS: Final = 256
 """Maximum number of (peer, direction) pairs with totals; the oldest is dropped first."""
 
@@ -228,7 +228,7 @@ class SyncStats:
         """Begin with empty sums; without a history, one is kept in memory."""
         self.history = history or SyncHistory(None)
         self.sums: dict[tuple[int, Direction], Sums] = {}  # by node id of the peer and direction
-        self.told: deque[SyncEvent] = deque(maxlen=MAX_TOLD)  # the last events, oldest first
+        self.told: deque[SyncEvent] = deque(maxlen=MAX_EVENTS)  # the last events, oldest first
         self._wall = wall or SystemClock()
         self._number = 0
         self._listeners: list[Callable[[], None]] = []
