@@ -40,7 +40,7 @@ MAX_PEERS: Final = 256
 T = TypeVar("T")
 
 
-class Counts(Protocol):
+class CycleCounts(Protocol):
     """The fields that the statistics need from a pull or push report."""
 
     @property
@@ -72,7 +72,7 @@ class Counts(Protocol):
         """A one-sentence summary of the rejected entries; None if there are none."""
 
 
-R = TypeVar("R", bound=Counts)
+R = TypeVar("R", bound=CycleCounts)
 
 
 class SyncCompleted(msgspec.Struct, frozen=True):
@@ -281,7 +281,7 @@ class SyncStats:
         def begin() -> None:
             rows.append(self.history.begin(peer, link.address, direction, began_ms))
 
-        async def end(report: Counts) -> None:
+        async def end(report: CycleCounts) -> None:
             await bridge.await_result(begun or bridge.begin(begin))
             await self._note_report(link, direction, rows, report)
             took_ms = max(0, self._wall.now_ms() - began_ms)
@@ -342,7 +342,7 @@ class SyncStats:
             self.tell("syncs_failed", failed)
 
     async def _note_report(
-        self, link: LinkRecord, direction: Direction, rows: list[int], report: Counts
+        self, link: LinkRecord, direction: Direction, rows: list[int], report: CycleCounts
     ) -> None:
         peer = link.peer_id
         status: Status = "success" if report.complaint is None else "partial"
@@ -364,7 +364,7 @@ class SyncStats:
         return sums
 
     async def _end(
-        self, row: int, status: Status, report: Counts | None = None, *, error: str | None
+        self, row: int, status: Status, report: CycleCounts | None = None, *, error: str | None
     ) -> None:
         await bridge.run(
             self.history.end,
