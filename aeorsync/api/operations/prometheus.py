@@ -20,7 +20,7 @@ from prometheus_client.registry import Collector
 from aeorsync import __version__
 from aeorsync.api.state.counters import Counters, Facts
 from aeorsync.cluster.peers.behind import lag_ms
-from aeorsync.cluster.peers.sync_stats import Sums
+from aeorsync.cluster.peers.sync_stats import CycleTotals
 from aeorsync.cluster.placement.keeper import Moves
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.replication.peer_state import LinkState
@@ -185,7 +185,7 @@ def _cycle_families(facts: Facts) -> Iterator[Metric]:
         "aeorsync_transferred_files", "Files changed by cycles.", labels=labels
     )
     linked = {peer.node_id for peer in facts.peers}
-    known = {(number, direction): Sums() for number in linked for direction in DIRECTIONS}
+    known = {(number, direction): CycleTotals() for number in linked for direction in DIRECTIONS}
     for (number, direction), sums in {**known, **facts.sums}.items():
         if number in linked:
             name = (str(number), direction)

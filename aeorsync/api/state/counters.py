@@ -18,7 +18,7 @@ from typing import Final
 from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
 from aeorsync.cluster.peers.behind import SyncHealth
 from aeorsync.cluster.peers.records import PeerState
-from aeorsync.cluster.peers.sync_stats import Sums as CycleSums
+from aeorsync.cluster.peers.sync_stats import CycleTotals as CycleSums
 from aeorsync.cluster.placement.keeper import NO_MOVES, Moves
 from aeorsync.runtime.clock import WallClock
 from aeorsync.search.search import SearchState

@@ -113,7 +113,7 @@ class SyncEvent:
 
 
 @dataclass(slots=True)
-class Sums:
+class CycleTotals:
     """Totals of all cycles with one peer in one direction since the node started."""
 
     cycles: dict[Status, int] = field(default_factory=dict)
@@ -227,7 +227,7 @@ class SyncStats:
     def __init__(self, history: SyncHistory | None = None, wall: WallClock | None = None) -> None:
         """Begin with empty sums; without a history, one is kept in memory."""
         self.history = history or SyncHistory(None)
-        self.sums: dict[tuple[int, Direction], Sums] = {}  # by node id of the peer and direction
+        self.sums: dict[tuple[int, Direction], CycleTotals] = {}  # by node id of the peer and direction
         self.told: deque[SyncEvent] = deque(maxlen=MAX_EVENTS)  # the last events, oldest first
         self._wall = wall or SystemClock()
         self._number = 0
@@ -356,8 +356,8 @@ class SyncStats:
             done = SyncCompleted(peer, direction, report.changed, report.conflicts)
             self.tell("syncs_completed", done)
 
-    def _count(self, peer: int, direction: Direction, status: Status) -> Sums:
-        sums = self.sums.setdefault((peer, direction), Sums())
+    def _count(self, peer: int, direction: Direction, status: Status) -> CycleTotals:
+        sums = self.sums.setdefault((peer, direction), CycleTotals())
         sums.cycles[status] = sums.cycles.get(status, 0) + 1
         if len(self.sums) > MAX_PEERS:
             del self.sums[next(iter(self.sums))]

@@ -15,7 +15,7 @@ from aeorsync import __version__
 from aeorsync.api.state.counters import SIZES_S, Counters
 from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
 from aeorsync.cluster.peers.records import PeerState, SyncStatus
-from aeorsync.cluster.peers.sync_stats import Sums, SyncStats
+from aeorsync.cluster.peers.sync_stats import CycleTotals, SyncStats
 from aeorsync.cluster.placement.keeper import Moves
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.replication.failure_detector import Presence
@@ -99,7 +99,7 @@ def value(samples: Samples, name: str, /, **labels: str) -> float | None:
 def test_a_scrape_parses_and_tells_of_everything(call: Browser, links: Links) -> None:
     links.states = [PEER, replace(PEER, node_id=3, behind_since=NOW - 90_000, state="honeymoon")]
     for peer in (2, 4):
-        call.here.node.sync_stats.sums[peer, "pull"] = Sums({"success": 3, "failed": 1}, 500, 7)
+        call.here.node.sync_stats.sums[peer, "pull"] = CycleTotals({"success": 3, "failed": 1}, 500, 7)
     put(call.repository, "/a/b", b"x" * 5000)
     samples = scrape(call)
     assert set(scrape(call, "/system/metrics")) >= set(samples)
