@@ -134,7 +134,7 @@ class CycleStopped(msgspec.Struct, frozen=True):
     direction: str
 
 
-class Interrupted(msgspec.Struct, frozen=True):
+class InterruptedReport(msgspec.Struct, frozen=True):
     """The partial report of a cancelled cycle; see `cluster.pull.cycle.Report`."""
 
     files: int
@@ -151,7 +151,7 @@ class StoppedError(AeorError):
 
     def __init__(self, files: int, size: int) -> None:
         super().__init__("stopped by a user; the next run resumes from there")
-        self.report = Interrupted(files, size, self.message)
+        self.report = InterruptedReport(files, size, self.message)
 
 
 class Progress:
