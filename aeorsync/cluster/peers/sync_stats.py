@@ -336,7 +336,7 @@ class SyncStats:
         sums = self._count(peer, direction, "failed")
         sums.failures += 1
         for row in rows:
-            await self._end(row, "failed", error=_why(error))
+            await self._end(row, "failed", error=_failure_reason(error))
         if isinstance(error, AeorError):
             failed = SyncFailed(peer, direction, error.message, sums.failures)
             self.tell("syncs_failed", failed)
@@ -385,7 +385,7 @@ class SyncStats:
             listener()
 
 
-def _why(error: BaseException) -> str:
+def _failure_reason(error: BaseException) -> str:
     if isinstance(error, AeorError):
         return error.message
     if isinstance(error, asyncio.CancelledError):
