@@ -25,7 +25,7 @@ from aeorsync.api.cluster.members import admit_caller, require_not_away, scope_o
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
-from aeorsync.cluster.placement.holdings import MAX_ASKED
+from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST
 from aeorsync.cluster.placement.past_handover import fetch_past
 from aeorsync.core.hashing import parse_hash, parse_ids
 from aeorsync.errors import (
@@ -160,8 +160,8 @@ def _frames(node: Node, head: Head, found: NodeBodies) -> bytes:
 async def holding(call: Call) -> Json[HoldingReply]:
     """Tell which files this node keeps, once it has read them."""
     request = await call.body(HoldingRequest, limits.MAX_BLOBS_JSON)
-    if max(len(request.files), len(request.trees)) > MAX_ASKED:
-        raise TooLargeError(f"one request asks about at most {MAX_ASKED} files, and as many trees")
+    if max(len(request.files), len(request.trees)) > MAX_PER_REQUEST:
+        raise TooLargeError(f"one request asks about at most {MAX_PER_REQUEST} files, and as many trees")
     holdings = call.node.member.holdings
     whole = await bridge.run(holdings.whole, request.trees)
     reply = await holdings.confirm(request.files)
@@ -172,8 +172,8 @@ async def holding(call: Call) -> Json[HoldingReply]:
 async def fetch_past_versions(call: Call) -> Json[FetchPastReply]:
     """Fetch the bytes of deleted files and old versions from other nodes."""
     request = await call.body(FetchPastRequest, limits.MAX_BLOBS_JSON)
-    if len(request.files) > MAX_ASKED:
-        raise TooLargeError(f"one request names at most {MAX_ASKED} files")
+    if len(request.files) > MAX_PER_REQUEST:
+        raise TooLargeError(f"one request names at most {MAX_PER_REQUEST} files")
     return json_response(
         await fetch_past(call.node.repository, call.node.member.source, request.files)
     )

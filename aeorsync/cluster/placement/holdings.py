@@ -58,7 +58,7 @@ PROMISE_S: Final = 1800.0
 """Time during which a node that confirmed a file drops no file in the same partition."""
 RELEASE_S: Final = 1200.0
 """Time after which confirmations from other nodes expire."""
-MAX_ASKED: Final = 2000
+MAX_PER_REQUEST: Final = 2000
 """Maximum number of files, and of trees, in one request."""
 PAST_FOR: Final = Note("placement", "past", TEXT)
 """Local record of the placement for which all available old versions have been fetched."""
@@ -176,7 +176,7 @@ class Holdings:
         """Return those files that a node keeps; it reads them first."""
         kept: set[Spare] = set()
         sized = ((one, one.content.size) for one in files)
-        for batch in batches(sized, _ASKED_BYTES, MAX_ASKED):
+        for batch in batches(sized, _ASKED_BYTES, MAX_PER_REQUEST):
             named = [HeldFile(from_key(one.key), one.content.hash.hex()) for one in batch]
             reply = await self.ask(node_id, HoldingRequest(named))
             if reply is None:

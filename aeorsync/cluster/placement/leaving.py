@@ -27,7 +27,7 @@ from aeorsync.cluster.acknowledgements.guarantees import Guarantees
 from aeorsync.cluster.acknowledgements.voters import Nodes
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import active_nodes
-from aeorsync.cluster.placement.holdings import MAX_ASKED, Holdings
+from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, Holdings
 from aeorsync.cluster.placement.past_handover import PastHandover
 from aeorsync.cluster.placement.survey import Spare, all_files, survey
 from aeorsync.cluster.snapshot_trees import SnapshotTrees
@@ -323,8 +323,8 @@ class Leaving:
 
     async def _has(self, node: int, trees: list[str]) -> bool:
         """Return whether a node has some trees with all files."""
-        for start in range(0, len(trees), MAX_ASKED):
-            some = trees[start : start + MAX_ASKED]
+        for start in range(0, len(trees), MAX_PER_REQUEST):
+            some = trees[start : start + MAX_PER_REQUEST]
             reply = await self._holdings.ask(node, HoldingRequest([], some))
             if reply is None or len({*reply.whole}) < len(some):
                 return False

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from aeorsync.cluster.placement.holdings import MAX_ASKED, Holdings, find_contents
+from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, Holdings, find_contents
 from aeorsync.cluster.placement.survey import Spare, past_files
 from aeorsync.cluster.pull.fetch import batches
 from aeorsync.cluster.source import ContentFetcher
@@ -72,7 +72,7 @@ class PastHandover:
     async def _hand_over(self, node: int, files: list[Spare]) -> list[Spare]:
         """Have a node fetch the files that it lacks; return those that it still cannot read."""
         files = await self._lacking(node, files)
-        for batch in batches(((one, one.content.size) for one in files), _BATCH_BYTES, MAX_ASKED):
+        for batch in batches(((one, one.content.size) for one in files), _BATCH_BYTES, MAX_PER_REQUEST):
             if problem := await self._request_fetch(node, batch):
                 self._refusals[node] = f"node {node}: {problem}"
         return await self._lacking(node, files)
