@@ -64,7 +64,7 @@ PAST_FOR: Final = Note("placement", "past", TEXT)
 """Local record of the placement for which all available old versions have been fetched."""
 
 
-_ASKED_BYTES: Final = 256 * MIB
+_REQUEST_BYTES: Final = 256 * MIB
 _log = get_logger(__name__)
 
 
@@ -176,7 +176,7 @@ class Holdings:
         """Return those files that a node keeps; it reads them first."""
         kept: set[Spare] = set()
         sized = ((one, one.content.size) for one in files)
-        for batch in batches(sized, _ASKED_BYTES, MAX_PER_REQUEST):
+        for batch in batches(sized, _REQUEST_BYTES, MAX_PER_REQUEST):
             named = [HeldFile(from_key(one.key), one.content.hash.hex()) for one in batch]
             reply = await self.ask(node_id, HoldingRequest(named))
             if reply is None:
