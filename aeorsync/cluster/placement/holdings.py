@@ -60,7 +60,7 @@ RELEASE_S: Final = 1200.0
 """Time after which confirmations from other nodes expire."""
 MAX_PER_REQUEST: Final = 2000
 """Maximum number of files, and of trees, in one request."""
-PAST_FOR: Final = Note("placement", "past", TEXT)
+HISTORY_FETCHED_FOR: Final = Note("placement", "past", TEXT)
 """Local record of the placement for which all available old versions have been fetched."""
 
 
@@ -233,7 +233,7 @@ class Holdings:
             self._end_release([wanted[at] for at in ours])
         reader, proven = FileReader(self.repository.store), dict[Content, bool]()
         held: dict[int, list[str]] = {}
-        has_past = PAST_FOR.read(self.repository) == self._placement.digest
+        has_past = HISTORY_FETCHED_FOR.read(self.repository) == self._placement.digest
         with self.repository.view() as view:
             roots = kept_roots(self.repository) if ours else ()
             then = get_all(roots, partial(_node_if_here, view), (wanted[at][0] for at in ours))

@@ -18,7 +18,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cluster.placement.holdings import PAST_FOR, Holdings
+from aeorsync.cluster.placement.holdings import HISTORY_FETCHED_FOR, Holdings
 from aeorsync.cluster.placement.survey import Found, is_here, lacking_past, survey
 from aeorsync.cluster.pull.fetch import groups
 from aeorsync.cluster.source import ContentFetcher
@@ -282,7 +282,7 @@ class PastKeeper:
             self._tried = digest  # retry once: a peer may have been offline briefly
             return
         if digest != self._digest:
-            await bridge.run(PAST_FOR.write, self._repository, digest)
+            await bridge.run(HISTORY_FETCHED_FOR.write, self._repository, digest)
         self._digest, self._graves = digest, None if left else graves
         self._again_at = now() + PAST_PAUSE_S
 
