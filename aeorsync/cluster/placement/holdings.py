@@ -184,7 +184,7 @@ class Holdings:
             cuts = dict(zip(reply.held, reply.cuts or (), strict=False))
             for at in reply.held:
                 if 0 <= at < len(batch) and (
-                    at not in cuts or _cut(batch[at].content) in cuts[at]
+                    at not in cuts or _chunking_fingerprint(batch[at].content) in cuts[at]
                 ):
                     kept.add(batch[at])
             # A node that does not fetch old versions reports none as lost.
@@ -250,7 +250,7 @@ class Holdings:
                     if content not in proven:
                         proven[content] = _is_sound(reader, content)
                     if proven[content]:
-                        held.setdefault(at, []).append(_cut(content))
+                        held.setdefault(at, []).append(_chunking_fingerprint(content))
         self.repository.flush()
         lost = [at for at in ours if has_past and at not in held]
         return HoldingReply([*held], lost=lost, cuts=[*held.values()])
@@ -281,7 +281,7 @@ def find_contents(
     return {one.content for one in chain(versions, kept) if one.content.hash == whole}
 
 
-def _cut(content: Content) -> str:
+def _chunking_fingerprint(content: Content) -> str:
     """Return a fingerprint of a file's chunking, which can differ between clients."""
     return content_hash(bytes([content.depth]) + content.refs)[:16].hex()
 
