@@ -248,7 +248,7 @@ class Holdings:
                         # collected here before that change arrives.
                         self.repository.touch([content])
                     if content not in proven:
-                        proven[content] = _is_sound(reader, content)
+                        proven[content] = _is_intact(reader, content)
                     if proven[content]:
                         held.setdefault(at, []).append(_chunking_fingerprint(content))
         self.repository.flush()
@@ -291,7 +291,7 @@ def _is_live(entry: Entry | None, content: Content) -> bool:
     return any(one.content == content and not one.deleted for one in versions)
 
 
-def _is_sound(reader: FileReader, content: Content) -> bool:
+def _is_intact(reader: FileReader, content: Content) -> bool:
     """Return whether all bytes of a file are stored locally and intact."""
     try:
         reader.check_content(content)
