@@ -31,7 +31,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.limits import MIB
 
-LOOK_S: Final = 2.0
+POLL_S: Final = 2.0
 """Seconds between checks for placement changes."""
 AGAIN_S: Final = 30.0
 """Seconds until the next attempt, if not everything could be fetched."""
@@ -110,7 +110,7 @@ class Keeper:
         """Fetch assigned content whenever some may be missing; runs until cancelled."""
         now, again_at = asyncio.get_running_loop().time, 0.0
         while True:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
             if self._note_failed() or now() >= again_at:
                 again_at = 0.0 if await self.look() else now() + AGAIN_S
 
