@@ -33,7 +33,7 @@ from aeorsync.wire.limits import MIB
 
 POLL_S: Final = 2.0
 """Seconds between checks for placement changes."""
-AGAIN_S: Final = 30.0
+RETRY_S: Final = 30.0
 """Seconds until the next attempt, if not everything could be fetched."""
 MAX_LACKING: Final = 100_000
 """Maximum number of files to fetch before the next full comparison."""
@@ -112,7 +112,7 @@ class Keeper:
         while True:
             await asyncio.sleep(POLL_S)
             if self._note_failed() or now() >= again_at:
-                again_at = 0.0 if await self.look() else now() + AGAIN_S
+                again_at = 0.0 if await self.look() else now() + RETRY_S
 
     async def look(self) -> bool:
         """Fetch assigned content if some may be missing; return whether all is present."""
