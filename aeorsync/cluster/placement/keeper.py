@@ -39,7 +39,7 @@ MAX_LACKING: Final = 100_000
 """Maximum number of files to fetch before the next full comparison."""
 _GROUP_BYTES: Final = 16 * MIB
 _PATHS: Final = 10
-_NOBODY: Final = "no reachable node has them"
+_NO_SOURCE: Final = "no reachable node has them"
 
 PAST_PAUSE_S: Final = 300.0
 """Seconds between scans for missing old versions, while the placement is unchanged."""
@@ -136,7 +136,7 @@ class Keeper:
 
     def _is_unchanged(self) -> bool:
         """Whether no peer has been reachable and nothing has changed since the last scan."""
-        is_alone = self.moves.problem == _NOBODY and not self._has_peers
+        is_alone = self.moves.problem == _NO_SOURCE and not self._has_peers
         return is_alone and self._last[0] == self._repository.head.seq
 
     def _lacks_still(self) -> bool:
@@ -191,7 +191,7 @@ class Keeper:
             return True
         _log.info("fetching files that belong here now", files=len(found.lacking), bytes=size)
         if not self._has_peers:
-            self.moves = msgspec.structs.replace(self.moves, problem=_NOBODY)
+            self.moves = msgspec.structs.replace(self.moves, problem=_NO_SOURCE)
             return False
         is_whole = True
         for group in groups(found.lacking, _GROUP_BYTES):
@@ -229,7 +229,7 @@ class Keeper:
             fetched=moves.fetched + brought,
             fetched_bytes=moves.fetched_bytes + size,
             bytes_per_s=round(size / max(now() - began, 0.001)),
-            problem=(problem or _NOBODY) if left else moves.problem,
+            problem=(problem or _NO_SOURCE) if left else moves.problem,
         )
         return not left
 
