@@ -50,7 +50,7 @@ from aeorsync.cluster.peers.records import (
 from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.cluster.peers.sync_stats import CycleStopped, SyncStats
 from aeorsync.cluster.placement.holdings import Holdings
-from aeorsync.cluster.placement.keeper import Keeper
+from aeorsync.cluster.placement.keeper import Rebalancer
 from aeorsync.cluster.placement.leaving import Leaving
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.cluster.snapshot_trees import SnapshotTrees
@@ -149,7 +149,7 @@ class Member:
         # Fetches chunks that a client reads and that are not stored locally.
         self.source = ContentFetcher(repository, self.connections)
         self.holdings = Holdings(repository, links, wall)
-        self.keeper = Keeper(self.holdings, self.source, defaults.replace_after_s)
+        self.keeper = Rebalancer(self.holdings, self.source, defaults.replace_after_s)
         whole = ContentFetcher(repository, partial(self.connections, is_whole=True))
         # Fetches missing trees of snapshots, and base trees of forks, from the peers.
         self.past = SnapshotTrees(repository, whole)

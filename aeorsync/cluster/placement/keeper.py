@@ -89,7 +89,7 @@ class Moves(msgspec.Struct, frozen=True):
 NO_MOVES: Final = Moves()
 
 
-class Keeper:
+class Rebalancer:
     """Fetches the content that the placement assigns to this node. Belongs to one event loop."""
 
     def __init__(self, holdings: Holdings, source: ContentFetcher, replace_after_s: float) -> None:

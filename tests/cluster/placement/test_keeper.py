@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.cluster.placement import keeper as fetching
 from aeorsync.cluster.placement.holdings import Holdings
-from aeorsync.cluster.placement.keeper import Keeper
+from aeorsync.cluster.placement.keeper import Rebalancer
 from aeorsync.cluster.placement.survey import lacking_past
 from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.paths import from_key, parse, to_key
@@ -117,7 +117,7 @@ async def test_a_file_that_comes_without_its_bytes_while_a_node_looks_stays_owed
 ) -> None:
     placement, set_note, writer = ours.placement, ours.set_note, ours._writer
     ours.policies.change(FOLDER, {"copies": 1}).result(30)
-    keeper = Keeper(Holdings(ours, dict, FakeClock()), ContentFetcher(ours, list), 600)
+    keeper = Rebalancer(Holdings(ours, dict, FakeClock()), ContentFetcher(ours, list), 600)
     file = FileState(memory_repository().store_small(b"a film"), "")
     is_noted, has_looked, written = Event(), Event(), list[Future[object]]()
 

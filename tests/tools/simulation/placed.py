@@ -23,7 +23,7 @@ import msgspec
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.placement import keeper as keeper_module
 from aeorsync.cluster.placement.holdings import Holdings
-from aeorsync.cluster.placement.keeper import Keeper
+from aeorsync.cluster.placement.keeper import Rebalancer
 from aeorsync.cluster.placement.leaving import Leaving
 from aeorsync.cluster.placement.past_handover import fetch_past
 from aeorsync.cluster.push import PushPolicy
@@ -78,7 +78,7 @@ class PlacedNode(Node):
     cluster: "Placed | None" = None
     placement: Placement = field(init=False)
     holdings: Holdings = field(init=False)
-    keeper: Keeper = field(init=False)
+    keeper: Rebalancer = field(init=False)
     leaving: Leaving = field(init=False)
     source: ContentFetcher = field(init=False)
     collector: Collector = field(init=False)
@@ -90,7 +90,7 @@ class PlacedNode(Node):
         self.placement = repository.placement
         self.holdings = Holdings(repository, self.links, self.clock)
         self.source = ContentFetcher(repository, self.ways)
-        self.keeper = Keeper(self.holdings, self.source, REPLACE_S)
+        self.keeper = Rebalancer(self.holdings, self.source, REPLACE_S)
         self.leaving = make_leaving(self)
         self.collector = Collector(repository, self.clock)
 
