@@ -99,7 +99,7 @@ class Rebalancer:
         self._holdings = holdings
         self._source = source
         self._replace_after_s = replace_after_s
-        self._past = PastKeeper(holdings.repository, source)
+        self._past = HistoryFetcher(holdings.repository, source)
         self._reported_digest: str | None = None
         self._last: tuple[int, list[Content]] = (0, [])
         self.moves = NO_MOVES
@@ -234,7 +234,7 @@ class Rebalancer:
         return not left
 
 
-class PastKeeper:
+class HistoryFetcher:
     """Fetches the old versions and deleted files of this node. Belongs to one event loop.
 
     If a folder limits its copies, the nodes that store a file also store its version history.
