@@ -43,7 +43,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.wire.holding import HoldingRequest
 
-LOOK_S: Final = 2.0
+POLL_S: Final = 2.0
 """Seconds between checks of the other nodes' progress."""
 _ASK_S: Final = 5.0
 
@@ -202,7 +202,7 @@ class Leaving:
         confirmed: str | None = None
         while True:
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._moved.wait(), LOOK_S if self._now.leaving else None)
+                await asyncio.wait_for(self._moved.wait(), POLL_S if self._now.leaving else None)
             self._moved.clear()
             if not await bridge.run(self._is_leaving):
                 self._now, confirmed = STAYS, None
