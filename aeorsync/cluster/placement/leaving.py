@@ -47,7 +47,7 @@ POLL_S: Final = 2.0
 """Seconds between checks of the other nodes' progress."""
 _ASK_S: Final = 5.0
 
-AGAIN_S: Final = 5.0
+RETRY_S: Final = 5.0
 """Seconds before confirmations are requested again, if none was received."""
 PASS_S: Final = 60.0
 """Time during which confirmations are retried before the next full comparison."""
@@ -420,7 +420,7 @@ class Handover:
         self.deleted += len(done - confirmed)
         self.problem = None if done else await bridge.run(self._obstacle, later[0])
         if not done:
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RETRY_S)
         return not later
 
     def _count(self, files: Collection[Spare], sign: int) -> None:

@@ -46,7 +46,7 @@ class Holders:
 
 @pytest.fixture(autouse=True)
 def _we_are_leaving(ours: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(leaving, "AGAIN_S", 0)
+    monkeypatch.setattr(leaving, "RETRY_S", 0)
     ours.placement = Keeps(is_leaving=True)
     put_each(ours, {name: name.encode() * 100 for name in ("/away/1", "/away/2", "/here")})
 
