@@ -53,7 +53,7 @@ PASS_S: Final = 60.0
 """Time during which confirmations are retried before the next full comparison."""
 MAX_LEFT: Final = 100_000
 """Maximum number of unconfirmed files to track at a time; the rest are counted later."""
-_AT_ONCE: Final = 500
+_BATCH_FILES: Final = 500
 _MAX_SURE: Final = 1_000_000
 
 _MAX_READ: Final = 5_000_000
@@ -404,7 +404,7 @@ class Handover:
 
         Unconfirmed files move to the end of the queue.
         """
-        some = list(islice(self._left, _AT_ONCE))
+        some = list(islice(self._left, _BATCH_FILES))
         confirmed = set(await self._holdings.confirmed(some))
         for one in some:
             del self._left[one]
