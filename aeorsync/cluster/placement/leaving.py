@@ -54,7 +54,7 @@ PASS_S: Final = 60.0
 MAX_LEFT: Final = 100_000
 """Maximum number of unconfirmed files to track at a time; the rest are counted later."""
 _BATCH_FILES: Final = 500
-_MAX_SURE: Final = 1_000_000
+_MAX_CONFIRMED: Final = 1_000_000
 
 _MAX_READ: Final = 5_000_000
 
@@ -413,7 +413,7 @@ class Handover:
         later = [one for one in some if one not in confirmed and one not in lost]
         done = set(some).difference(later)
         self._left.update(dict.fromkeys(later))
-        if len(self._confirmed) > _MAX_SURE:
+        if len(self._confirmed) > _MAX_CONFIRMED:
             self._confirmed.clear()  # they may be requested again
         self._confirmed.update(one.mark for one in confirmed)
         self._count(done, -1)
