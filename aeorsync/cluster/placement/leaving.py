@@ -90,7 +90,7 @@ class LeavingState(msgspec.Struct, frozen=True):
     problem: str | None = None
 
 
-STAYS: Final = LeavingState()
+NOT_LEAVING: Final = LeavingState()
 
 
 class Leaving:
@@ -205,7 +205,7 @@ class Leaving:
                 await asyncio.wait_for(self._moved.wait(), POLL_S if self._now.leaving else None)
             self._moved.clear()
             if not await bridge.run(self._is_leaving):
-                self._now, confirmed = STAYS, None
+                self._now, confirmed = NOT_LEAVING, None
                 self._files.forget("")
             elif not self._now.removed:
                 confirmed = await self._check_progress(confirmed)
