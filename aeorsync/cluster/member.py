@@ -51,7 +51,7 @@ from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.cluster.peers.sync_stats import CycleStopped, SyncStats
 from aeorsync.cluster.placement.holdings import Holdings
 from aeorsync.cluster.placement.keeper import Rebalancer
-from aeorsync.cluster.placement.leaving import Leaving
+from aeorsync.cluster.placement.leaving import Departure
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.cluster.snapshot_trees import SnapshotTrees
 from aeorsync.cluster.source import ContentFetcher
@@ -153,7 +153,7 @@ class Member:
         whole = ContentFetcher(repository, partial(self.connections, is_whole=True))
         # Fetches missing trees of snapshots, and base trees of forks, from the peers.
         self.past = SnapshotTrees(repository, whole)
-        self.leaving = Leaving(self._context, self.holdings, self.guarantees, self.past)
+        self.leaving = Departure(self._context, self.holdings, self.guarantees, self.past)
         self.versionless = versionless
         self.links = LinkRegistry(self._context, self.roster, self.dial_active_peers, versionless)
         self.mesh = Mesh(self._context, self.links, self.roster, self.roles.leaving)

@@ -93,7 +93,7 @@ class LeavingState(msgspec.Struct, frozen=True):
 NOT_LEAVING: Final = LeavingState()
 
 
-class Leaving:
+class Departure:
     """Runs this node's departure from the cluster. Belongs to one event loop."""
 
     def __init__(

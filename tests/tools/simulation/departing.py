@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from aeorsync.cluster.acknowledgements.voters import Voters
 from aeorsync.cluster.peers.scope import WRITES_ALL
-from aeorsync.cluster.placement.leaving import Leaving
+from aeorsync.cluster.placement.leaving import Departure
 from aeorsync.cluster.snapshot_trees import SnapshotTrees
 from aeorsync.errors import AeorError, QuorumError
 from aeorsync.storage.tree.views import is_system_key
@@ -37,13 +37,13 @@ class Unheard:
         raise QuorumError("nobody has said how far it is")
 
 
-def make_leaving(node: "PlacedNode") -> Leaving:
+def make_leaving(node: "PlacedNode") -> Departure:
     """What lets a node leave."""
     site: Any = SimpleNamespace(
         repository=node.repository, node_id=node.id, rights=WRITES_ALL, dial=None
     )
     peers: Any = Unheard(node)
-    return Leaving(site, node.holdings, peers, SnapshotTrees(node.repository, node.source))
+    return Departure(site, node.holdings, peers, SnapshotTrees(node.repository, node.source))
 
 
 async def depart(run: "Placed", node: "PlacedNode") -> bool:

@@ -24,7 +24,7 @@ from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.placement import keeper as keeper_module
 from aeorsync.cluster.placement.holdings import Holdings
 from aeorsync.cluster.placement.keeper import Rebalancer
-from aeorsync.cluster.placement.leaving import Leaving
+from aeorsync.cluster.placement.leaving import Departure
 from aeorsync.cluster.placement.past_handover import fetch_past
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.cluster.snapshot_trees import SnapshotTrees
@@ -79,7 +79,7 @@ class PlacedNode(Node):
     placement: Placement = field(init=False)
     holdings: Holdings = field(init=False)
     keeper: Rebalancer = field(init=False)
-    leaving: Leaving = field(init=False)
+    leaving: Departure = field(init=False)
     source: ContentFetcher = field(init=False)
     collector: Collector = field(init=False)
 
