@@ -110,7 +110,7 @@ class Departure:
         self._trees = trees
         self._checked_roots: Collection[bytes] = ()
         self._files = Handover(context.repository, holdings)
-        self._proof = Proof(context.repository, holdings)
+        self._proof = RemoteVerification(context.repository, holdings)
         self._history = PastHandover(context.repository, holdings)
         self._must_retry = False
         self._now = LeavingState(leaving=self._placement.roles.own.leaving)
@@ -438,7 +438,7 @@ class Handover:
         return None if away is None else f"node {away} has to take {path}, and cannot be reached"
 
 
-class Proof:
+class RemoteVerification:
     """Has another node verify its files before this node leaves. Belongs to one event loop.
 
     A node's index may list a file that has not been read for years and is no longer readable.
