@@ -28,7 +28,7 @@ from aeorsync.cluster.acknowledgements.voters import Nodes
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import active_nodes
 from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, Holdings
-from aeorsync.cluster.placement.past_handover import PastHandover
+from aeorsync.cluster.placement.past_handover import HistoryHandover
 from aeorsync.cluster.placement.survey import Spare, all_files, survey
 from aeorsync.cluster.snapshot_trees import SnapshotTrees
 from aeorsync.core.paths import from_key
@@ -111,7 +111,7 @@ class Departure:
         self._checked_roots: Collection[bytes] = ()
         self._files = Handover(context.repository, holdings)
         self._proof = RemoteVerification(context.repository, holdings)
-        self._history = PastHandover(context.repository, holdings)
+        self._history = HistoryHandover(context.repository, holdings)
         self._must_retry = False
         self._now = LeavingState(leaving=self._placement.roles.own.leaving)
         self._moved = asyncio.Event()

@@ -30,7 +30,7 @@ from aeorsync.wire.limits import MIB
 _BATCH_BYTES = 64 * MIB
 
 
-class PastHandover:
+class HistoryHandover:
     """Hands over the version history of fully replicated folders. Belongs to one event loop."""
 
     def __init__(self, repository: Repository, holdings: Holdings) -> None:
