@@ -28,7 +28,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.links.link import Link
-from aeorsync.cluster.placement.survey import Spare, survey
+from aeorsync.cluster.placement.survey import SurplusFile, survey
 from aeorsync.cluster.pull.fetch import batches
 from aeorsync.core.hashing import content_hash, parse_hash
 from aeorsync.core.paths import from_key, parse, to_key
@@ -84,7 +84,7 @@ class Holdings:
         self.has_surplus = False  # whether this node may have surplus files
         # Deleted files and old versions that a node should store but could not obtain, according
         # to the latest responses.
-        self.lost: set[Spare] = set()
+        self.lost: set[SurplusFile] = set()
         repository.listen(self._notice)
 
     def _notice(self, committed: Committed) -> None:
@@ -116,8 +116,8 @@ class Holdings:
         # A node that is leaving keeps all of its files.
         return self._placement.is_limited and not self._placement.is_leaving
 
-    def _spare(self) -> list[Spare]:
-        spare: list[Spare] = []
+    def _spare(self) -> list[SurplusFile]:
+        spare: list[SurplusFile] = []
         with closing(survey(self.repository)) as steps:
             for found in steps:
                 spare += found.spare
@@ -125,7 +125,7 @@ class Holdings:
                     break
         return spare[:MAX_RELEASED]
 
-    def _begin(self, spare: Sequence[Spare], digest: str) -> Released:
+    def _begin(self, spare: Sequence[SurplusFile], digest: str) -> Released:
         """Begin a release of those files that this node has not promised to keep."""
         parts = {one: partition_of(from_key(one.key)) for one in spare}
         with self._lock:
@@ -150,11 +150,11 @@ class Holdings:
 
         return is_fresh
 
-    async def confirmed(self, spare: Sequence[Spare]) -> list[Spare]:
+    async def confirmed(self, spare: Sequence[SurplusFile]) -> list[SurplusFile]:
         """Return the files that enough other nodes keep."""
         holders = await bridge.run(self._holders, spare)
         self.lost = {one for one in spare if one.is_past and one not in holders}
-        asked: defaultdict[int, list[Spare]] = defaultdict(list)
+        asked: defaultdict[int, list[SurplusFile]] = defaultdict(list)
         for one, nodes in holders.items():
             for node in nodes:
                 asked[node].append(one)
@@ -162,9 +162,9 @@ class Holdings:
         kept = dict(zip(asked, responses, strict=True))
         return [one for one, nodes in holders.items() if all(one in kept[node] for node in nodes)]
 
-    def _holders(self, spare: Sequence[Spare]) -> dict[Spare, tuple[int, ...]]:
+    def _holders(self, spare: Sequence[SurplusFile]) -> dict[SurplusFile, tuple[int, ...]]:
         """Return the nodes that must confirm each file, omitting files with too few nodes."""
-        found: dict[Spare, tuple[int, ...]] = {}
+        found: dict[SurplusFile, tuple[int, ...]] = {}
         for one in spare:
             share = self._placement.share(one.key)
             nodes = self._placement.holders(from_key(one.key))
@@ -172,9 +172,9 @@ class Holdings:
                 found[one] = nodes
         return found
 
-    async def kept_by(self, node_id: int, files: Sequence[Spare]) -> set[Spare]:
+    async def kept_by(self, node_id: int, files: Sequence[SurplusFile]) -> set[SurplusFile]:
         """Return those files that a node keeps; it reads them first."""
-        kept: set[Spare] = set()
+        kept: set[SurplusFile] = set()
         sized = ((one, one.content.size) for one in files)
         for batch in batches(sized, _REQUEST_BYTES, MAX_PER_REQUEST):
             named = [HeldFile(from_key(one.key), one.content.hash.hex()) for one in batch]

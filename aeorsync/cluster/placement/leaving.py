@@ -29,7 +29,7 @@ from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import active_nodes
 from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, Holdings
 from aeorsync.cluster.placement.past_handover import HistoryHandover
-from aeorsync.cluster.placement.survey import Spare, all_files, survey
+from aeorsync.cluster.placement.survey import SurplusFile, all_files, survey
 from aeorsync.cluster.snapshot_trees import SnapshotTrees
 from aeorsync.core.paths import from_key
 from aeorsync.core.policies import to_glob
@@ -345,7 +345,7 @@ class Handover:
         self._holdings = holdings
         self._confirmed: set[bytes] = set()
         self._digest = ""
-        self._left: dict[Spare, None] = {}
+        self._left: dict[SurplusFile, None] = {}
         self.files = self.size = 0  # not confirmed yet, as far as counted
         self.deleted = 0  # deleted files and old versions that some of their holders lack
         # Why the next file is unconfirmed; None if it only needs more time.
@@ -394,7 +394,7 @@ class Handover:
     def _is_current(self) -> bool:
         return self._placement.is_leaving and self._placement.digest == self._digest
 
-    def _add(self, spare: Collection[Spare]) -> None:
+    def _add(self, spare: Collection[SurplusFile]) -> None:
         fresh = [one for one in spare if one not in self._left and one.mark not in self._confirmed]
         self._left.update(dict.fromkeys(fresh))
         self._count(fresh, 1)
@@ -423,11 +423,11 @@ class Handover:
             await asyncio.sleep(RETRY_S)
         return not later
 
-    def _count(self, files: Collection[Spare], sign: int) -> None:
+    def _count(self, files: Collection[SurplusFile], sign: int) -> None:
         self.files += sign * len(files)
         self.size += sign * sum(one.content.size for one in files)
 
-    def _obstacle(self, one: Spare) -> str | None:
+    def _obstacle(self, one: SurplusFile) -> str | None:
         """Return why a file is not confirmed; None if that is only a matter of time. Blocking."""
         path, share = from_key(one.key), self._placement.share(one.key)
         holders = self._placement.holders(path) or ()

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 import msgspec
 
 from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, Holdings, find_contents
-from aeorsync.cluster.placement.survey import Spare, past_files
+from aeorsync.cluster.placement.survey import SurplusFile, past_files
 from aeorsync.cluster.pull.fetch import batches
 from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.hashing import parse_hash
@@ -69,7 +69,7 @@ class HistoryHandover:
             await bridge.run(steps.close)
         self.receivers, self.left = frozenset(nodes), len(left)
 
-    async def _hand_over(self, node: int, files: list[Spare]) -> list[Spare]:
+    async def _hand_over(self, node: int, files: list[SurplusFile]) -> list[SurplusFile]:
         """Have a node fetch the files that it lacks; return those that it still cannot read."""
         files = await self._lacking(node, files)
         for batch in batches(((one, one.content.size) for one in files), _BATCH_BYTES, MAX_PER_REQUEST):
@@ -77,14 +77,14 @@ class HistoryHandover:
                 self._refusals[node] = f"node {node}: {problem}"
         return await self._lacking(node, files)
 
-    async def _lacking(self, node: int, files: list[Spare]) -> list[Spare]:
+    async def _lacking(self, node: int, files: list[SurplusFile]) -> list[SurplusFile]:
         kept = await self._holdings.kept_by(node, files)
         lacking = [one for one in files if one not in kept]
         if lacking and await self._holdings.ask(node, HoldingRequest([])) is None:
             raise _unreachable(node)
         return lacking
 
-    async def _request_fetch(self, node: int, files: Sequence[Spare]) -> str | None:
+    async def _request_fetch(self, node: int, files: Sequence[SurplusFile]) -> str | None:
         """Have a node fetch some files; return why it could not."""
         link = self._holdings.link_to(node)
         if link is None or link.remote is None:

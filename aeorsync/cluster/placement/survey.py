@@ -23,7 +23,7 @@ LEAVES: Final = 32
 _SAMPLE: Final = 1000
 
 
-class Spare(NamedTuple):
+class SurplusFile(NamedTuple):
     """Content that is stored locally, at least in part, but belongs on other nodes."""
 
     key: bytes
@@ -41,7 +41,7 @@ class Found(NamedTuple):
 
     # Files that belong on this node and are missing or incomplete, each with a tree key.
     lacking: dict[Content, bytes]
-    spare: list[Spare]  # files that are here and belong on other nodes
+    spare: list[SurplusFile]  # files that are here and belong on other nodes
 
 
 def survey(repository: Repository, *, find_missing: bool = False) -> Generator[Found, None, None]:
@@ -58,7 +58,7 @@ def survey(repository: Repository, *, find_missing: bool = False) -> Generator[F
 
 def all_files(
     repository: Repository, roots: Iterable[bytes]
-) -> Generator[list[Spare], None, None]:
+) -> Generator[list[SurplusFile], None, None]:
     """Yield the local, fully replicated files of the current tree and of ``roots``.
 
     The caller must close the iterator.
@@ -67,7 +67,7 @@ def all_files(
     with repository.view() as view:
         for entries in _steps(repository, [*roots, view.head.root]):
             files = [
-                Spare(key, version.content)
+                SurplusFile(key, version.content)
                 for key, data in entries
                 if not (is_system_key(key) or placement.is_limited_at(key))
                 for version in _files(data)
@@ -77,7 +77,7 @@ def all_files(
             yield [one for one in dict.fromkeys(files) if _is_begun(repository, one.content, held)]
 
 
-def past_files(repository: Repository) -> Generator[list[Spare], None, None]:
+def past_files(repository: Repository) -> Generator[list[SurplusFile], None, None]:
     """Yield the complete deleted files and old versions of fully replicated paths.
 
     The caller must close the iterator.
@@ -86,7 +86,7 @@ def past_files(repository: Repository) -> Generator[list[Spare], None, None]:
     with repository.view() as view:
         for entries in _steps(repository, [view.head.root, view.head.graves]):
             files = [
-                Spare(key_of_path(key), version.content, is_past=True)
+                SurplusFile(key_of_path(key), version.content, is_past=True)
                 for key, data in entries
                 if not (is_system_key(key_of_path(key)) or placement.is_limited_at(key))
                 for version in _files(data)
@@ -158,14 +158,14 @@ def _look(
 ) -> Found:
     placement = repository.placement
     ours: dict[Content, bytes] = {}
-    theirs: dict[Spare, None] = {}
+    theirs: dict[SurplusFile, None] = {}
     for key, data in entries:
         belongs = placement.keeps(key)
         if belongs and not find_missing:
             continue
         for version in _files(data):
             if not belongs:
-                theirs[Spare(key_of_path(key), version.content, version.deleted)] = None
+                theirs[SurplusFile(key_of_path(key), version.content, version.deleted)] = None
             elif not version.deleted:
                 ours[version.content] = key
     held = _held(repository, [*ours, *(spare.content for spare in theirs)])

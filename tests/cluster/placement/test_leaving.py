@@ -10,7 +10,7 @@ import pytest
 from aeorsync.cluster.peers.scope import WRITES_ALL
 from aeorsync.cluster.placement import leaving
 from aeorsync.cluster.placement.leaving import Handover, Departure
-from aeorsync.cluster.placement.survey import Spare
+from aeorsync.cluster.placement.survey import SurplusFile
 from aeorsync.core.paths import from_key
 from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.repository import Repository
@@ -29,11 +29,11 @@ class Holders:
     def __init__(self, *, most: int = 1000, then: Callable[[], object] = lambda: None) -> None:
         self.asked: list[str] = []
         self.has: set[str] = set()
-        self.lost: set[Spare] = set()
+        self.lost: set[SurplusFile] = set()
         self._most = most
         self._then = then
 
-    async def confirmed(self, spare: Sequence[Spare]) -> list[Spare]:
+    async def confirmed(self, spare: Sequence[SurplusFile]) -> list[SurplusFile]:
         names = [str(from_key(one.key)) for one in spare]
         self.asked += names
         held = [one for name, one in zip(names, spare, strict=True) if name in self.has]
