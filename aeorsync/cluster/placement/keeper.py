@@ -19,7 +19,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.placement.holdings import HISTORY_FETCHED_FOR, Holdings
-from aeorsync.cluster.placement.survey import Found, is_here, lacking_past, survey
+from aeorsync.cluster.placement.survey import SurveyResult, is_here, lacking_past, survey
 from aeorsync.cluster.pull.fetch import groups
 from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.paths import from_key
@@ -199,9 +199,9 @@ class Rebalancer:
         # Compare again to cover the writes made in the meantime.
         return is_whole and await self._complete()
 
-    def _scan(self) -> Found:
+    def _scan(self) -> SurveyResult:
         """Compare everything. Blocking."""
-        whole = Found({}, [])
+        whole = SurveyResult({}, [])
         with closing(survey(self._repository, find_missing=True)) as steps:
             for found in steps:
                 whole.lacking.update(found.lacking)

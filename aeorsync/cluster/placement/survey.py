@@ -36,7 +36,7 @@ class SurplusFile(NamedTuple):
         return mark_of(self.key, self.content.hash)
 
 
-class Found(NamedTuple):
+class SurveyResult(NamedTuple):
     """The result of one step of a scan."""
 
     # Files that belong on this node and are missing or incomplete, each with a tree key.
@@ -44,7 +44,7 @@ class Found(NamedTuple):
     spare: list[SurplusFile]  # files that are here and belong on other nodes
 
 
-def survey(repository: Repository, *, find_missing: bool = False) -> Generator[Found, None, None]:
+def survey(repository: Repository, *, find_missing: bool = False) -> Generator[SurveyResult, None, None]:
     """Yield the result of each step. Blocking; close the iterator, which holds a view.
 
     Unreadable tree nodes are skipped, because peers repair each other's trees. Missing files are
@@ -155,7 +155,7 @@ def _files(data: bytes) -> list[Version]:
 
 def _look(
     repository: Repository, entries: Iterable[tuple[bytes, bytes]], *, find_missing: bool
-) -> Found:
+) -> SurveyResult:
     placement = repository.placement
     ours: dict[Content, bytes] = {}
     theirs: dict[SurplusFile, None] = {}
@@ -169,7 +169,7 @@ def _look(
             elif not version.deleted:
                 ours[version.content] = key
     held = _held(repository, [*ours, *(spare.content for spare in theirs)])
-    return Found(
+    return SurveyResult(
         {one: key for one, key in ours.items() if not _is_whole(repository, one, held)},
         [spare for spare in theirs if _is_begun(repository, spare.content, held)],
     )
