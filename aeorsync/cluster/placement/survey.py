@@ -53,7 +53,7 @@ def survey(repository: Repository, *, find_missing: bool = False) -> Generator[S
     with repository.view() as view:
         roots = [view.head.root, view.head.graves, *kept_roots(repository)]
         for entries in _steps(repository, roots):
-            yield _look(repository, entries, find_missing=find_missing)
+            yield _classify(repository, entries, find_missing=find_missing)
 
 
 def all_files(
@@ -153,7 +153,7 @@ def _files(data: bytes) -> list[Version]:
     return [v for v in decode_entry(data).versions if v.kind == Kind.FILE and v.content.size]
 
 
-def _look(
+def _classify(
     repository: Repository, entries: Iterable[tuple[bytes, bytes]], *, find_missing: bool
 ) -> SurveyResult:
     placement = repository.placement
