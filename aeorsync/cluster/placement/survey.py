@@ -74,7 +74,7 @@ def all_files(
                 if not version.deleted
             ]
             held = _held(repository, [one.content for one in files])
-            yield [one for one in dict.fromkeys(files) if _is_begun(repository, one.content, held)]
+            yield [one for one in dict.fromkeys(files) if _has_any_chunk(repository, one.content, held)]
 
 
 def past_files(repository: Repository) -> Generator[list[SurplusFile], None, None]:
@@ -171,7 +171,7 @@ def _classify(
     held = _held(repository, [*ours, *(spare.content for spare in theirs)])
     return SurveyResult(
         {one: key for one, key in ours.items() if not _is_whole(repository, one, held)},
-        [spare for spare in theirs if _is_begun(repository, spare.content, held)],
+        [spare for spare in theirs if _has_any_chunk(repository, spare.content, held)],
     )
 
 
@@ -190,7 +190,7 @@ def _is_whole(repository: Repository, content: Content, held: set[bytes]) -> boo
         return True  # its manifest is invalid, and no other node has a better one
 
 
-def _is_begun(repository: Repository, content: Content, held: set[bytes]) -> bool:
+def _has_any_chunk(repository: Repository, content: Content, held: set[bytes]) -> bool:
     """Return whether any chunk of a file is here, its manifest aside."""
     if not content.depth:
         return any(name in held for name, _ in references(content.refs))
