@@ -93,7 +93,7 @@ def past_files(repository: Repository) -> Generator[list[SurplusFile], None, Non
                 if version.deleted
             ]
             held = _held(repository, [one.content for one in files])
-            yield [one for one in dict.fromkeys(files) if _is_whole(repository, one.content, held)]
+            yield [one for one in dict.fromkeys(files) if _is_complete(repository, one.content, held)]
 
 
 def lacking_past(repository: Repository) -> Generator[dict[Content, bytes], None, None]:
@@ -116,12 +116,12 @@ def lacking_past(repository: Repository) -> Generator[dict[Content, bytes], None
                 >= (since.replaced if key.startswith(REPLACED) else since.deleted)
             }
             held = _held(repository, [*wanted])
-            yield {one: key for one, key in wanted.items() if not _is_whole(repository, one, held)}
+            yield {one: key for one, key in wanted.items() if not _is_complete(repository, one, held)}
 
 
 def is_here(repository: Repository, content: Content) -> bool:
     """Whether all chunks of a file are on this node. Blocking."""
-    return _is_whole(repository, content, _held(repository, [content]))
+    return _is_complete(repository, content, _held(repository, [content]))
 
 
 def _steps(repository: Repository, waiting: list[bytes]) -> Iterator[list[tuple[bytes, bytes]]]:
@@ -170,7 +170,7 @@ def _classify(
                 ours[version.content] = key
     held = _held(repository, [*ours, *(spare.content for spare in theirs)])
     return SurveyResult(
-        {one: key for one, key in ours.items() if not _is_whole(repository, one, held)},
+        {one: key for one, key in ours.items() if not _is_complete(repository, one, held)},
         [spare for spare in theirs if _has_any_chunk(repository, spare.content, held)],
     )
 
@@ -181,7 +181,7 @@ def _held(repository: Repository, contents: Sequence[Content]) -> set[bytes]:
     return set(repository.store.chunk_sizes(names)) if names else set()
 
 
-def _is_whole(repository: Repository, content: Content, held: set[bytes]) -> bool:
+def _is_complete(repository: Repository, content: Content, held: set[bytes]) -> bool:
     if not content.depth:
         return all(name in held for name, _ in references(content.refs))
     try:
