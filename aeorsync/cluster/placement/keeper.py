@@ -19,7 +19,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.placement.holdings import HISTORY_FETCHED_FOR, Holdings
-from aeorsync.cluster.placement.survey import SurveyResult, is_here, lacking_past, survey
+from aeorsync.cluster.placement.survey import SurveyResult, is_stored_locally, lacking_past, survey
 from aeorsync.cluster.pull.fetch import groups
 from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.paths import from_key
@@ -141,7 +141,7 @@ class Rebalancer:
 
     def _lacks_still(self) -> bool:
         """Whether the first files that were missing still are; clients may send them. Blocking."""
-        return not any(is_here(self._repository, content) for content in self._last[1])
+        return not any(is_stored_locally(self._repository, content) for content in self._last[1])
 
     def _reason(self) -> tuple[tuple[str, str], bool]:
         """Return the placement digests, and whether content is known to be owed. Blocking."""

@@ -119,7 +119,7 @@ def lacking_past(repository: Repository) -> Generator[dict[Content, bytes], None
             yield {one: key for one, key in wanted.items() if not _is_complete(repository, one, held)}
 
 
-def is_here(repository: Repository, content: Content) -> bool:
+def is_stored_locally(repository: Repository, content: Content) -> bool:
     """Whether all chunks of a file are on this node. Blocking."""
     return _is_complete(repository, content, _held(repository, [content]))
 
