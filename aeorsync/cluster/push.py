@@ -43,7 +43,7 @@ from aeorsync.cluster.pull.fetch import (
     BATCH_IDS,
     IN_FLIGHT,
     SpaceCheck,
-    Spoiled,
+    FailedFiles,
     find_missing_that_fit,
     groups,
     prove,
@@ -554,7 +554,7 @@ async def _complete(
 ) -> tuple[Complete, list[bytes]]:
     """Return the applicable part of a plan, or an empty plan and the missing chunks."""
     lost = {name: f"the sender does not hold chunk {name.hex()}" for name in missing}
-    failed: Spoiled = {}
+    failed: FailedFiles = {}
     whole: list[Content] = []
     space = SpaceCheck(repository, plan.records)
     for group in groups(plan.needed):

@@ -52,7 +52,7 @@ _NO_PAST: Final[Mapping[Content, Content]] = {}
 # As many as the largest file needs, and no more than that many references in memory.
 _MAX_PIECES: Final = MAX_FILE_CHUNKS // 128
 _MISSING: Final = "the peer does not hold chunk"
-Spoiled = dict[Content, str]
+FailedFiles = dict[Content, str]
 """Files that cannot be completed, and why."""
 
 MIN_SIZE: Final = 4096
@@ -69,7 +69,7 @@ class Fetched(msgspec.Struct, frozen=True):
 
     chunks: int
     bytes: int  # size of the stored chunks as transferred
-    failed: Spoiled  # files that could not be completed; all others are stored and verified
+    failed: FailedFiles  # files that could not be completed; all others are stored and verified
     # Free bytes needed for the smallest file that did not fit on this node's disk; 0 if all
     # fitted.
     awaited: int = 0
@@ -94,7 +94,7 @@ async def fetch_contents(  # the files to fetch, and hints about them
     (see `SpaceCheck`). With ``is_own``, the peer sends only content that it stores itself.
     """
     chunks = size = 0
-    failed: Spoiled = {}
+    failed: FailedFiles = {}
     space, progress = SpaceCheck(repository, ours), progress or Progress()
     after = sum(content.size for content in contents)
     for group in groups(contents):
@@ -195,9 +195,9 @@ class _Haul:
     chunks: int = 0
     size: int = 0  # size as transferred
 
-    async def run(self, *, needs_data: bool = True, is_own: bool = False) -> Spoiled:
+    async def run(self, *, needs_data: bool = True, is_own: bool = False) -> FailedFiles:
         """Fetch and verify all files, or only their manifests; return the failed files."""
-        failed: Spoiled = {}
+        failed: FailedFiles = {}
         # After each round every wanted chunk is stored or lost, and none is requested twice.
         while True:
             found, bases, hashes = await bridge.run(partial(self._find_missing, needs_data=needs_data))
@@ -282,7 +282,7 @@ class MissingChunks(msgspec.Struct, frozen=True):
     # Chunk ids with the expected size of each (0 for a manifest piece), in the order of the files.
     wanted: dict[bytes, int]
     kept: list[Content]  # the files that may still be completed
-    failed: Spoiled
+    failed: FailedFiles
     # Whether the wanted chunks are manifest pieces; the data chunks are then not known yet.
     are_pieces: bool
 
@@ -389,9 +389,9 @@ def receive(
     return Received(verified, bad)
 
 
-async def prove(repository: Repository, contents: list[Content]) -> Spoiled:
+async def prove(repository: Repository, contents: list[Content]) -> FailedFiles:
     """Read files back and compare them with their content hashes; return the failures."""
-    failed: Spoiled = {}
+    failed: FailedFiles = {}
 
     def check(group: list[Content]) -> None:
         for content in group:

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.feed import NO_FILTER, contents_of, is_wanted
-from aeorsync.cluster.pull.fetch import MIN_SIZE, Spoiled
+from aeorsync.cluster.pull.fetch import MIN_SIZE, FailedFiles
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import fresh_versions, visible_versions
@@ -113,7 +113,7 @@ def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = N
     return Plan(entry_count, news, problems)
 
 
-def without_spoiled(repository: Repository, plan: Plan, failed: Spoiled) -> Complete:
+def without_spoiled(repository: Repository, plan: Plan, failed: FailedFiles) -> Complete:
     """Return the part of a plan that can be applied without the failed files. Blocking."""
     failed = _serious(repository, plan, failed)
     news: list[News] = []
@@ -127,7 +127,7 @@ def without_spoiled(repository: Repository, plan: Plan, failed: Spoiled) -> Comp
     return Complete(news, problems)
 
 
-def _serious(repository: Repository, plan: Plan, failed: Spoiled) -> Spoiled:
+def _serious(repository: Repository, plan: Plan, failed: FailedFiles) -> FailedFiles:
     """Return the failed files, except those that are only temporarily absent.
 
     If a folder limits its copies, the sender of an entry need not have the file. The entry is then
