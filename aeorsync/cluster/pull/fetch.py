@@ -45,7 +45,7 @@ from aeorsync.wire.limits import GIB, MAX_CHUNK, MAX_FILE_CHUNKS, MIB
 BATCH_IDS: Final = 1000
 BATCH_BYTES: Final = 8 * MIB
 IN_FLIGHT: Final = 3
-PROVE_BYTES: Final = 64 * MIB
+VERIFY_BYTES: Final = 64 * MIB
 _PIECE_BYTES: Final = 5 * 1024
 _NO_PAST: Final[Mapping[Content, Content]] = {}
 
@@ -400,7 +400,7 @@ async def prove(repository: Repository, contents: list[Content]) -> FailedFiles:
             except CorruptError as error:
                 failed[content] = error.message
 
-    for group in groups(contents, PROVE_BYTES):
+    for group in groups(contents, VERIFY_BYTES):
         await bridge.run(check, group)
     return failed
 
