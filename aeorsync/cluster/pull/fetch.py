@@ -64,7 +64,7 @@ _GROUP_BYTES: Final = GIB
 T = TypeVar("T")
 
 
-class Fetched(msgspec.Struct, frozen=True):
+class FetchResult(msgspec.Struct, frozen=True):
     """The result of a fetch."""
 
     chunks: int
@@ -85,7 +85,7 @@ async def fetch_contents(  # the files to fetch, and hints about them
     *,
     progress: Progress | None = None,
     is_own: bool = False,
-) -> Fetched:
+) -> FetchResult:
     """Fetch files from a peer.
 
     ``pasts`` maps some of the files to the file that is currently at the same path, against which
@@ -104,7 +104,7 @@ async def fetch_contents(  # the files to fetch, and hints about them
         failed.update(await download.run(is_own=is_own))
         chunks += download.chunks
         size += download.size
-    return Fetched(chunks, size, failed, space.awaited)
+    return FetchResult(chunks, size, failed, space.awaited)
 
 
 async def fetch_manifests(
