@@ -100,7 +100,7 @@ async def fetch_contents(  # the files to fetch, and hints about them
     for group in groups(contents):
         after -= sum(content.size for content in group)
         verified = {content for content in group if content in held}
-        download = _Haul(repository, remote, group, space, verified, pasts, progress, after)
+        download = _GroupDownload(repository, remote, group, space, verified, pasts, progress, after)
         failed.update(await download.run(is_own=is_own))
         chunks += download.chunks
         size += download.size
@@ -116,7 +116,7 @@ async def fetch_manifests(
     """
     space = SpaceCheck(repository, contents)
     for group in groups(contents):
-        download = _Haul(repository, remote, group, space, set(group), {}, Progress())
+        download = _GroupDownload(repository, remote, group, space, set(group), {}, Progress())
         await download.run(needs_data=False)
 
 
@@ -180,7 +180,7 @@ class SpaceCheck:
 
 
 @dataclass(slots=True)
-class _Haul:
+class _GroupDownload:
     """The download of one group of files. Used only by one task and its child tasks."""
 
     repository: Repository
