@@ -339,7 +339,7 @@ def is_missing(reason: str) -> bool:
     return reason.startswith(_MISSING)
 
 
-class Received(msgspec.Struct, frozen=True):
+class ReceivedChunks(msgspec.Struct, frozen=True):
     """The result of storing some chunks."""
 
     verified: list[Content]  # files that consist of one of these chunks and match their content hash
@@ -355,7 +355,7 @@ def receive(
     *,
     are_plain: bool,
     is_ours: bool = False,
-) -> Received:
+) -> ReceivedChunks:
     """Check and store chunks. Blocking; readable once this returns.
 
     ``singles`` are files of a single chunk, by its id. If the peer sends uncompressed chunks on
@@ -386,7 +386,7 @@ def receive(
         for chunk, data in zip(stored, plain, strict=True):
             hashes.queue_acknowledgement(chunk.id, data)
         hashes.advance()
-    return Received(verified, bad)
+    return ReceivedChunks(verified, bad)
 
 
 async def prove(repository: Repository, contents: list[Content]) -> FailedFiles:
