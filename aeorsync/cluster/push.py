@@ -46,7 +46,7 @@ from aeorsync.cluster.pull.fetch import (
     FailedFiles,
     find_missing_that_fit,
     groups,
-    prove,
+    verify_contents,
     receive,
 )
 from aeorsync.cluster.pull.plan import RECORD, Complete, Plan, Problem, make_plan, without_spoiled
@@ -564,5 +564,5 @@ async def _complete(
         failed.update(found.failed)
         whole += found.kept
     held = plan.held
-    failed |= await prove(repository, [content for content in whole if content not in held])
+    failed |= await verify_contents(repository, [content for content in whole if content not in held])
     return await bridge.run(without_spoiled, repository, plan, failed), []

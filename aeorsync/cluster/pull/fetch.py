@@ -218,7 +218,7 @@ class _GroupDownload:
             if self.chunks - before == len(found.wanted) and not found.are_pieces:
                 break  # all chunks arrived and are stored, so another lookup would find nothing
         unproven = [content for content in self.contents if content not in self.verified]
-        return failed | await prove(self.repository, unproven)
+        return failed | await verify_contents(self.repository, unproven)
 
     def _find_missing(self, *, needs_data: bool) -> "tuple[MissingChunks, Bases, FileHashes | None]":
         """Return the missing chunks, their delta bases, and a hasher for large files. Blocking."""
@@ -389,7 +389,7 @@ def receive(
     return ReceivedChunks(verified, bad)
 
 
-async def prove(repository: Repository, contents: list[Content]) -> FailedFiles:
+async def verify_contents(repository: Repository, contents: list[Content]) -> FailedFiles:
     """Read files back and compare them with their content hashes; return the failures."""
     failed: FailedFiles = {}
 
