@@ -300,7 +300,7 @@ def find_missing(
             return MissingChunks(wanted, contents, {}, are_pieces)
     failed = {}
     for content in contents:
-        reason = _why_spoiled(repository, content, lost)
+        reason = _failure_reason(repository, content, lost)
         if reason is not None:
             failed[content] = reason
     kept = [content for content in contents if content not in failed]
@@ -320,7 +320,7 @@ def find_missing_that_fit(
     return msgspec.structs.replace(rest, failed=found.failed | misfits | rest.failed)
 
 
-def _why_spoiled(repository: Repository, content: Content, lost: dict[bytes, str]) -> str | None:
+def _failure_reason(repository: Repository, content: Content, lost: dict[bytes, str]) -> str | None:
     try:
         wanted, are_pieces = repository.lacking([content])
     except CorruptError as error:
