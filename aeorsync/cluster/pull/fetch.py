@@ -296,7 +296,7 @@ def find_missing(
     except CorruptError:
         pass  # one file is damaged; the loop below finds out which
     else:
-        if lost.keys().isdisjoint(wanted) and len(wanted) <= _most(are_pieces=are_pieces):
+        if lost.keys().isdisjoint(wanted) and len(wanted) <= _max_chunks(are_pieces=are_pieces):
             return MissingChunks(wanted, contents, {}, are_pieces)
     failed = {}
     for content in contents:
@@ -325,12 +325,12 @@ def _failure_reason(repository: Repository, content: Content, lost: dict[bytes, 
         wanted, are_pieces = repository.lacking([content])
     except CorruptError as error:
         return error.message
-    if len(wanted) > _most(are_pieces=are_pieces):
+    if len(wanted) > _max_chunks(are_pieces=are_pieces):
         return "the file has more chunks than any file needs"
     return next((lost[name] for name in wanted if name in lost), None)
 
 
-def _most(*, are_pieces: bool) -> int:
+def _max_chunks(*, are_pieces: bool) -> int:
     return _MAX_PIECES if are_pieces else MAX_FILE_CHUNKS
 
 
