@@ -19,7 +19,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.limits import MIB
 
-MOST_WAITING: Final = 24 * MIB
+MAX_BUFFERED: Final = 24 * MIB
 """Maximum total size of the out-of-order chunks that are buffered in memory."""
 _MOST_FILES: Final = 1_000
 
@@ -77,7 +77,7 @@ class FileHashes:
         for track in self._by_chunk.get(name, ()):
             with self._lock:
                 is_next = track.at < len(track.names) and track.names[track.at] == name
-                if is_next or self._held + len(plain) <= MOST_WAITING:
+                if is_next or self._held + len(plain) <= MAX_BUFFERED:
                     track.waiting[name] = plain
                     self._held += len(plain)
                 else:

@@ -40,7 +40,7 @@ def fed(repository: Repository, claimed: Content, names: list[bytes]) -> FileHas
 def test_a_file_is_proven_in_whatever_order_it_comes(
     repository: Repository, monkeypatch: pytest.MonkeyPatch, most: int, seed: int | None
 ) -> None:
-    monkeypatch.setattr(file_hashes, "MOST_WAITING", most)
+    monkeypatch.setattr(file_hashes, "MAX_BUFFERED", most)
     content, names = content_of(repository, "/big"), ids_of(repository, "/big")
     if seed is not None:
         Random(seed).shuffle(names)
