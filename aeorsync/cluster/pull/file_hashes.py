@@ -21,7 +21,7 @@ from aeorsync.wire.limits import MIB
 
 MAX_BUFFERED: Final = 24 * MIB
 """Maximum total size of the out-of-order chunks that are buffered in memory."""
-_MOST_FILES: Final = 1_000
+_MAX_FILES: Final = 1_000
 
 
 def is_long(content: Content) -> bool:
@@ -56,7 +56,7 @@ class FileHashes:
         self._tracks: list[_Track] = []
         self._by_chunk: dict[bytes, list[_Track]] = {}
         for content in filter(is_long, contents):
-            if len(self._tracks) < _MOST_FILES:
+            if len(self._tracks) < _MAX_FILES:
                 self._add(content, wanted)
 
     def _add(self, content: Content, wanted: dict[bytes, int]) -> None:
