@@ -25,7 +25,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from aeorsync.cluster.peers.sync_stats import Progress
-from aeorsync.cluster.pull.file_hashes import FileHashes, is_long
+from aeorsync.cluster.pull.file_hashes import FileHashes, has_multiple_chunks
 from aeorsync.core.chunks.delta_bases import Reference, find_replaced
 from aeorsync.core.chunks.manifest import check_references
 from aeorsync.core.versions import Content
@@ -227,7 +227,7 @@ class _GroupDownload:
             return msgspec.structs.replace(found, wanted={}), {}, None
         bases = find_bases(self.repository, found.kept, self.pasts, found.wanted)
         hashes = None
-        if not found.are_pieces and any(map(is_long, found.kept)):
+        if not found.are_pieces and any(map(has_multiple_chunks, found.kept)):
             hashes = FileHashes(self.repository, found.kept, found.wanted)
         return found, bases, hashes
 

@@ -24,7 +24,7 @@ MAX_BUFFERED: Final = 24 * MIB
 _MAX_FILES: Final = 1_000
 
 
-def is_long(content: Content) -> bool:
+def has_multiple_chunks(content: Content) -> bool:
     """Return whether a file has several chunks."""
     return content.depth > 0 or len(content.refs) > REF_SIZE
 
@@ -55,7 +55,7 @@ class FileHashes:
         self._held = 0
         self._tracks: list[_Track] = []
         self._by_chunk: dict[bytes, list[_Track]] = {}
-        for content in filter(is_long, contents):
+        for content in filter(has_multiple_chunks, contents):
             if len(self._tracks) < _MAX_FILES:
                 self._add(content, wanted)
 
