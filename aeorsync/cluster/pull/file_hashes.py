@@ -29,7 +29,7 @@ def has_multiple_chunks(content: Content) -> bool:
     return content.depth > 0 or len(content.refs) > REF_SIZE
 
 
-class _Track:
+class _HashState:
     """The hash state of one file, up to chunk number ``at``."""
 
     def __init__(self, content: Content, names: list[bytes]) -> None:
@@ -53,8 +53,8 @@ class FileHashes:
         self._repository = repository
         self._lock = threading.Lock()
         self._held = 0
-        self._tracks: list[_Track] = []
-        self._by_chunk: dict[bytes, list[_Track]] = {}
+        self._tracks: list[_HashState] = []
+        self._by_chunk: dict[bytes, list[_HashState]] = {}
         for content in filter(has_multiple_chunks, contents):
             if len(self._tracks) < _MAX_FILES:
                 self._add(content, wanted)
@@ -67,7 +67,7 @@ class FileHashes:
         coming = sum(size for name, size in found if name in wanted)
         if coming * 2 <= content.size:
             return
-        track = _Track(content, [name for name, _ in found])
+        track = _HashState(content, [name for name, _ in found])
         self._tracks.append(track)
         for name in dict.fromkeys(track.names):
             self._by_chunk.setdefault(name, []).append(track)
@@ -102,7 +102,7 @@ class FileHashes:
         self.advance()
         return [track.content for track in self._tracks if self._is_verified(track)]
 
-    def _is_verified(self, track: _Track) -> bool:
+    def _is_verified(self, track: _HashState) -> bool:
         if not track.at > 0:
             return False
         with track.lock:
@@ -116,7 +116,7 @@ class FileHashes:
             is_whole = track.size == track.content.size
             return is_whole and track.hasher.digest() == track.content.hash
 
-    def _follow(self, track: _Track) -> None:
+    def _follow(self, track: _HashState) -> None:
         while 0 <= track.at < len(track.names):
             name = track.names[track.at]
             plain = track.waiting.get(name)
