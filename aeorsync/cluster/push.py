@@ -49,7 +49,7 @@ from aeorsync.cluster.pull.fetch import (
     verify_contents,
     receive,
 )
-from aeorsync.cluster.pull.plan import RECORD, Complete, Plan, Problem, make_plan, without_spoiled
+from aeorsync.cluster.pull.plan import MAX_RECORD_BYTES, Complete, Plan, Problem, make_plan, without_spoiled
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import Buffer, parse_hash
 from aeorsync.core.replication.cursors import Cursor, parse_cursor, print_cursor
@@ -543,7 +543,7 @@ class _ChunkBuffer:
         # Free space was checked when the chunks were requested. A small batch may use the reserved
         # space, because it can belong to a cluster record.
         received = await bridge.run(
-            partial(receive, are_plain=False, is_ours=size <= RECORD), self.repository, ready, {}
+            partial(receive, are_plain=False, is_ours=size <= MAX_RECORD_BYTES), self.repository, ready, {}
         )
         self.refused += received.bad
         self.stored += len(ready) - len(received.bad)

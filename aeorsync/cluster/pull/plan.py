@@ -25,7 +25,7 @@ from aeorsync.storage.tree.views import View, is_system_key
 from aeorsync.wire.limits import KIB, MAX_FILE, MAX_PAGE
 from aeorsync.wire.sync import Item
 
-RECORD: Final = 64 * KIB
+MAX_RECORD_BYTES: Final = 64 * KIB
 """Maximum size of a system record; a larger file in that namespace belongs to a fork."""
 _decode_items = msgspec.msgpack.Decoder(list[Item]).decode
 
@@ -71,7 +71,7 @@ class Plan(msgspec.Struct, frozen=True):
     def records(self) -> set[Content]:
         """The needed files that are records of the cluster: small, and needed by every node."""
         ours = (item.contents for item in self.new_entries if is_system_key(item.key))
-        return {content for contents in ours for content in contents if content.size <= RECORD}
+        return {content for contents in ours for content in contents if content.size <= MAX_RECORD_BYTES}
 
 
 class Complete(msgspec.Struct, frozen=True):
