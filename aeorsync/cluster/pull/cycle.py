@@ -23,7 +23,7 @@ from aeorsync.cluster.inline import NO_INLINE, InlineFiles, store_inline
 from aeorsync.cluster.peers.records import CursorRecord, LinkStore, LinkRecord
 from aeorsync.cluster.peers.sync_stats import Progress
 from aeorsync.cluster.pull.fetch import fetch_contents, fetch_manifests
-from aeorsync.cluster.pull.plan import Complete, News, Plan, Problem, make_plan, without_spoiled
+from aeorsync.cluster.pull.plan import Complete, IncomingEntry, Plan, Problem, make_plan, without_spoiled
 from aeorsync.core.globs import Filter
 from aeorsync.core.write_rights import Filters
 from aeorsync.errors import BadRequestError, UnavailableError
@@ -262,7 +262,7 @@ async def fetch(context: PeerContext, plan: Plan, inline: InlineFiles = NO_INLIN
     return Complete(complete.new_entries, complete.problems, chunks, size, fetched.awaited)
 
 
-async def apply(context: PeerContext, news: list[News]) -> Applied:
+async def apply(context: PeerContext, news: list[IncomingEntry]) -> Applied:
     """Merge entries whose files are here into this node's tree; durable on return."""
     if not news:
         return Applied(changed=0, conflicts=0)

@@ -37,7 +37,7 @@ class Problem(msgspec.Struct, frozen=True):
     text: str
 
 
-class News(msgspec.Struct, frozen=True):
+class IncomingEntry(msgspec.Struct, frozen=True):
     """A peer's entry that changes something locally."""
 
     key: bytes
@@ -54,7 +54,7 @@ class Plan(msgspec.Struct, frozen=True):
     """The classified entries of one page."""
 
     told: int  # number of entries the peer sent
-    new_entries: list[News]
+    new_entries: list[IncomingEntry]
     problems: list[Problem]
 
     @property
@@ -77,7 +77,7 @@ class Plan(msgspec.Struct, frozen=True):
 class Complete(msgspec.Struct, frozen=True):
     """The part of a plan that can be applied."""
 
-    new_entries: list[News]  # entries whose chunks are all here
+    new_entries: list[IncomingEntry]  # entries whose chunks are all here
     problems: list[Problem]  # problems of the plan, and entries whose files could not be fetched
     chunks: int = 0
     bytes: int = 0  # size of the fetched chunks as transferred
@@ -93,7 +93,7 @@ def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = N
     BadRequestError if the page is not a list of entries, or is too long.
     """
     entry_count = 0
-    news: list[News] = []
+    news: list[IncomingEntry] = []
     problems: list[Problem] = []
     known = repository.known()
     with repository.view() as view:
@@ -116,7 +116,7 @@ def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = N
 def without_spoiled(repository: Repository, plan: Plan, failed: FailedFiles) -> Complete:
     """Return the part of a plan that can be applied without the failed files. Blocking."""
     failed = _serious(repository, plan, failed)
-    news: list[News] = []
+    news: list[IncomingEntry] = []
     problems = list(plan.problems)
     for item in plan.new_entries:
         reason = next((failed[c] for c in item.contents if c in failed), None)
@@ -163,7 +163,7 @@ def _parse_items(part: bytes) -> list[Item]:
 
 def _read_item(
     repository: Repository, view: View, known: Knowledge, key: bytes, data: bytes, wanted: Filter
-) -> News | None:
+) -> IncomingEntry | None:
     """Return what a peer's entry changes here; None if it changes nothing or is not wanted.
 
     AeorError if the key or the entry breaks a rule.
@@ -190,7 +190,7 @@ def _read_item(
     return msgspec.structs.replace(news, contents=(), elsewhere=news.contents, past=None)
 
 
-def _to_news(key: bytes, entry: Entry, ours: Entry | None, fresh: Sequence[Version]) -> News:
+def _to_news(key: bytes, entry: Entry, ours: Entry | None, fresh: Sequence[Version]) -> IncomingEntry:
     """Return the change for an entry whose versions ``fresh`` are new to this node."""
     lacking, held = contents_of(fresh), tuple[Content, ...]()
     if ours is not None:
@@ -202,7 +202,7 @@ def _to_news(key: bytes, entry: Entry, ours: Entry | None, fresh: Sequence[Versi
             raise BadRequestError("the target of the link does not match its hash")
     if any(content.size > MAX_FILE for content in lacking):
         raise BadRequestError(f"the file is larger than {MAX_FILE} bytes")
-    return News(key, entry, tuple(lacking), _base(ours) if ours and lacking else None, held)
+    return IncomingEntry(key, entry, tuple(lacking), _base(ours) if ours and lacking else None, held)
 
 
 def _base(entry: Entry) -> Content | None:
