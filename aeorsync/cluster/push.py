@@ -49,7 +49,7 @@ from aeorsync.cluster.pull.fetch import (
     verify_contents,
     receive,
 )
-from aeorsync.cluster.pull.plan import MAX_RECORD_BYTES, Complete, Plan, Problem, make_plan, without_spoiled
+from aeorsync.cluster.pull.plan import MAX_RECORD_BYTES, ApplicablePlan, Plan, Problem, make_plan, without_spoiled
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import Buffer, parse_hash
 from aeorsync.core.replication.cursors import Cursor, parse_cursor, print_cursor
@@ -551,7 +551,7 @@ class _ChunkBuffer:
 
 async def _complete(
     repository: Repository, plan: Plan, missing: Collection[bytes]
-) -> tuple[Complete, list[bytes]]:
+) -> tuple[ApplicablePlan, list[bytes]]:
     """Return the applicable part of a plan, or an empty plan and the missing chunks."""
     lost = {name: f"the sender does not hold chunk {name.hex()}" for name in missing}
     failed: FailedFiles = {}
@@ -560,7 +560,7 @@ async def _complete(
     for group in groups(plan.needed):
         found = await bridge.run(find_missing_that_fit, repository, group, lost, space)
         if found.wanted:
-            return Complete([], []), list(islice(found.wanted, limits.MAX_LACKING))
+            return ApplicablePlan([], []), list(islice(found.wanted, limits.MAX_LACKING))
         failed.update(found.failed)
         whole += found.kept
     held = plan.held

@@ -23,7 +23,7 @@ from aeorsync.cluster.inline import NO_INLINE, InlineFiles, store_inline
 from aeorsync.cluster.peers.records import CursorRecord, LinkStore, LinkRecord
 from aeorsync.cluster.peers.sync_stats import Progress
 from aeorsync.cluster.pull.fetch import fetch_contents, fetch_manifests
-from aeorsync.cluster.pull.plan import Complete, IncomingEntry, Plan, Problem, make_plan, without_spoiled
+from aeorsync.cluster.pull.plan import ApplicablePlan, IncomingEntry, Plan, Problem, make_plan, without_spoiled
 from aeorsync.core.globs import Filter
 from aeorsync.core.write_rights import Filters
 from aeorsync.errors import BadRequestError, UnavailableError
@@ -77,7 +77,7 @@ class Report(msgspec.Struct, frozen=True):
         first = self.problems[0]
         return f"{self.problem_count} not taken, first {first.path}: {first.text}"
 
-    def with_page(self, complete: Complete, applied: Applied, told: int) -> "Report":
+    def with_page(self, complete: ApplicablePlan, applied: Applied, told: int) -> "Report":
         """Return this report with the results of one more page added."""
         return msgspec.structs.replace(
             self,
@@ -190,7 +190,7 @@ async def _pages(context: PeerContext, cursor: str | None) -> AsyncGenerator[Dif
 
 async def _completed(
     context: PeerContext, pages: AsyncGenerator[DiffPage, None]
-) -> AsyncGenerator[tuple[DiffPage, Plan, Complete], None]:
+) -> AsyncGenerator[tuple[DiffPage, Plan, ApplicablePlan], None]:
     """Yield each page once its files are here, with its plan and the entries that can be applied.
 
     The page before may not be applied yet when a page is planned. Then more may be fetched and
@@ -243,7 +243,7 @@ def _plan_page(repository: Repository, page: DiffPage, wanted: Filter) -> tuple[
     return plan, store_inline(repository, plan.needed, page.chunks, plan.held)
 
 
-async def fetch(context: PeerContext, plan: Plan, inline: InlineFiles = NO_INLINE) -> Complete:
+async def fetch(context: PeerContext, plan: Plan, inline: InlineFiles = NO_INLINE) -> ApplicablePlan:
     """Fetch the files of a plan; entries whose files are unavailable become problems."""
     repository, remote, progress = context.repository, context.remote, context.progress
     if manifests := {one for item in plan.new_entries for one in item.elsewhere if one.depth}:
@@ -252,14 +252,14 @@ async def fetch(context: PeerContext, plan: Plan, inline: InlineFiles = NO_INLIN
         progress.plan(contents)
     if not contents or inline.is_all:
         progress.left = 0
-        return Complete(plan.new_entries, plan.problems, inline.chunks, inline.bytes)
+        return ApplicablePlan(plan.new_entries, plan.problems, inline.chunks, inline.bytes)
     pasts = {content: item.past for item in plan.new_entries for content in item.contents if item.past}
     fetched = await fetch_contents(
         repository, remote, contents, pasts, plan.held, plan.records, progress=progress
     )
     chunks, size = fetched.chunks + inline.chunks, fetched.bytes + inline.bytes
     complete = await bridge.run(without_spoiled, repository, plan, fetched.failed)
-    return Complete(complete.new_entries, complete.problems, chunks, size, fetched.awaited)
+    return ApplicablePlan(complete.new_entries, complete.problems, chunks, size, fetched.awaited)
 
 
 async def apply(context: PeerContext, news: list[IncomingEntry]) -> Applied:

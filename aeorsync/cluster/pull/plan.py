@@ -74,7 +74,7 @@ class Plan(msgspec.Struct, frozen=True):
         return {content for contents in ours for content in contents if content.size <= MAX_RECORD_BYTES}
 
 
-class Complete(msgspec.Struct, frozen=True):
+class ApplicablePlan(msgspec.Struct, frozen=True):
     """The part of a plan that can be applied."""
 
     new_entries: list[IncomingEntry]  # entries whose chunks are all here
@@ -113,7 +113,7 @@ def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = N
     return Plan(entry_count, news, problems)
 
 
-def without_spoiled(repository: Repository, plan: Plan, failed: FailedFiles) -> Complete:
+def without_spoiled(repository: Repository, plan: Plan, failed: FailedFiles) -> ApplicablePlan:
     """Return the part of a plan that can be applied without the failed files. Blocking."""
     failed = _serious(repository, plan, failed)
     news: list[IncomingEntry] = []
@@ -124,7 +124,7 @@ def without_spoiled(repository: Repository, plan: Plan, failed: FailedFiles) -> 
             news.append(item)
         else:
             problems.append(Problem(shown_key(item.key), reason))
-    return Complete(news, problems)
+    return ApplicablePlan(news, problems)
 
 
 def _serious(repository: Repository, plan: Plan, failed: FailedFiles) -> FailedFiles:
