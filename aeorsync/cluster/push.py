@@ -49,7 +49,7 @@ from aeorsync.cluster.pull.fetch import (
     verify_contents,
     receive,
 )
-from aeorsync.cluster.pull.plan import MAX_RECORD_BYTES, ApplicablePlan, Plan, Problem, make_plan, without_spoiled
+from aeorsync.cluster.pull.plan import MAX_RECORD_BYTES, ApplicablePlan, Plan, Problem, make_plan, without_failed
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import Buffer, parse_hash
 from aeorsync.core.replication.cursors import Cursor, parse_cursor, print_cursor
@@ -565,4 +565,4 @@ async def _complete(
         whole += found.kept
     held = plan.held
     failed |= await verify_contents(repository, [content for content in whole if content not in held])
-    return await bridge.run(without_spoiled, repository, plan, failed), []
+    return await bridge.run(without_failed, repository, plan, failed), []

@@ -23,7 +23,7 @@ from aeorsync.cluster.inline import NO_INLINE, InlineFiles, store_inline
 from aeorsync.cluster.peers.records import CursorRecord, LinkStore, LinkRecord
 from aeorsync.cluster.peers.sync_stats import Progress
 from aeorsync.cluster.pull.fetch import fetch_contents, fetch_manifests
-from aeorsync.cluster.pull.plan import ApplicablePlan, IncomingEntry, Plan, Problem, make_plan, without_spoiled
+from aeorsync.cluster.pull.plan import ApplicablePlan, IncomingEntry, Plan, Problem, make_plan, without_failed
 from aeorsync.core.globs import Filter
 from aeorsync.core.write_rights import Filters
 from aeorsync.errors import BadRequestError, UnavailableError
@@ -258,7 +258,7 @@ async def fetch(context: PeerContext, plan: Plan, inline: InlineFiles = NO_INLIN
         repository, remote, contents, pasts, plan.held, plan.records, progress=progress
     )
     chunks, size = fetched.chunks + inline.chunks, fetched.bytes + inline.bytes
-    complete = await bridge.run(without_spoiled, repository, plan, fetched.failed)
+    complete = await bridge.run(without_failed, repository, plan, fetched.failed)
     return ApplicablePlan(complete.new_entries, complete.problems, chunks, size, fetched.awaited)
 
 

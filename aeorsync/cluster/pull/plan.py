@@ -113,7 +113,7 @@ def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = N
     return Plan(entry_count, news, problems)
 
 
-def without_spoiled(repository: Repository, plan: Plan, failed: FailedFiles) -> ApplicablePlan:
+def without_failed(repository: Repository, plan: Plan, failed: FailedFiles) -> ApplicablePlan:
     """Return the part of a plan that can be applied without the failed files. Blocking."""
     failed = _serious(repository, plan, failed)
     news: list[IncomingEntry] = []
