@@ -115,7 +115,7 @@ def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = N
 
 def without_failed(repository: Repository, plan: Plan, failed: FailedFiles) -> ApplicablePlan:
     """Return the part of a plan that can be applied without the failed files. Blocking."""
-    failed = _serious(repository, plan, failed)
+    failed = _blocking_failures(repository, plan, failed)
     news: list[IncomingEntry] = []
     problems = list(plan.problems)
     for item in plan.new_entries:
@@ -127,7 +127,7 @@ def without_failed(repository: Repository, plan: Plan, failed: FailedFiles) -> A
     return ApplicablePlan(news, problems)
 
 
-def _serious(repository: Repository, plan: Plan, failed: FailedFiles) -> FailedFiles:
+def _blocking_failures(repository: Repository, plan: Plan, failed: FailedFiles) -> FailedFiles:
     """Return the failed files, except those that are only temporarily absent.
 
     If a folder limits its copies, the sender of an entry need not have the file. The entry is then
