@@ -35,15 +35,15 @@ from aeorsync.cluster.links.registry import (
 from aeorsync.cluster.links.versionless import VersionlessPeers
 from aeorsync.cluster.members.absence import Absence
 from aeorsync.cluster.members.join import Dial, dial
-from aeorsync.cluster.members.roster import Roster, RejectionState
+from aeorsync.cluster.members.roster import RejectionState, Roster
 from aeorsync.cluster.members.tombstones import MAX_INTERVAL_S, TombstoneCollector
 from aeorsync.cluster.members.upkeep import thin_regularly
 from aeorsync.cluster.on_demand import RepairSummary, TriggerReport, repair_all, run_cycles
 from aeorsync.cluster.peers.records import (
     LinkDefaults,
     LinkRecord,
-    PeerState,
     LinkRemoval,
+    PeerState,
     Remover,
     parse_peer_settings,
 )
@@ -123,7 +123,9 @@ class Member:
         self._tombstones: TombstoneCollector | None = None
         knowledge_s = MAX_INTERVAL_S
         if grave_retention_s is not None:
-            self._tombstones = TombstoneCollector(repository, wall, grave_retention_s, stats.is_idle)
+            self._tombstones = TombstoneCollector(
+                repository, wall, grave_retention_s, stats.is_idle
+            )
             knowledge_s = self._tombstones.interval_s
         self._context = LinkContext(
             repository,
@@ -232,7 +234,10 @@ class Member:
         requested from the node. Raises ConflictError if the address is this node's own, and
         RemovedError if the node was removed from the cluster.
         """
-        address, changes = parse_address(address), parse_peer_settings(terms, self._context.wall.now_ms())
+        address, changes = (
+            parse_address(address),
+            parse_peer_settings(terms, self._context.wall.now_ms()),
+        )
         self._refuse_own(address)
         if node_id is None:
             node_id = await fetch_node_id(self._context, address)
@@ -354,7 +359,9 @@ class Member:
             return PushPolicy(sync_paths=paths, excludes=excludes)
         record = self.rights.for_incoming(link.record)
         takes = record.enabled and record.pulls
-        return PushPolicy(takes and link.is_active, takes, record.sync_paths, record.effective_excludes)
+        return PushPolicy(
+            takes and link.is_active, takes, record.sync_paths, record.effective_excludes
+        )
 
     def wake(self, node_id: int, *, repair: bool = False, address: str | None = None) -> None:
         """Pull from a peer that reported changes, without waiting for the next interval.
@@ -379,7 +386,9 @@ class Member:
     def dial_restricted_peers(self) -> list[Remote]:
         """Return a new `Remote` for each active peer with restricted write access."""
         links = active_nodes(self.links.all.values())
-        limited = [link for link in links if self.rights.writable_paths(link.record.peer_id) != EVERYTHING]
+        limited = [
+            link for link in links if self.rights.writable_paths(link.record.peer_id) != EVERYTHING
+        ]
         return [self._context.dial(link.record.address) for link in limited]
 
     def dial_active_peers(self) -> list[Remote]:

@@ -42,14 +42,21 @@ from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, PeerContext, Report
 from aeorsync.cluster.pull.fetch import (
     BATCH_IDS,
     IN_FLIGHT,
-    SpaceCheck,
     FailedFiles,
+    SpaceCheck,
     find_missing_that_fit,
     groups,
-    verify_contents,
     receive,
+    verify_contents,
 )
-from aeorsync.cluster.pull.plan import MAX_RECORD_BYTES, ApplicablePlan, Plan, Problem, make_plan, without_failed
+from aeorsync.cluster.pull.plan import (
+    MAX_RECORD_BYTES,
+    ApplicablePlan,
+    Plan,
+    Problem,
+    make_plan,
+    without_failed,
+)
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import Buffer, parse_hash
 from aeorsync.core.replication.cursors import Cursor, parse_cursor, print_cursor
@@ -543,7 +550,10 @@ class _ChunkBuffer:
         # Free space was checked when the chunks were requested. A small batch may use the reserved
         # space, because it can belong to a cluster record.
         received = await bridge.run(
-            partial(receive, are_plain=False, is_ours=size <= MAX_RECORD_BYTES), self.repository, ready, {}
+            partial(receive, are_plain=False, is_ours=size <= MAX_RECORD_BYTES),
+            self.repository,
+            ready,
+            {},
         )
         self.refused += received.bad
         self.stored += len(ready) - len(received.bad)
@@ -564,5 +574,7 @@ async def _complete(
         failed.update(found.failed)
         whole += found.kept
     held = plan.held
-    failed |= await verify_contents(repository, [content for content in whole if content not in held])
+    failed |= await verify_contents(
+        repository, [content for content in whole if content not in held]
+    )
     return await bridge.run(without_failed, repository, plan, failed), []

@@ -1,6 +1,6 @@
 """Decides whether to trust the node that a new one joins, whose authority it cannot know yet."""
 
-from aeorsync.cluster.members.join import Dial, dialer, as_startup_errors
+from aeorsync.cluster.members.join import Dial, as_startup_errors, dialer
 from aeorsync.config.settings import Exit
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import StartupError

@@ -30,10 +30,10 @@ from aeorsync.cluster.members.join import (
     REFUSED,
     Dial,
     MergeError,
-    dialer,
     as_startup_errors,
-    token_for,
+    dialer,
     redeem_code,
+    token_for,
 )
 from aeorsync.cluster.peers.records import LinkRecord, changed_fields, parse_peer_settings
 from aeorsync.config.settings import Settings

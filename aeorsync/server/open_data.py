@@ -25,8 +25,8 @@ from aeorsync.cluster.members.join import (
     dial,
     dialer,
     join,
-    require_consent,
     redeem_code,
+    require_consent,
 )
 from aeorsync.config.settings import AuthMode, Settings
 from aeorsync.core.auth import tokens

@@ -15,8 +15,8 @@ from aeorsync.cluster.links.session import keep_connected
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.records import (
     CursorRecord,
-    LinkStore,
     LinkRecord,
+    LinkStore,
     PeerState,
     SyncStatus,
 )

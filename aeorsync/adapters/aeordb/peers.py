@@ -54,7 +54,7 @@ from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.session import ClockOffError
 from aeorsync.cluster.links.status import ANSWER_S, SILENT_PULLS
 from aeorsync.cluster.links.versionless import StatesRequest
-from aeorsync.cluster.peers.records import LinkStore, LinkRecord
+from aeorsync.cluster.peers.records import LinkRecord, LinkStore
 from aeorsync.cluster.peers.scope import PeerScope, WriteRights, scope_of_all
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.merge import visible_versions

@@ -161,7 +161,9 @@ async def holding(call: Call) -> Json[HoldingReply]:
     """Tell which files this node keeps, once it has read them."""
     request = await call.body(HoldingRequest, limits.MAX_BLOBS_JSON)
     if max(len(request.files), len(request.trees)) > MAX_PER_REQUEST:
-        raise TooLargeError(f"one request asks about at most {MAX_PER_REQUEST} files, and as many trees")
+        raise TooLargeError(
+            f"one request asks about at most {MAX_PER_REQUEST} files, and as many trees"
+        )
     holdings = call.node.member.holdings
     whole = await bridge.run(holdings.whole, request.trees)
     reply = await holdings.confirm(request.files)

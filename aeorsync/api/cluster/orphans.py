@@ -6,7 +6,7 @@ from aeorsync.api.cluster.placement import work_of_all
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import parse_id
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
-from aeorsync.cluster.members.leave import Orphans, find_orphans, describe_orphans
+from aeorsync.cluster.members.leave import Orphans, describe_orphans, find_orphans
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import bridge
 

@@ -18,7 +18,7 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, NO_STORE, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.replies import ListReply
-from aeorsync.cluster.peers.records import PeerState, LinkRemoval
+from aeorsync.cluster.peers.records import LinkRemoval, PeerState
 from aeorsync.core.addresses import parse_address, seen_as
 from aeorsync.core.paths import SYSTEM, join
 from aeorsync.errors import (

@@ -173,9 +173,9 @@ def leave(
     # Imported here: help and refusals need not wait for it.
     from aeorsync.cluster.members.join import contents_of_cluster  # noqa: PLC0415
     from aeorsync.cluster.members.leave import (  # noqa: PLC0415
+        describe_orphans,
         find_orphans,
         make_standalone,
-        describe_orphans,
     )
     from aeorsync.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415
     from aeorsync.storage.identities import new_node_id  # noqa: PLC0415

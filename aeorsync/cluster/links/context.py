@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
 from aeorsync.cluster.members.absence import Absence
-from aeorsync.cluster.members.roster import Roster, RejectionState
+from aeorsync.cluster.members.roster import RejectionState, Roster
 from aeorsync.cluster.peers.records import LinkDefaults, LinkRecord
 from aeorsync.cluster.peers.scope import WRITES_ALL, WriteRights
 from aeorsync.cluster.peers.sync_stats import SyncStats

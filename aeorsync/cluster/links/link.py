@@ -21,7 +21,7 @@ import msgspec
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.loops import PushLoop, RepairLoop, Waiters
 from aeorsync.cluster.links.status import LinkStatus, PeerPresence
-from aeorsync.cluster.peers.records import LinkStore, LinkRecord, PeerState
+from aeorsync.cluster.peers.records import LinkRecord, LinkStore, PeerState
 from aeorsync.cluster.peers.sync_stats import PeerChanged, StoppedError
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.globs import Filter

@@ -34,12 +34,12 @@ from aeorsync.cluster.links.versionless import VersionlessPeers
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import (
     RESTART_FIELDS,
-    LinkStore,
     LinkRecord,
-    PeerState,
     LinkRemoval,
-    is_id,
+    LinkStore,
+    PeerState,
     changed_fields,
+    is_id,
 )
 from aeorsync.cluster.peers.scope import PeerScope, scope_of_links
 from aeorsync.core.addresses import encrypted, is_weaker, parse_address, seen_as

@@ -33,7 +33,7 @@ import msgspec
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.links.status import ANSWER_S
 from aeorsync.cluster.links.versionless import Session, VersionlessPeers
-from aeorsync.cluster.peers.records import LinkStore, LinkRecord, is_id
+from aeorsync.cluster.peers.records import LinkRecord, LinkStore, is_id
 from aeorsync.cluster.pull.cycle import PeerContext, PullState, Report, recorded_cursor, run_cycle
 from aeorsync.cluster.repair import run_first_cycle
 from aeorsync.core.replication.peer_state import (

@@ -175,7 +175,11 @@ class Absence:
         if not others:
             await self._record_running()
         elif self.is_over:
-            self._others, self._unreliable_peers, self._began = others, set(), self._wall.monotonic()
+            self._others, self._unreliable_peers, self._began = (
+                others,
+                set(),
+                self._wall.monotonic(),
+            )
             self.is_over = False
             _log.warning("away for long: others are asked before anything is exchanged")
 
@@ -414,7 +418,11 @@ def _describe_pending(pending_state: Return) -> str:
     if pending_state.apart:
         away = "this node was in a cluster of its own, which may have deleted other files"
     if pending_state.files is None:
-        hint = _ALONE if pending_state.apart else "if no other node is left: aeorsync peers decide keep"
+        hint = (
+            _ALONE
+            if pending_state.apart
+            else "if no other node is left: aeorsync peers decide keep"
+        )
         return (
             f"{away}, so it does not sync until another node reports what was deleted since; "
             f"{hint}"
@@ -432,7 +440,9 @@ class _TreeChangedError(Exception):
     """The peer's trees changed during the comparison, which must restart."""
 
 
-async def find_deleted(repository: Repository, remote: Remote, *, apart: bool = False) -> MissedDeletions:
+async def find_deleted(
+    repository: Repository, remote: Remote, *, apart: bool = False
+) -> MissedDeletions:
     """Compare this node with a peer.
 
         knowledge     request the peer's knowledge vector, without entries
@@ -452,7 +462,9 @@ async def find_deleted(repository: Repository, remote: Remote, *, apart: bool = 
         except _TreeChangedError:
             continue
         except NotFoundError:
-            return MissedDeletions(is_reliable=False)  # the peer serves no tree nodes, or filters them
+            return MissedDeletions(
+                is_reliable=False
+            )  # the peer serves no tree nodes, or filters them
     raise UnavailableError(f"{remote.address} changes faster than this node can read it")
 
 
@@ -514,7 +526,11 @@ def _add(  # arguments are bound with `partial`
 
 
 def _add_deleted(
-    found: MissedDeletions, known: Knowledge, judge: _FateFunction, view: View, differences: Iterable[Difference]
+    found: MissedDeletions,
+    known: Knowledge,
+    judge: _FateFunction,
+    view: View,
+    differences: Iterable[Difference],
 ) -> None:
     """Decide about the entries for which the peer still has a tombstone."""
     for key, _, there in differences:

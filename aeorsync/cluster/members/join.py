@@ -115,7 +115,9 @@ async def join(target: str, secret: str, joining: JoiningNode, dial: Dial = dial
     with as_startup_errors():
         # Not in the body: nodes of the first release refuse a body with a field they do not know.
         query = f"?{urlencode({'name': joining.name})}" if joining.name else ""
-        reply, is_foreign = await _request_join(parse_address(target), secret, request, dial, query)
+        reply, is_foreign = await _request_join(
+            parse_address(target), secret, request, dial, query
+        )
     if reply.responding_node_id == joining.node_id:
         raise StartupError(f"cannot join: {target} is this node itself", REFUSED)
     try:
@@ -287,10 +289,14 @@ async def require_consent(
     with as_startup_errors():
         cluster = await _fetch_cluster_identity(parse_address(target), secret, ours, dial)
     if not (cluster.is_ours or cluster.names & {*names}):
-        raise MergeError(_describe_merge(has, next(iter(names), "without a key"), target, cluster.name))
+        raise MergeError(
+            _describe_merge(has, next(iter(names), "without a key"), target, cluster.name)
+        )
 
 
-async def _fetch_cluster_identity(address: str, secret: str, ours: Mint | None, dial: Dial) -> _Cluster:
+async def _fetch_cluster_identity(
+    address: str, secret: str, ours: Mint | None, dial: Dial
+) -> _Cluster:
     """Request the name of a node's cluster, without changing anything."""
     token = await token_for(address, secret, dial)
     remote = dial(address, lambda: token)

@@ -140,7 +140,9 @@ class TombstonePolls:
         sources = frozenset(
             link.node_id
             for link in LinkStore(self._repository).links()
-            if link.node_id and link.has_local_filter and not (link.given_paths or link.given_excludes)
+            if link.node_id
+            and link.has_local_filter
+            and not (link.given_paths or link.given_excludes)
         )
         said = self.read_replies().get(self._node)
         if said is None and not sources:
@@ -164,7 +166,9 @@ class TombstonePolls:
             here = {path: _hash(data) for key, data in entries if (path := _hash(key)) in paths}
         return bytes(_compared(here.get(path), entry) for path, entry in question.tombstones)
 
-    def ask(self, unheard: Sequence[UnacknowledgedTombstone], members: frozenset[int]) -> list[UnacknowledgedTombstone]:
+    def ask(
+        self, unheard: Sequence[UnacknowledgedTombstone], members: frozenset[int]
+    ) -> list[UnacknowledgedTombstone]:
         """Advance the poll by one step, and return the tombstones that can be dropped.
 
         Args:
@@ -209,7 +213,10 @@ class TombstonePolls:
         return free
 
     def _publish_query(
-        self, asked: Sequence[UnacknowledgedTombstone], members: frozenset[int], first: Mapping[int, bytes] | None
+        self,
+        asked: Sequence[UnacknowledgedTombstone],
+        members: frozenset[int],
+        first: Mapping[int, bytes] | None,
     ) -> None:
         """Publish a query, or withdraw the open query if there are no tombstones."""
         self._poll = None

@@ -287,7 +287,11 @@ class RejectionState:
     @property
     def reason(self) -> str | None:
         """Why this node rejects writes; None if it accepts them. Safe from any thread."""
-        why = _REASONS[RemovedError] if self._is_removed else next(iter([*self._reasons_by_peer.values()]), None)
+        why = (
+            _REASONS[RemovedError]
+            if self._is_removed
+            else next(iter([*self._reasons_by_peer.values()]), None)
+        )
         if why is None:
             return None
         return (

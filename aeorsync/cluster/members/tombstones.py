@@ -17,7 +17,12 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from aeorsync.cluster.members.polls import MAX_POLLED, TombstonePolls, UnacknowledgedTombstone, can_poll
+from aeorsync.cluster.members.polls import (
+    MAX_POLLED,
+    TombstonePolls,
+    UnacknowledgedTombstone,
+    can_poll,
+)
 from aeorsync.core.paths import join, to_key
 from aeorsync.core.replication.knowledge import (
     Ack,
@@ -212,7 +217,13 @@ class TombstoneCollector:
         can_publish = to_vector(known) is not None
         must_publish = (must_publish or is_late) and can_publish and self._node in members
         return ForgetPlan(
-            known, must_publish, is_retracted and can_publish, droppable, waiting, unheard, everybody
+            known,
+            must_publish,
+            is_retracted and can_publish,
+            droppable,
+            waiting,
+            unheard,
+            everybody,
         )
 
     def _publish_knowledge(self, known: Knowledge) -> None:

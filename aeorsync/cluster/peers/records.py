@@ -121,7 +121,9 @@ class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
     def is_filtered(self) -> bool:
         """Whether either node has a filter; their trees are then not meant to be equal."""
         is_narrowed = self.said_filters is not None
-        return self.has_local_filter or is_narrowed or bool(self.given_paths or self.given_excludes)
+        return (
+            self.has_local_filter or is_narrowed or bool(self.given_paths or self.given_excludes)
+        )
 
     @property
     def is_limited(self) -> bool:
@@ -146,7 +148,9 @@ class LinkRecord(msgspec.Struct, frozen=True, kw_only=True):
     def explicit_settings(self) -> dict[str, object]:
         """Return the settings that differ from their defaults."""
         return {
-            name: getattr(self, name) for name in _DEFAULT_SETTINGS if getattr(self, name) != _DEFAULT_SETTINGS[name]
+            name: getattr(self, name)
+            for name in _DEFAULT_SETTINGS
+            if getattr(self, name) != _DEFAULT_SETTINGS[name]
         }
 
 

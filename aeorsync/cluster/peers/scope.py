@@ -147,11 +147,15 @@ class WriteRights:
 
     def for_incoming(self, link: LinkRecord) -> LinkRecord:
         """Return a link narrowed for incoming changes: pulls, and pushes from the peer."""
-        return _narrowed(link, self.writable_paths(link.peer_id), self.writable_paths(self._node_id))
+        return _narrowed(
+            link, self.writable_paths(link.peer_id), self.writable_paths(self._node_id)
+        )
 
     def for_outgoing(self, link: LinkRecord) -> LinkRecord:
         """Return a link narrowed for pushes to the peer."""
-        return _narrowed(link, self.writable_paths(self._node_id), self.writable_paths(link.peer_id))
+        return _narrowed(
+            link, self.writable_paths(self._node_id), self.writable_paths(link.peer_id)
+        )
 
     def narrow_scope(self, scope: PeerScope) -> PeerScope:
         """Return ``scope`` narrowed to the paths that this node may write."""

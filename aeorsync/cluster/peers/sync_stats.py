@@ -227,7 +227,9 @@ class SyncStats:
     def __init__(self, history: SyncHistory | None = None, wall: WallClock | None = None) -> None:
         """Begin with empty sums; without a history, one is kept in memory."""
         self.history = history or SyncHistory(None)
-        self.sums: dict[tuple[int, Direction], CycleTotals] = {}  # by node id of the peer and direction
+        self.sums: dict[
+            tuple[int, Direction], CycleTotals
+        ] = {}  # by node id of the peer and direction
         self.told: deque[SyncEvent] = deque(maxlen=MAX_EVENTS)  # the last events, oldest first
         self._wall = wall or SystemClock()
         self._number = 0
@@ -245,7 +247,11 @@ class SyncStats:
 
     def progress(self, peer: int) -> CycleProgress | None:
         """Return the progress of the cycle with a peer; None if no files are in transfer."""
-        told = (run[1].tell(direction, run[0]) for direction in DIRECTIONS if (run := self._of(peer, direction)))
+        told = (
+            run[1].tell(direction, run[0])
+            for direction in DIRECTIONS
+            if (run := self._of(peer, direction))
+        )
         return next(filter(None, told), None)
 
     def is_idle(self) -> bool:
@@ -254,7 +260,11 @@ class SyncStats:
 
     def stop(self, peer: int) -> list[Direction]:
         """Stop the running cycles with a peer, and return their directions."""
-        return [direction for direction in DIRECTIONS if (run := self._of(peer, direction)) and run[1].stop()]
+        return [
+            direction
+            for direction in DIRECTIONS
+            if (run := self._of(peer, direction)) and run[1].stop()
+        ]
 
     def _of(self, peer: int, direction: Direction) -> tuple[int, Progress] | None:
         return self._running.get((peer, direction))

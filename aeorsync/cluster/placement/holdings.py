@@ -158,7 +158,9 @@ class Holdings:
         for one, nodes in holders.items():
             for node in nodes:
                 asked[node].append(one)
-        responses = await asyncio.gather(*(self.kept_by(node, some) for node, some in asked.items()))
+        responses = await asyncio.gather(
+            *(self.kept_by(node, some) for node, some in asked.items())
+        )
         kept = dict(zip(asked, responses, strict=True))
         return [one for one, nodes in holders.items() if all(one in kept[node] for node in nodes)]
 

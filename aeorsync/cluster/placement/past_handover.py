@@ -72,7 +72,9 @@ class HistoryHandover:
     async def _hand_over(self, node: int, files: list[SurplusFile]) -> list[SurplusFile]:
         """Have a node fetch the files that it lacks; return those that it still cannot read."""
         files = await self._lacking(node, files)
-        for batch in batches(((one, one.content.size) for one in files), _BATCH_BYTES, MAX_PER_REQUEST):
+        for batch in batches(
+            ((one, one.content.size) for one in files), _BATCH_BYTES, MAX_PER_REQUEST
+        ):
             if problem := await self._request_fetch(node, batch):
                 self._refusals[node] = f"node {node}: {problem}"
         return await self._lacking(node, files)

@@ -44,7 +44,9 @@ class SurveyResult(NamedTuple):
     spare: list[SurplusFile]  # files that are here and belong on other nodes
 
 
-def survey(repository: Repository, *, find_missing: bool = False) -> Generator[SurveyResult, None, None]:
+def survey(
+    repository: Repository, *, find_missing: bool = False
+) -> Generator[SurveyResult, None, None]:
     """Yield the result of each step. Blocking; close the iterator, which holds a view.
 
     Unreadable tree nodes are skipped, because peers repair each other's trees. Missing files are
@@ -74,7 +76,11 @@ def all_files(
                 if not version.deleted
             ]
             held = _held(repository, [one.content for one in files])
-            yield [one for one in dict.fromkeys(files) if _has_any_chunk(repository, one.content, held)]
+            yield [
+                one
+                for one in dict.fromkeys(files)
+                if _has_any_chunk(repository, one.content, held)
+            ]
 
 
 def past_files(repository: Repository) -> Generator[list[SurplusFile], None, None]:
@@ -93,7 +99,9 @@ def past_files(repository: Repository) -> Generator[list[SurplusFile], None, Non
                 if version.deleted
             ]
             held = _held(repository, [one.content for one in files])
-            yield [one for one in dict.fromkeys(files) if _is_complete(repository, one.content, held)]
+            yield [
+                one for one in dict.fromkeys(files) if _is_complete(repository, one.content, held)
+            ]
 
 
 def lacking_past(repository: Repository) -> Generator[dict[Content, bytes], None, None]:
@@ -116,7 +124,9 @@ def lacking_past(repository: Repository) -> Generator[dict[Content, bytes], None
                 >= (since.replaced if key.startswith(REPLACED) else since.deleted)
             }
             held = _held(repository, [*wanted])
-            yield {one: key for one, key in wanted.items() if not _is_complete(repository, one, held)}
+            yield {
+                one: key for one, key in wanted.items() if not _is_complete(repository, one, held)
+            }
 
 
 def is_stored_locally(repository: Repository, content: Content) -> bool:

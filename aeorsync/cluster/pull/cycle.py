@@ -20,10 +20,17 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.inline import NO_INLINE, InlineFiles, store_inline
-from aeorsync.cluster.peers.records import CursorRecord, LinkStore, LinkRecord
+from aeorsync.cluster.peers.records import CursorRecord, LinkRecord, LinkStore
 from aeorsync.cluster.peers.sync_stats import Progress
 from aeorsync.cluster.pull.fetch import fetch_contents, fetch_manifests
-from aeorsync.cluster.pull.plan import ApplicablePlan, IncomingEntry, Plan, Problem, make_plan, without_failed
+from aeorsync.cluster.pull.plan import (
+    ApplicablePlan,
+    IncomingEntry,
+    Plan,
+    Problem,
+    make_plan,
+    without_failed,
+)
 from aeorsync.core.globs import Filter
 from aeorsync.core.write_rights import Filters
 from aeorsync.errors import BadRequestError, UnavailableError
@@ -243,7 +250,9 @@ def _plan_page(repository: Repository, page: DiffPage, wanted: Filter) -> tuple[
     return plan, store_inline(repository, plan.needed, page.chunks, plan.held)
 
 
-async def fetch(context: PeerContext, plan: Plan, inline: InlineFiles = NO_INLINE) -> ApplicablePlan:
+async def fetch(
+    context: PeerContext, plan: Plan, inline: InlineFiles = NO_INLINE
+) -> ApplicablePlan:
     """Fetch the files of a plan; entries whose files are unavailable become problems."""
     repository, remote, progress = context.repository, context.remote, context.progress
     if manifests := {one for item in plan.new_entries for one in item.elsewhere if one.depth}:
@@ -253,7 +262,9 @@ async def fetch(context: PeerContext, plan: Plan, inline: InlineFiles = NO_INLIN
     if not contents or inline.is_all:
         progress.left = 0
         return ApplicablePlan(plan.new_entries, plan.problems, inline.chunks, inline.bytes)
-    pasts = {content: item.past for item in plan.new_entries for content in item.contents if item.past}
+    pasts = {
+        content: item.past for item in plan.new_entries for content in item.contents if item.past
+    }
     fetched = await fetch_contents(
         repository, remote, contents, pasts, plan.held, plan.records, progress=progress
     )

@@ -100,7 +100,9 @@ async def fetch_contents(  # the files to fetch, and hints about them
     for group in groups(contents):
         after -= sum(content.size for content in group)
         verified = {content for content in group if content in held}
-        download = _GroupDownload(repository, remote, group, space, verified, pasts, progress, after)
+        download = _GroupDownload(
+            repository, remote, group, space, verified, pasts, progress, after
+        )
         failed.update(await download.run(is_own=is_own))
         chunks += download.chunks
         size += download.size
@@ -200,7 +202,9 @@ class _GroupDownload:
         failed: FailedFiles = {}
         # After each round every wanted chunk is stored or lost, and none is requested twice.
         while True:
-            found, bases, hashes = await bridge.run(partial(self._find_missing, needs_data=needs_data))
+            found, bases, hashes = await bridge.run(
+                partial(self._find_missing, needs_data=needs_data)
+            )
             failed.update(found.failed)
             self.contents = found.kept
             if not found.wanted:
@@ -220,7 +224,9 @@ class _GroupDownload:
         unproven = [content for content in self.contents if content not in self.verified]
         return failed | await verify_contents(self.repository, unproven)
 
-    def _find_missing(self, *, needs_data: bool) -> "tuple[MissingChunks, Bases, FileHashes | None]":
+    def _find_missing(
+        self, *, needs_data: bool
+    ) -> "tuple[MissingChunks, Bases, FileHashes | None]":
         """Return the missing chunks, their delta bases, and a hasher for large files. Blocking."""
         found = find_missing_that_fit(self.repository, self.contents, self.lost, self.space)
         if not (found.wanted and (needs_data or found.are_pieces)):
@@ -260,7 +266,9 @@ class _GroupDownload:
 
         async def work() -> None:
             for batch in waiting:
-                self._mark_lost(await self.remote.chunks(batch, take, "own" if is_own else None, bases))
+                self._mark_lost(
+                    await self.remote.chunks(batch, take, "own" if is_own else None, bases)
+                )
 
         await task_group(*(work() for _ in range(min(IN_FLIGHT, len(ready)))))
         if bad:
@@ -320,7 +328,9 @@ def find_missing_that_fit(
     return msgspec.structs.replace(rest, failed=found.failed | misfits | rest.failed)
 
 
-def _failure_reason(repository: Repository, content: Content, lost: dict[bytes, str]) -> str | None:
+def _failure_reason(
+    repository: Repository, content: Content, lost: dict[bytes, str]
+) -> str | None:
     try:
         wanted, are_pieces = repository.lacking([content])
     except CorruptError as error:
@@ -342,7 +352,9 @@ def is_missing(reason: str) -> bool:
 class ReceivedChunks(msgspec.Struct, frozen=True):
     """The result of storing some chunks."""
 
-    verified: list[Content]  # files that consist of one of these chunks and match their content hash
+    verified: list[
+        Content
+    ]  # files that consist of one of these chunks and match their content hash
     # Chunks whose bytes do not match their ids, with the error message of each.
     bad: dict[bytes, str]
 

@@ -71,7 +71,12 @@ class Plan(msgspec.Struct, frozen=True):
     def records(self) -> set[Content]:
         """The needed files that are records of the cluster: small, and needed by every node."""
         ours = (item.contents for item in self.new_entries if is_system_key(item.key))
-        return {content for contents in ours for content in contents if content.size <= MAX_RECORD_BYTES}
+        return {
+            content
+            for contents in ours
+            for content in contents
+            if content.size <= MAX_RECORD_BYTES
+        }
 
 
 class ApplicablePlan(msgspec.Struct, frozen=True):
@@ -184,13 +189,15 @@ def _read_item(
         return None
     if repository.is_too_far_ahead(entry):
         raise BadRequestError("it was written in the future; check the clocks (NTP) of all nodes")
-    news = _to_news(key, entry, ours, fresh)
+    news = _to_incoming(key, entry, ours, fresh)
     if not news.contents or repository.placement.keeps(key):
         return news
     return msgspec.structs.replace(news, contents=(), elsewhere=news.contents, past=None)
 
 
-def _to_news(key: bytes, entry: Entry, ours: Entry | None, fresh: Sequence[Version]) -> IncomingEntry:
+def _to_incoming(
+    key: bytes, entry: Entry, ours: Entry | None, fresh: Sequence[Version]
+) -> IncomingEntry:
     """Return the change for an entry whose versions ``fresh`` are new to this node."""
     lacking, held = contents_of(fresh), tuple[Content, ...]()
     if ours is not None:
@@ -202,7 +209,9 @@ def _to_news(key: bytes, entry: Entry, ours: Entry | None, fresh: Sequence[Versi
             raise BadRequestError("the target of the link does not match its hash")
     if any(content.size > MAX_FILE for content in lacking):
         raise BadRequestError(f"the file is larger than {MAX_FILE} bytes")
-    return IncomingEntry(key, entry, tuple(lacking), _base(ours) if ours and lacking else None, held)
+    return IncomingEntry(
+        key, entry, tuple(lacking), _base(ours) if ours and lacking else None, held
+    )
 
 
 def _base(entry: Entry) -> Content | None:

@@ -11,7 +11,13 @@ import pytest
 
 from aeorsync.cluster.members.absence import Absence
 from aeorsync.cluster.on_demand import TriggerReport
-from aeorsync.cluster.peers.records import Direction, PeerState, LinkRemoval, SyncStatus, parse_peer_settings
+from aeorsync.cluster.peers.records import (
+    Direction,
+    LinkRemoval,
+    PeerState,
+    SyncStatus,
+    parse_peer_settings,
+)
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.auth.tokens import SYNC

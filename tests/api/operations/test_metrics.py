@@ -99,7 +99,9 @@ def value(samples: Samples, name: str, /, **labels: str) -> float | None:
 def test_a_scrape_parses_and_tells_of_everything(call: Browser, links: Links) -> None:
     links.states = [PEER, replace(PEER, node_id=3, behind_since=NOW - 90_000, state="honeymoon")]
     for peer in (2, 4):
-        call.here.node.sync_stats.sums[peer, "pull"] = CycleTotals({"success": 3, "failed": 1}, 500, 7)
+        call.here.node.sync_stats.sums[peer, "pull"] = CycleTotals(
+            {"success": 3, "failed": 1}, 500, 7
+        )
     put(call.repository, "/a/b", b"x" * 5000)
     samples = scrape(call)
     assert set(scrape(call, "/system/metrics")) >= set(samples)

@@ -12,7 +12,7 @@ import pytest
 from aeorsync.cluster.links import link as link_module
 from aeorsync.cluster.links import session
 from aeorsync.cluster.links.link import Link
-from aeorsync.cluster.peers.records import Direction, LinkStore, LinkDefaults
+from aeorsync.cluster.peers.records import Direction, LinkDefaults, LinkStore
 from aeorsync.cluster.pull.cycle import Report, run_cycle
 from aeorsync.errors import AeorError, ConflictError, UnavailableError
 from aeorsync.storage.records.revocations import Revocations

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from aeorsync.cluster.links import mesh
 from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.records import LinkStore, LinkRecord, UnlinkedNodes, Remover
+from aeorsync.cluster.peers.records import LinkRecord, LinkStore, Remover, UnlinkedNodes
 from aeorsync.core.paths import join
 from aeorsync.core.replication.topology import Topology
 from aeorsync.storage.changes.operations import FileState, put_file

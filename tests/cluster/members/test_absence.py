@@ -10,7 +10,7 @@ import pytest
 
 from aeorsync.cluster.members import absence
 from aeorsync.cluster.members.absence import APART, RELIABLE_PEER_WAIT_S, Absence, MissedDeletions
-from aeorsync.cluster.peers.records import LinkStore, LinkRecord
+from aeorsync.cluster.peers.records import LinkRecord, LinkStore
 from aeorsync.core import dots
 from aeorsync.core.paths import SYSTEM, join, parse, to_key
 from aeorsync.errors import AwayError, ConflictError, UnavailableError
@@ -53,7 +53,9 @@ class Returning:
         """The answer of a peer that has deleted a file, and forgotten that."""
         key = to_key(parse(path, allow_system=True))
         with self.repository.view() as view:
-            return MissedDeletions({key: tuple(version.dot for version in view.entry(key).versions)})
+            return MissedDeletions(
+                {key: tuple(version.dot for version in view.entry(key).versions)}
+            )
 
 
 @pytest.fixture
@@ -109,7 +111,9 @@ async def test_one_that_would_know_is_believed(node: Returning) -> None:
     assert (await node.start(after_days=1)).is_over, "that it runs was noted"
 
 
-@pytest.mark.parametrize(("second", "later_s"), [(9, 0), (8, RELIABLE_PEER_WAIT_S)], ids=["all", "patience"])
+@pytest.mark.parametrize(
+    ("second", "later_s"), [(9, 0), (8, RELIABLE_PEER_WAIT_S)], ids=["all", "patience"]
+)
 async def test_one_that_may_lack_the_same_counts_when_no_better_one_shows_up(
     node: Returning, second: int, later_s: float
 ) -> None:

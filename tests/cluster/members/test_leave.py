@@ -8,7 +8,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.cluster.members.absence import APART, Absence
-from aeorsync.cluster.members.leave import Orphans, find_orphans, make_standalone, describe_orphans
+from aeorsync.cluster.members.leave import Orphans, describe_orphans, find_orphans, make_standalone
 from aeorsync.core.paths import parse
 from aeorsync.core.replication.topology import Topology
 from aeorsync.storage.data_folder import DataFolder, open_repository

@@ -6,10 +6,10 @@ import pytest
 from aeorsync.cluster.peers.records import (
     CursorRecord,
     Direction,
-    LinkStore,
     LinkRecord,
-    is_id,
+    LinkStore,
     changed_fields,
+    is_id,
     parse_filters,
     parse_label,
     parse_peer_settings,

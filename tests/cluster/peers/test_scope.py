@@ -81,7 +81,9 @@ BUT_A = ["/b/x", "/b/x.tmp", "/c"]
 def test_what_a_peer_may_not_write_is_not_taken_from_it_and_filters_hold_as_well() -> None:
     assert passing(rights().for_incoming(link(WRITER))) == ["/a/x", *BUT_A]
     assert passing(rights().for_incoming(link(OTHER))) == BUT_A
-    assert passing(rights().for_incoming(link(OTHER, 0, ("/a/**", "/b/**"), ("**/*.tmp",)))) == ["/b/x"]
+    assert passing(rights().for_incoming(link(OTHER, 0, ("/a/**", "/b/**"), ("**/*.tmp",)))) == [
+        "/b/x"
+    ]
 
 
 def test_what_this_node_may_not_write_is_given_to_nobody() -> None:
@@ -93,7 +95,10 @@ def test_what_this_node_may_not_write_is_given_to_nobody() -> None:
 
 def test_a_replica_gives_nothing_and_takes_everything() -> None:
     known = rights({OTHER: Role(replica_only=True)})
-    assert (passing(known.for_incoming(link(OTHER))), passing(known.for_outgoing(link(OTHER)))) == ([], BUT_A)
+    assert (
+        passing(known.for_incoming(link(OTHER))),
+        passing(known.for_outgoing(link(OTHER))),
+    ) == ([], BUT_A)
 
 
 def test_a_cursor_ends_when_the_rights_change() -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.cluster.peers.scope import WRITES_ALL
 from aeorsync.cluster.placement import leaving
-from aeorsync.cluster.placement.leaving import Handover, Departure
+from aeorsync.cluster.placement.leaving import Departure, Handover
 from aeorsync.cluster.placement.survey import SurplusFile
 from aeorsync.core.paths import from_key
 from aeorsync.storage.records.roles import Roles
@@ -102,5 +102,8 @@ async def test_a_node_that_leaves_meanwhile_is_not_relied_on(
     ours.placement.roles = Roles(ours)
     node = Departure(site, None, None, None)
     node._others = AsyncMock(side_effect=[frozenset([2]), frozenset(staying)])
-    node._acknowledged_by, node._has = AsyncMock(return_value=frozenset([2])), AsyncMock(return_value=True)
+    node._acknowledged_by, node._has = (
+        AsyncMock(return_value=frozenset([2])),
+        AsyncMock(return_value=True),
+    )
     assert await node._full_replicas() == staying

@@ -54,4 +54,7 @@ def test_a_file_of_another_hash_or_without_its_beginning_is_not_proven(
 ) -> None:
     content, names = content_of(repository, "/big"), ids_of(repository, "/big")
     assert fed(repository, replace(content, hash=bytes(32)), names).verified_files() == []
-    assert fed(repository, content, [name for name in names if name != names[0]]).verified_files() == []
+    assert (
+        fed(repository, content, [name for name in names if name != names[0]]).verified_files()
+        == []
+    )

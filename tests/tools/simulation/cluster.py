@@ -12,7 +12,7 @@ from typing import Any, cast
 from aeorsync.api.cluster import diff
 from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.cluster.members.tombstones import TombstoneCollector
-from aeorsync.cluster.peers.records import LinkStore, LinkRecord
+from aeorsync.cluster.peers.records import LinkRecord, LinkStore
 from aeorsync.cluster.pull.cycle import PeerContext, run_cycle
 from aeorsync.cluster.pull.plan import make_plan
 from aeorsync.core.globs import Filter
@@ -109,7 +109,9 @@ class Sim:
     def open(self) -> None:
         self.repository = Repository(self.store, self.clock)
         self.members = Members(self.repository)
-        self.graves = TombstoneCollector(self.repository, self.clock, RETENTION_S, lambda: self.is_quiet)
+        self.graves = TombstoneCollector(
+            self.repository, self.clock, RETENTION_S, lambda: self.is_quiet
+        )
         # After a start each peer is asked for everything once, as a link does.
         self.fresh = set()
 

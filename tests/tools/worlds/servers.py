@@ -106,7 +106,9 @@ class Member(Link):
     def silenced(self) -> list[Remote]:
         """The other node, if it may not write everywhere."""
         rights = self.rights
-        hosts = [one for one in self._servers.hosts if rights.writable_paths(one.number) != EVERYTHING]
+        hosts = [
+            one for one in self._servers.hosts if rights.writable_paths(one.number) != EVERYTHING
+        ]
         return [
             Remote(Connection("http://peer", lambda: here.mint(scope=SYNC), Wire(host)))
             for host in hosts
