@@ -37,7 +37,7 @@ from aeorsync.cluster.members.absence import Absence
 from aeorsync.cluster.members.join import Dial, dial
 from aeorsync.cluster.members.roster import RejectionState, Roster
 from aeorsync.cluster.members.tombstones import MAX_INTERVAL_S, TombstoneCollector
-from aeorsync.cluster.members.upkeep import thin_regularly
+from aeorsync.cluster.members.version_cleanup import thin_regularly
 from aeorsync.cluster.on_demand import RepairSummary, TriggerReport, repair_all, run_cycles
 from aeorsync.cluster.peers.records import (
     LinkDefaults,

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Final, cast
 from aeorsync.api.operations.jobs import announce_placement, open_board, runner
 from aeorsync.api.state.node import Node
 from aeorsync.cluster.member import Member
-from aeorsync.cluster.members.upkeep import purge_regularly
+from aeorsync.cluster.members.version_cleanup import purge_regularly
 from aeorsync.cluster.peers.scope import passes_from
 from aeorsync.cluster.srv_peers import SrvPeers
 from aeorsync.config.settings import Exit, Settings

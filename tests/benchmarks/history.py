@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from aeorsync.cluster.members.upkeep import THINNING_S
+from aeorsync.cluster.members.version_cleanup import THINNING_S
 from aeorsync.core.paths import parse
 from aeorsync.core.thinning import DAY_MS
 from aeorsync.core.versions import Content
