@@ -10,7 +10,7 @@
 
     has not seen everything that the client has, and     late as well: ask again
       a peer may have more to send, or a filter keeps
-      the path off (`cluster.peers.behind`),
+      the path off (`cluster.peers.lag`),
       or a peer has it that may not write there
 
 A client that finds fewer files here than it knew asks this before it takes them for deleted. A
@@ -37,7 +37,7 @@ from aeorsync.api.request.etag_headers import base
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Access, Call, Json, Revisions, Routes, json_response
 from aeorsync.cluster.feed import is_wanted
-from aeorsync.cluster.peers.behind import pending_paths
+from aeorsync.cluster.peers.lag import pending_paths
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
 from aeorsync.core.auth.access import Op

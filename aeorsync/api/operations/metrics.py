@@ -14,7 +14,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
 from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.behind import SyncHealth, sync_health
+from aeorsync.cluster.peers.lag import SyncHealth, sync_health
 from aeorsync.cluster.peers.records import PeerState, is_id
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime import bridge

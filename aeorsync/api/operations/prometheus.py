@@ -19,7 +19,7 @@ from prometheus_client.registry import Collector
 
 from aeorsync import __version__
 from aeorsync.api.state.counters import Counters, Facts
-from aeorsync.cluster.peers.behind import lag_ms
+from aeorsync.cluster.peers.lag import lag_ms
 from aeorsync.cluster.peers.sync_stats import CycleTotals
 from aeorsync.cluster.placement.keeper import Moves
 from aeorsync.core.replication.failure_detector import Presence

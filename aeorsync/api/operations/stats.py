@@ -18,7 +18,7 @@ from aeorsync.api.state.data_disk import disk_status, disk_use
 from aeorsync.api.state.node import Node
 from aeorsync.api.state.task_queue import Control
 from aeorsync.api.web.endpoint import Access, Call, Json, Routes, json_response
-from aeorsync.cluster.peers.behind import sync_health
+from aeorsync.cluster.peers.lag import sync_health
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed

@@ -16,7 +16,7 @@ from itertools import accumulate
 from typing import Final
 
 from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
-from aeorsync.cluster.peers.behind import SyncHealth
+from aeorsync.cluster.peers.lag import SyncHealth
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.cluster.peers.sync_stats import CycleTotals as CycleSums
 from aeorsync.cluster.placement.keeper import NO_MOVES, Moves

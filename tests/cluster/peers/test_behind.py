@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from aeorsync.cluster.peers.behind import (
+from aeorsync.cluster.peers.lag import (
     LAGGY_MS,
     RECONNECT_GRACE_MS,
     UNHEALTHY_MS,
