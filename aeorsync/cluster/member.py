@@ -50,8 +50,8 @@ from aeorsync.cluster.peers.records import (
 from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.cluster.peers.sync_stats import CycleStopped, SyncStats
 from aeorsync.cluster.placement.holdings import Holdings
-from aeorsync.cluster.placement.keeper import Rebalancer
 from aeorsync.cluster.placement.leaving import Departure
+from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.cluster.snapshot_trees import SnapshotTrees
 from aeorsync.cluster.source import ContentFetcher

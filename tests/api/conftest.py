@@ -43,7 +43,7 @@ from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.absence import Absence
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.scope import ALL, WRITES_ALL, PeerScope
-from aeorsync.cluster.placement.keeper import NO_MOVES
+from aeorsync.cluster.placement.rebalancer import NO_MOVES
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.core.auth.tokens import ROOT, SYNC, SigningKey

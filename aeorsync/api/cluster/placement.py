@@ -16,8 +16,8 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.links.link import Link, active_nodes
-from aeorsync.cluster.placement.keeper import Moves
 from aeorsync.cluster.placement.leaving import LeavingState
+from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.core.paths import ROOT, TreePath, parse
 from aeorsync.core.placement import PARTITIONS, partition_of
 from aeorsync.core.policies import Copies, to_glob

@@ -8,7 +8,7 @@ from aeorsync.api.state.data_disk import disk_use, disk_warning
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.cluster.members.absence import Return
 from aeorsync.cluster.peers.records import PeerState
-from aeorsync.cluster.placement.keeper import Moves
+from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.cluster.srv_peers import SrvState
 from aeorsync.runtime import bridge
 from aeorsync.search.search import SearchState

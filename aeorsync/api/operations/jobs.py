@@ -17,7 +17,7 @@ import msgspec
 from aeorsync.api.state.node import Node
 from aeorsync.api.state.task_queue import Control, Run
 from aeorsync.api.web.json_body import convert_json
-from aeorsync.cluster.placement.keeper import Moves
+from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime import bridge
 from aeorsync.runtime.progress import Progress, quiet

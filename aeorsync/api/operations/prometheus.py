@@ -21,7 +21,7 @@ from aeorsync import __version__
 from aeorsync.api.state.counters import Counters, Facts
 from aeorsync.cluster.peers.lag import lag_ms
 from aeorsync.cluster.peers.sync_stats import CycleTotals
-from aeorsync.cluster.placement.keeper import Moves
+from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.replication.peer_state import LinkState
 from aeorsync.runtime.clock import WallClock

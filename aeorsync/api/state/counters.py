@@ -19,7 +19,7 @@ from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
 from aeorsync.cluster.peers.lag import SyncHealth
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.cluster.peers.sync_stats import CycleTotals as CycleSums
-from aeorsync.cluster.placement.keeper import NO_MOVES, Moves
+from aeorsync.cluster.placement.rebalancer import NO_MOVES, Moves
 from aeorsync.runtime.clock import WallClock
 from aeorsync.search.search import SearchState
 from aeorsync.storage.commit.writer import Committed

@@ -14,7 +14,7 @@ These are never evicted; a full node refuses uploads instead:
 
 Only bytes are evicted: the list of versions stays, and another node that still has the bytes gives
 them back (`api.snapshots.restores`). The node records what it has evicted, so that it does not
-fetch that again by itself (`cluster.placement.keeper`).
+fetch that again by itself (`cluster.placement.rebalancer`).
 """
 
 import sys

@@ -16,7 +16,7 @@ from aeorsync.api.state.counters import SIZES_S, Counters
 from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
 from aeorsync.cluster.peers.records import PeerState, SyncStatus
 from aeorsync.cluster.peers.sync_stats import CycleTotals, SyncStats
-from aeorsync.cluster.placement.keeper import Moves
+from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.storage.records.sync_history import SyncHistory
