@@ -27,8 +27,8 @@ from aeorsync.cluster.acknowledgements.guarantees import Guarantees
 from aeorsync.cluster.acknowledgements.voters import Nodes
 from aeorsync.cluster.links.context import LinkContext
 from aeorsync.cluster.links.link import active_nodes
+from aeorsync.cluster.placement.history_handover import HistoryHandover
 from aeorsync.cluster.placement.holdings import MAX_PER_REQUEST, Holdings
-from aeorsync.cluster.placement.past_handover import HistoryHandover
 from aeorsync.cluster.placement.survey import SurplusFile, all_files, survey
 from aeorsync.cluster.snapshot_trees import SnapshotTrees
 from aeorsync.core.paths import from_key

@@ -22,9 +22,9 @@ import msgspec
 
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.placement import rebalancer as keeper_module
+from aeorsync.cluster.placement.history_handover import fetch_past
 from aeorsync.cluster.placement.holdings import Holdings
 from aeorsync.cluster.placement.leaving import Departure
-from aeorsync.cluster.placement.past_handover import fetch_past
 from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.cluster.push import PushPolicy
 from aeorsync.cluster.snapshot_trees import SnapshotTrees
