@@ -133,7 +133,7 @@ def adopt_conflict_copies(
 
     The copies are removed from ``local_changes``.
     """
-    new = [one for one in local_changes.values() if one.was is None and one.copy is None]
+    new = [one for one in local_changes.values() if one.synced is None and one.copy is None]
     copies = [one.path for one in new if looks_like_copy(local.name(one.path))]
     if not copies:
         return

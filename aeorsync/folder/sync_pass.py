@@ -580,7 +580,7 @@ class SyncPass:
                 continue
             found = local_changes.pop(path, None)
             found = None if path in self._context.recreated else found
-            synced = None if is_new else self._ledger.agreed(path) if found is None else found.was
+            synced = None if is_new else self._ledger.agreed(path) if found is None else found.synced
             synced = synced or response.ended.get(path)
             state = remote.decode(row)
             is_selected = selection.takes(path, is_folder=remote.is_folder(state or synced))
@@ -600,7 +600,7 @@ class SyncPass:
                 self._skipped.add(path)
         self._pair.waiting -= self._skipped
         for path, found in local_changes.items():
-            planner.add(path, found.was or response.ended.get(path), found, UNTOLD)
+            planner.add(path, found.synced or response.ended.get(path), found, UNTOLD)
         plan = self._finish(planner)
         if not self._context.remaining.needs_full_pass:  # else the next pass reports them
             withheld.report(

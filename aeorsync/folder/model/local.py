@@ -251,7 +251,7 @@ class LocalChange(msgspec.Struct, frozen=True):
 
     path: str
     fingerprint: Fingerprint | None
-    was: SyncedState | None = None
+    synced: SyncedState | None = None
     content: Content | None = None
     target: str = ""
     copy: ConflictCopy | None = None
@@ -265,9 +265,9 @@ class LocalChange(msgspec.Struct, frozen=True):
         """The modification time: the synced one, unless the time on disk has changed."""
         if self.fingerprint is None or self.fingerprint.kind is Kind.DIRECTORY:
             return 0
-        if self.was and self.was.fingerprint.mtime_ns == self.fingerprint.mtime_ns:
+        if self.synced and self.synced.fingerprint.mtime_ns == self.fingerprint.mtime_ns:
             # The disk may store times with less precision than the synced state.
-            return self.was.mtime_ns
+            return self.synced.mtime_ns
         return self.fingerprint.mtime_ns
 
     @property

@@ -233,7 +233,7 @@ def problems(root: SafeRoot, places: Mapping[str, str], rules: Ignore) -> list[P
 
 def _is_folder_for_others(ledger: Ledger, link: LocalChange) -> bool:
     """Whether others have a folder where a symlink is here."""
-    return is_folder(link.was or remote.decode(ledger.change_of(link.path) or b""))
+    return is_folder(link.synced or remote.decode(ledger.change_of(link.path) or b""))
 
 
 def _own(path: str, what: str) -> Problem:

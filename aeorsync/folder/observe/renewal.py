@@ -120,7 +120,7 @@ def forget(ledger: Ledger, renewal: Renewal, founds: Iterable[LocalChange]) -> N
     ``founds`` is all that is not here as it was agreed.
     """
     is_old = renewal.age is not Age.SAME
-    known = [found for found in founds if found.was is not None or found.copy is not None]
+    known = [found for found in founds if found.synced is not None or found.copy is not None]
     gone = [found for found in known if found.fingerprint is None]
     lost = known if renewal.age is Age.FOLDER_OLDER else gone if is_old or renewal.sends else []
     journal = ledger.journal
@@ -174,7 +174,7 @@ async def recall(
     if not founds:
         return {}
     shown = {path: remote.decode(row) for path, row in waiting}
-    new = {path for path, found in founds.items() if found.was is None and not shown.get(path)}
+    new = {path for path, found in founds.items() if found.synced is None and not shown.get(path)}
     copies = {path for path in new if looks_like_copy(local.name(path))}
     if not is_behind:
         # Other files that the server has deleted are left to `plan.stale_copies`.
@@ -233,10 +233,10 @@ def _is_in_question(
 ) -> bool:
     """Whether the server has something else than a file that may be older."""
     there = shown.get(found.path)
-    if found.was is None:
+    if found.synced is None:
         return there is not None and there.kind == Kind.FILE
     # Where the server still has what was agreed, the file was edited since.
-    is_news = there is None or there.version != found.was.version
+    is_news = there is None or there.version != found.synced.version
     return is_behind and found.path in shown and is_news
 
 

@@ -98,7 +98,7 @@ def set_aside(root: SafeRoot, ledger: Ledger, founds: dict[str, LocalChange]) ->
     for path, found in list(founds.items()):
         now = found.fingerprint
         if now is not None:
-            is_new_file = found.was is None and now.kind is Kind.FILE
+            is_new_file = found.synced is None and now.kind is Kind.FILE
             if is_new_file and program_files.is_stand_in(local.name(path), now.size):
                 del founds[path]
         elif found.copy is None and stand_ins.have(path):

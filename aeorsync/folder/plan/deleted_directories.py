@@ -56,13 +56,13 @@ def in_moved_stores(founds: Mapping[str, LocalChange], pending: Iterable[str]) -
     with its marker file.
     """
     markers = {
-        path + layout.SUFFIX: found.was.fingerprint
+        path + layout.SUFFIX: found.synced.fingerprint
         for path, found in founds.items()
-        if found.fingerprint is None and found.was and found.was.content == _MARKER_HASH
+        if found.fingerprint is None and found.synced and found.synced.content == _MARKER_HASH
     }
     if not markers:
         return set()
-    new = [one.fingerprint for one in founds.values() if one.fingerprint and one.was is None]
+    new = [one.fingerprint for one in founds.values() if one.fingerprint and one.synced is None]
     moved = {
         store
         for store, marker in markers.items()

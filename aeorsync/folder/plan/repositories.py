@@ -117,7 +117,7 @@ def _find(
 
 
 def _is_changed_twice(found: LocalChange, row: bytes) -> bool:
-    shown, was = remote.decode(row), found.was
+    shown, was = remote.decode(row), found.synced
     if shown is None or was is None:
         return shown is not None
     is_edited = found.content is None or found.content.hash != was.content
@@ -141,7 +141,7 @@ class _Meeting:
         self._new = {
             path.removeprefix(head)
             for path, found in founds.items()
-            if path.startswith(head) and (found.was is None or path in rows) and found.copy is None
+            if path.startswith(head) and (found.synced is None or path in rows) and found.copy is None
             if found.fingerprint is not None and found.fingerprint.kind is Kind.FILE
         }
 
@@ -196,7 +196,7 @@ class _Meeting:
                 look = Fingerprint(Kind.FILE, shown.size, executable=shown.executable)
                 was = shown.to_synced_state(look, None)
                 self._work.ledger.record([(path, was)])
-                self._founds[path] = replace(self._founds[path], was=was)
+                self._founds[path] = replace(self._founds[path], synced=was)
 
     def _shown(self, name: str) -> RemoteState | None:
         state = remote.decode(self._rows.get(self._head + name, b""))

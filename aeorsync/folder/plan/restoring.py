@@ -35,7 +35,7 @@ def forget_missing(
     if restore is None or restore.step not in {RestoreStep.APPLY, RestoreStep.REFILL}:
         return False
     gone = [one for one in founds if one.fingerprint is None]
-    paths = [one.path for one in gone if one.was is not None and _needs(restore, one.path)]
+    paths = [one.path for one in gone if one.synced is not None and _needs(restore, one.path)]
     copies = [one.path for one in gone if one.copy and _covers(restore, one.copy.path)]
     if not (paths or copies):
         return False

@@ -84,7 +84,7 @@ class _Moves:
     """Recognizes synced files and directories under new paths."""
 
     def __init__(self, root: SafeRoot, founds: Mapping[str, LocalChange]) -> None:
-        synced = {path: found.was for path, found in founds.items() if found.was is not None}
+        synced = {path: found.synced for path, found in founds.items() if found.synced is not None}
         self._root = root
         self._files = {
             was.fingerprint.inode: (path, was.fingerprint)
@@ -108,7 +108,7 @@ def _by_new_directory(ledger: Ledger, founds: Mapping[str, LocalChange]) -> dict
     tops: dict[str, str] = {"": ""}
     directories: dict[str, _Entries] = defaultdict(dict)
     for path, found in founds.items():
-        if found.fingerprint is None or found.was is not None or found.copy is not None:
+        if found.fingerprint is None or found.synced is not None or found.copy is not None:
             continue
         folder = path if is_folder(found.fingerprint) else local.parent(path)
         for way in () if folder in tops else sorted(local.path_and_ancestors(folder)):

@@ -104,7 +104,7 @@ class StaleCopies:
         edited = [
             path
             for path, found in self._founds.items()
-            if self._rows.get(path) == b"" and found.was and _is_leaf(found)
+            if self._rows.get(path) == b"" and found.synced and _is_leaf(found)
         ]
         deleted = await self._look_up([*new, *edited, *(self._differing() if is_fresh else ())])
         stale = await self._prove({path: deleted[path] for path in new if path in deleted})
@@ -130,7 +130,7 @@ class StaleCopies:
 
         def is_candidate(path: str, found: LocalChange) -> bool:
             look = found.fingerprint
-            if look is None or found.was or found.copy or self._rows.get(path):
+            if look is None or found.synced or found.copy or self._rows.get(path):
                 return False
             if since_ms and look.ctime_ns // NS_PER_MS > since_ms:
                 return False
@@ -149,7 +149,7 @@ class StaleCopies:
         return [
             path
             for path, found in self._founds.items()
-            if found.was is None and found.copy is None and found.content and found.content.size
+            if found.synced is None and found.copy is None and found.content and found.content.size
             if (there := remote.decode(self._rows.get(path, b"")))
             and found.content.hash not in {there.content, *(x.content for x in there.losers)}
         ]
@@ -315,7 +315,7 @@ class StaleCopies:
         shown = {path: state for path, row in self._rows.items() if (state := remote.decode(row))}
         arriving = {state.content for path, state in shown.items() if path not in self._founds}
         count = sum(_agreed(self._founds[path]).content not in arriving for path in files)
-        new = {path for path, one in self._founds.items() if not one.was and _is_leaf(one)}
+        new = {path for path, one in self._founds.items() if not one.synced and _is_leaf(one)}
         agreed = self._work.ledger.count()
         has_shared = bool(agreed or new & shown.keys()) or count < len(files)
         limit = self._options.max_delete

@@ -100,7 +100,7 @@ class Withholding:
         self._new = {
             path: is_folder(found.fingerprint)
             for path, found in founds.items()
-            if found.fingerprint is not None and found.was is None and found.copy is None
+            if found.fingerprint is not None and found.synced is None and found.copy is None
         }
 
     def find(self, *, is_full: bool) -> dict[str, str]:

@@ -50,7 +50,7 @@ def test_what_is_ignored_later_is_neither_gone_nor_agreed_any_more(world: World)
     (world.path / FILE_NAME).unlink()
     found = world.scan()
     assert "a/x.txt" not in found
-    assert found["a/b/x.log"].was is None
+    assert found["a/b/x.log"].synced is None
 
 
 def test_paths_of_the_server_are_told_apart_like_local_ones(world: World) -> None:

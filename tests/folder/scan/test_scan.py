@@ -40,7 +40,7 @@ def test_an_edit_is_found_though_size_and_mtime_stay(world: World) -> None:
     (world.path / "one").write_text("two")
     os.utime(world.path / "one", ns=(before.st_atime_ns, before.st_mtime_ns))
     found = world.scan()["one"]
-    assert (found.content.hash, found.was.content) == (content_hash(b"two"), content_hash(b"one"))
+    assert (found.content.hash, found.synced.content) == (content_hash(b"two"), content_hash(b"one"))
 
 
 def test_what_is_gone_is_told_with_all_that_was_in_it(world: World) -> None:
@@ -49,7 +49,7 @@ def test_what_is_gone_is_told_with_all_that_was_in_it(world: World) -> None:
     shutil.rmtree(world.path / "a")
     found = world.scan()
     assert list(found) == list(world.scan("a/b/c")) == ["a", "a/b", "a/b/c"]
-    assert all(one.fingerprint is None and one.was is not None for one in found.values())
+    assert all(one.fingerprint is None and one.synced is not None for one in found.values())
 
 
 def test_special_files_and_bad_names_are_left_out_and_the_rest_goes_on(world: World) -> None:
@@ -178,7 +178,7 @@ def test_a_conflict_copy_is_told_when_it_changes_or_goes_and_never_as_a_file(wor
     shown.touch()
     assert world.scan() == {}
     shown.write_text("edited")
-    assert [(one.copy.path, one.was) for one in world.scan().values()] == [("file", None)]
+    assert [(one.copy.path, one.synced) for one in world.scan().values()] == [("file", None)]
     shown.unlink()
     (found,) = world.scan().values()
     assert (found.path, found.fingerprint, found.copy.path) == (shown.name, None, "file")
