@@ -173,7 +173,7 @@ def _adopt_if_copy(
                 continue
             with suppress(AeorError), context.root.at(copy) as (held, _):
                 if content_of(held, name, fingerprint.kind) == loser.content:
-                    context.ledger.add_copy(copy, loser.copy(path, fingerprint))
+                    context.ledger.add_copy(copy, loser.to_conflict_copy(path, fingerprint))
                     return True
     return False
 
@@ -243,7 +243,7 @@ class _CopyUpdater:
             if copy.content == loser.content:
                 del obsolete[path]
                 touched = self._touch(path, copy.fingerprint, loser)
-                ledger.add_copy(path, loser.copy(self._path, touched))
+                ledger.add_copy(path, loser.to_conflict_copy(self._path, touched))
                 return path
         with suppress(AeorError), self._work.root.at(self._path) as (folder, original):
             taken = _written(ledger.copies_in(self._folder))
@@ -254,7 +254,7 @@ class _CopyUpdater:
                 if ledger.agreed(path) is not None and ledger.change_of(path) != b"":
                     continue  # the server has an ordinary file with this name
                 if content_of(folder, name, fingerprint.kind) == loser.content:
-                    ledger.add_copy(path, loser.copy(self._path, fingerprint))
+                    ledger.add_copy(path, loser.to_conflict_copy(self._path, fingerprint))
                     ledger.forget([path])
                     return path
         return None
@@ -290,10 +290,10 @@ class _CopyUpdater:
             closed=loser.closed,
         )
         # Store it first: after a crash, an unknown copy would count as a new file of the user.
-        announced = loser.copy(self._path, UNKNOWN_FINGERPRINT)
+        announced = loser.to_conflict_copy(self._path, UNKNOWN_FINGERPRINT)
         await bridge.run(self._work.ledger.add_copy, path, announced)
         if (placed := await self._place(Download(path, shown, None, None))) is not None:
-            copy = loser.copy(self._path, placed.fingerprint)
+            copy = loser.to_conflict_copy(self._path, placed.fingerprint)
             await bridge.run(self._work.ledger.add_copy, path, copy)
             return path
         await bridge.run(self._work.ledger.drop_copy, path)

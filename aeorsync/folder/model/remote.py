@@ -137,7 +137,7 @@ class LosingVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
     updated: int
     closed: int = 0
 
-    def copy(self, path: str, fingerprint: Fingerprint) -> ConflictCopy:
+    def to_conflict_copy(self, path: str, fingerprint: Fingerprint) -> ConflictCopy:
         """Return it as a conflict copy of a path."""
         return ConflictCopy(path, self.version, self.etag, self.content, fingerprint)
 

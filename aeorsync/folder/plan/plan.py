@@ -176,7 +176,7 @@ class Planner:
 
     def _give_up(self, path: str, loser: LosingVersion, look: Fingerprint) -> None:
         self._plan.copy_edits.append(
-            EditCopy(path, LocalChange(path, None), loser.copy(path, look))
+            EditCopy(path, LocalChange(path, None), loser.to_conflict_copy(path, look))
         )
 
     def _choose_notes(self) -> None:
