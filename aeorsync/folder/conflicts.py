@@ -300,7 +300,7 @@ class _CopyUpdater:
         return None
 
     async def _place(self, download: Download) -> SyncedState | None:
-        if download.told.kind == Kind.SYMLINK:
+        if download.remote.kind == Kind.SYMLINK:
             return (await bridge.run(self._placer.make_links, [download])).get(download.path)
         return await fetch_file(self._work, self._placer, download)
 

@@ -176,12 +176,12 @@ class Client:
         late: list[Download] = []
         for take in plan.take:
             was_folder = take.here is not None and take.here.kind is Kind.DIRECTORY
-            is_late = was_folder and take.told.kind != Kind.DIRECTORY
+            is_late = was_folder and take.remote.kind != Kind.DIRECTORY
             (late if is_late else early).append(take)
         for take in early:
-            if take.told.kind == Kind.DIRECTORY:
+            if take.remote.kind == Kind.DIRECTORY:
                 self._take(take)
-        leaves = [take for take in early if take.told.kind != Kind.DIRECTORY]
+        leaves = [take for take in early if take.remote.kind != Kind.DIRECTORY]
         self.chance.shuffle(leaves)
         for take in leaves:
             self._take(take)
@@ -191,7 +191,7 @@ class Client:
             self._take(take)
 
     def _take(self, take: Download) -> None:
-        path, state = take.path, take.told.state
+        path, state = take.path, take.remote.state
         old = self.tree.get(path)
         if not has_room(self.tree, path):
             self._is_stuck(path)
@@ -204,7 +204,7 @@ class Client:
         for folder in above(path):
             self.tree.setdefault(folder, FOLDER)
         self.tree[path] = state
-        version = take.told.version
+        version = take.remote.version
         self._agree(
             path, SyncedState(look(state), state.mtime_ns, state.content, b"", version, version)
         )

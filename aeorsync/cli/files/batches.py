@@ -186,11 +186,11 @@ def _paths(plan: Plan) -> set[str]:
 
 def _folders(plan: Plan) -> set[str]:
     gives = {give.path for give in plan.give if give.here.kind is Kind.DIRECTORY}
-    return gives | {take.path for take in plan.take if take.told.kind == Kind.DIRECTORY}
+    return gives | {take.path for take in plan.take if take.remote.kind == Kind.DIRECTORY}
 
 
 def _size(plan: Plan) -> int:
-    return plan.upload_bytes(()) + sum(take.told.size for take in plan.take)
+    return plan.upload_bytes(()) + sum(take.remote.size for take in plan.take)
 
 
 async def list_remote_folder(client: AsyncClient, scope: RemoteScope) -> dict[str, RemoteState]:

@@ -60,8 +60,8 @@ def find_sources(ledger: Ledger, take: Download) -> ChunkLocations:
         found = {
             place.id: ChunkLocation(take.path, place) for place in chunk_ranges(take.was.chunks)
         }
-    if take.told.size >= MIN_TWIN:
-        for path, agreed in ledger.by_content(take.told.content, limit=2):
+    if take.remote.size >= MIN_TWIN:
+        for path, agreed in ledger.by_content(take.remote.content, limit=2):
             for place in chunk_ranges(agreed.chunks):
                 found.setdefault(place.id, ChunkLocation(path, place))
     return found
@@ -125,15 +125,15 @@ class ChunkSources:
 
 def bases_of(take: Download, on_disk: Collection[bytes]) -> dict[bytes, tuple[bytes, ...]]:
     """Return the delta bases of a file's new chunks: old chunks here that are probably similar."""
-    if take.was is None or not take.was.chunks or take.told.size < MIN_SIZE:
+    if take.was is None or not take.was.chunks or take.remote.size < MIN_SIZE:
         return {}
     old = [(place.id, place.size) for place in chunk_ranges(take.was.chunks)]
     sizes = dict(old)
-    names = chunk_ids(take.told.chunks)
+    names = chunk_ids(take.remote.chunks)
     fresh = [name for name in names if name not in sizes]
     if not fresh:
         return {}
-    rest = take.told.size - sum(sizes.get(name, 0) for name in names)
+    rest = take.remote.size - sum(sizes.get(name, 0) for name in names)
     each = max(1, rest // len(fresh))
     found = find_replaced(old, [(name, sizes.get(name, each)) for name in names], set(fresh))
     return {name: some for name, some in found.items() if all(one in on_disk for one in some)}

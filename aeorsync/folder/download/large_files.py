@@ -104,7 +104,7 @@ class _Download:
         self.done = 0
         self.work = work
         self._folders = Folders(work.root)
-        self._ids = chunk_ids(take.told.chunks)
+        self._ids = chunk_ids(take.remote.chunks)
         self._on_disk: ChunkLocations = {}
         self._bases: Bases = {}
         self._writing: _Writing | None = None
@@ -121,7 +121,7 @@ class _Download:
     @property
     def size(self) -> int:
         """Its size in bytes."""
-        return self.take.told.size
+        return self.take.remote.size
 
     async def piece(self) -> bool:
         """Fetch and write the next piece; return False when none is left."""
@@ -223,7 +223,7 @@ class _Download:
         if self._writing is None:
             return
         file = self._writing.file
-        if self._writing.whole.digest() != self.take.told.content:
+        if self._writing.whole.digest() != self.take.remote.content:
             # Every chunk was right and the whole is not, so resuming it would not help.
             file.close()
             raise CorruptError("the server sent something else than it says it is")
@@ -244,7 +244,7 @@ class LargeDownload(_Download):
     """Travels beside the passes (`transfers.Transfer`); what has arrived is kept for the next."""
 
     def _open(self, folder: Directory) -> _Writing:
-        ledger, content = self.work.ledger, self.take.told.content
+        ledger, content = self.work.ledger, self.take.remote.content
         part = next((part for part in ledger.parts() if part.path == self.path), None)
         file = folder.restage(part.temp) if part else None
         writing = super()._open(folder) if file is None else _Writing(file)
@@ -275,7 +275,7 @@ class LargeDownload(_Download):
     def _is_awaited(self) -> bool:
         """Whether the server still shows this file, so that another download can resume it."""
         shown = decode(self.work.ledger.change_of(self.path) or b"")
-        return shown is not None and shown.content == self.take.told.content
+        return shown is not None and shown.content == self.take.remote.content
 
 
 async def fetch_file(work: PassContext, placer: Placer, take: Download) -> SyncedState | None:

@@ -189,9 +189,9 @@ class Placer:
             if take.here is not None and take.here.kind is not Kind.DIRECTORY:
                 self._require_content(folder, take.path, take.here, take.local_content)
                 folder.remove(name, take.here)
-            folder.make_folder(name, take.told.closed)
+            folder.make_folder(name, take.remote.closed)
             return {
-                take.path: SyncedState(local.FOLDER, permissions=take.told.permissions(take.was))
+                take.path: SyncedState(local.FOLDER, permissions=take.remote.permissions(take.was))
             }
 
         return self._each(takes, make)
@@ -200,7 +200,7 @@ class Placer:
         """Create symlinks, in place of what is there."""
 
         def make(folders: Folders, take: Download) -> Settled:
-            folder, told = folders.of(take.path), take.told
+            folder, told = folders.of(take.path), take.remote
             expected = self._make_room(folder, take)
             with closing(folder.stage_link(told.content.decode(), told.mtime_ns)) as staged:
                 here = folder.place(staged, local.name(take.path), expected)
@@ -234,7 +234,7 @@ class Placer:
             # The file keeps its permissions, and with them what was agreed about these.
             take = take._replace(was=self._work.ledger.agreed(source.path))
             old, new = folders.of(source.path, makes=False), folders.of(take.path)
-            told, name = take.told, local.name(take.path)
+            told, name = take.remote, local.name(take.path)
             held = Content(told.content, source.here.size, b"")
             self._require_content(old, source.path, source.here, held)
             old.move(local.name(source.path), new, name, source.here)
@@ -328,7 +328,7 @@ class Placer:
     def _touch(
         self, folder: Directory, take: Download, here: Fingerprint, chunks: bytes, *, syncs: bool
     ) -> SyncedState:
-        told, name = take.told, local.name(take.path)
+        told, name = take.remote, local.name(take.path)
         closed = told.closed if self._work.root.has_modes else 0
         here = folder.touch(
             name,
@@ -357,7 +357,7 @@ class Placer:
         # A program that writes to the file changes its mtime. So the file is racy only when the
         # mtime is too recent; the ctime, which the placing itself changed, does not count.
         is_racy = local.is_recent_timestamp(here.mtime_ns, self._clock.now_ns())
-        told, permissions = take.told, take.told.permissions(take.was)
+        told, permissions = take.remote, take.remote.permissions(take.was)
         return SyncedState(
             here,
             told.mtime_ns,
@@ -458,17 +458,17 @@ def _assemble(take: Download, sources: ChunkSources) -> tuple[bytes, bytes]:
     """
     parts, sizes = [], []
     size = 0
-    for wanted in chunk_ids(take.told.chunks):
+    for wanted in chunk_ids(take.remote.chunks):
         plain = sources.get(wanted)
         if plain is None:
             raise DamagedError("the server does not have all of it (any more)")
         size += len(plain)
-        if size > take.told.size:
+        if size > take.remote.size:
             raise CorruptError("the server names more chunks than the file has bytes")
         parts.append(plain)
         sizes.append((wanted, len(plain)))
     data = b"".join(parts)
-    if content_hash(data) != take.told.content:
+    if content_hash(data) != take.remote.content:
         raise CorruptError("the server sent something else than it says it is; it was not taken")
     return data, local.pack(sizes)
 
@@ -478,7 +478,7 @@ def finish(folder: Directory, take: Download, file: Staged) -> None:
     like = None
     if take.here is not None and take.here.kind is Kind.FILE:
         like = folder.access(local.name(take.path))
-    told = take.told
+    told = take.remote
     file.finish(
         told.mtime_ns,
         executable=told.executable,
@@ -501,7 +501,7 @@ def respell_folders(work: PassContext, plan: Plan) -> bool:
     done = False
     for take in plan.take if gone else ():
         old, new = gone.get(take.path.casefold()), take.path
-        is_new = take.told.kind == Kind.DIRECTORY and take.here is None
+        is_new = take.remote.kind == Kind.DIRECTORY and take.here is None
         if old is None or not is_new or local.parent(old) != local.parent(new):
             continue
         with suppress(LostError), work.root.at(new) as (folder, name):

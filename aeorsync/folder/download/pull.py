@@ -64,7 +64,7 @@ class _Pull:
         self._placer = Placer(work, clock)
         self._removes = {step.path: step for step in plan.local_deletes}
         self._takes = [take for take in plan.take if self._can_hold(take)]
-        size = sum(take.told.size for take in self._takes if not take.has_same_content)
+        size = sum(take.remote.size for take in self._takes if not take.has_same_content)
         count = len(self._takes) + len(self._removes)
         self._progress = ProgressCount(Phase.PULL, work.report, count, size)
         self._stages = asyncio.Lock()
@@ -76,17 +76,17 @@ class _Pull:
         touched = self._work.urgency.touched
         touched.update(take.path for take in self._takes)
         touched.update(self._removes)
-        for some in _twins_last([take for take in self._takes if is_folder(take.told)]):
+        for some in _twins_last([take for take in self._takes if is_folder(take.remote)]):
             await self._step(self._placer.make_folders, await self._in_reach(some))
-        leaves = [take for take in self._takes if not is_folder(take.told)]
+        leaves = [take for take in self._takes if not is_folder(take.remote)]
         await self._place_leaves([take for take in leaves if not is_folder(take.here)])
         await self._remove()
         await self._place_leaves([take for take in leaves if is_folder(take.here)])
 
     def _can_hold(self, take: Download) -> bool:
         flaw = names.flaw(take.path)
-        if flaw is None and take.told.kind == Kind.SYMLINK:
-            flaw = names.target_flaw(take.told.content.decode())
+        if flaw is None and take.remote.kind == Kind.SYMLINK:
+            flaw = names.target_flaw(take.remote.content.decode())
         if flaw is not None:
             self._work.report_problem(
                 take.path, ProblemReason.NAME, f"{flaw} It stays on the server."
@@ -103,9 +103,9 @@ class _Pull:
         takes = await self._move(
             [take for take in takes if not take.has_same_content] if right else takes
         )
-        links = [take for take in takes if take.told.kind == Kind.SYMLINK]
+        links = [take for take in takes if take.remote.kind == Kind.SYMLINK]
         await self._step(self._placer.make_links, links)
-        await self._files([take for take in takes if take.told.kind == Kind.FILE])
+        await self._files([take for take in takes if take.remote.kind == Kind.FILE])
 
     async def _step(self, act: Callable[[list[Download]], Settled], takes: list[Download]) -> None:
         for at in range(0, len(takes), MAX_FILES):
@@ -131,15 +131,15 @@ class _Pull:
                 stats.deleted_local += 1
                 self._work.report(Moved(step.source.path, step.path, Side.LOCAL))
             if here:
-                self._progress.add(2 * len(here), sum(step.take.told.size for step in here))
+                self._progress.add(2 * len(here), sum(step.take.remote.size for step in here))
         moved = {step.path for step in moves if step.source.path not in self._removes}
         return [take for take in takes if take.path not in moved]
 
     def _find_moves(self, takes: list[Download]) -> list[Move]:
         wanted: dict[bytes, list[Download]] = defaultdict(list)
         for take in takes:
-            if take.here is None and take.told.kind == Kind.FILE and take.told.size:
-                wanted[take.told.content].append(take)
+            if take.here is None and take.remote.kind == Kind.FILE and take.remote.size:
+                wanted[take.remote.content].append(take)
         if not wanted or not self._removes:
             return []
         moves = []
@@ -188,23 +188,23 @@ class _Pull:
         for take in takes:
             portion = self._work.line.portion
             # A transfer that has begun goes on, though the file may fit into a batch by now.
-            if take.told.size > portion or take.path in self._work.traffic.downloads:
+            if take.remote.size > portion or take.path in self._work.traffic.downloads:
                 self._large.append(take)
                 continue
             folders.add(local.parent(take.path))
-            is_full = size + take.told.size > portion or len(folders) > MAX_HELD
+            is_full = size + take.remote.size > portion or len(folders) > MAX_HELD
             if batch and (is_full or len(batch) >= MAX_FILES):
                 yield batch
                 batch, size, folders = [], 0, {local.parent(take.path)}
             batch.append(take)
-            size += take.told.size
+            size += take.remote.size
         if batch:
             yield batch
 
     async def _take_large(self, take: Download) -> None:
         """Put a large file in its place if it is complete; else have it fetched."""
         work, lane = self._work, self._work.traffic.downloads
-        self._progress.leave_out(take.told.size)
+        self._progress.leave_out(take.remote.size)
         try:
             done: LargeDownload | None = lane.claim(take.path)
         except OF_ONE_FILE as error:
@@ -212,13 +212,13 @@ class _Pull:
             return
         if done is not None:
             work.stats.bytes_received += done.work.stats.bytes_received
-            if done.take.told.content == take.told.content:
+            if done.take.remote.content == take.remote.content:
                 await self._place_large(done, take)
                 return
             await done.close()
         lane.send(
             take.path,
-            lambda running: running.take.told.content == take.told.content,
+            lambda running: running.take.remote.content == take.remote.content,
             lambda: LargeDownload(work.for_background_transfer(), take),
         )
 
@@ -240,7 +240,7 @@ class _Pull:
     async def _bulk(self, batch: list[Download], *, is_again: bool = False) -> None:
         work = self._work
         on_disk, bases = ({}, {}) if is_again else await bridge.run(self._find_local_chunks, batch)
-        ids = chunk_ids(b"".join([take.told.chunks for take in batch]))
+        ids = chunk_ids(b"".join([take.remote.chunks for take in batch]))
         chunks = await fetch(work, ids, on_disk, bases, checked=is_again)
         writing = Writing(self._work, self._placer, batch)
         try:
@@ -286,24 +286,24 @@ class _Pull:
     def _find_fitting(self, batch: list[Download]) -> list[Download]:
         """Return the files for which the disk has room; report the others."""
         with suppress(DiskError):
-            self._work.root.require_room("", sum(take.told.size for take in batch))
+            self._work.root.require_room("", sum(take.remote.size for take in batch))
             return batch
         fitting: list[Download] = []
         size = 0
         for take in batch:
             try:
-                self._work.root.require_room(take.path, size + take.told.size)
+                self._work.root.require_room(take.path, size + take.remote.size)
             except AeorError as error:
                 self._placer.failed(take.path, error)
             else:
-                size += take.told.size
+                size += take.remote.size
                 fitting.append(take)
         return fitting
 
     def _find_local_chunks(self, batch: list[Download]) -> tuple[ChunkLocations, Bases]:
         found: ChunkLocations = {}
         for take in batch:
-            if take.was is not None or take.told.size >= MIN_TWIN:
+            if take.was is not None or take.remote.size >= MIN_TWIN:
                 found |= find_sources(self._work.ledger, take)
         bases: dict[bytes, tuple[bytes, ...]] = {}
         for take in batch if found else ():
@@ -328,10 +328,10 @@ class _Pull:
         await bridge.run(self._record_done, takes, settled)
         size = 0
         for take in takes:
-            size += 0 if take.has_same_content else take.told.size
+            size += 0 if take.has_same_content else take.remote.size
             if take.path in settled:
                 self._work.stats.downloaded += 1
-                self._work.report(Downloaded(take.path, take.told.size, take.was is None))
+                self._work.report(Downloaded(take.path, take.remote.size, take.was is None))
         if takes:
             self._progress.add(len(takes), size)
 

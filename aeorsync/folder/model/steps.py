@@ -33,7 +33,7 @@ class Download(NamedTuple):
     """
 
     path: str
-    told: RemoteState
+    remote: RemoteState
     here: Fingerprint | None
     was: SyncedState | None
     local_content: Content | None = None
@@ -41,13 +41,13 @@ class Download(NamedTuple):
     @property
     def has_same_content(self) -> bool:
         """Whether the local file already has the content of the remote version."""
-        return self.local_content is not None and self.local_content.hash == self.told.content
+        return self.local_content is not None and self.local_content.hash == self.remote.content
 
     @property
     def granted_bits(self) -> int:
         """The read permission bits that were granted since the path was last synced."""
         return opened_bits(
-            self.was.permissions if self.was else None, self.told.permissions(self.was)
+            self.was.permissions if self.was else None, self.remote.permissions(self.was)
         )
 
 

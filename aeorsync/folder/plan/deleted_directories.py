@@ -134,7 +134,7 @@ def split_at_conflicts(plan: Plan) -> tuple[Plan, Plan]:
     for step in plan.local_deletes:
         (last if step.path in above else first).local_deletes.append(step)
     for take in plan.take:
-        is_replaced = take.path in above and not remote.is_folder(take.told)
+        is_replaced = take.path in above and not remote.is_folder(take.remote)
         (last if is_replaced else first).take.append(take)
     return first, last
 

@@ -49,10 +49,10 @@ def _only_records(transfers: Iterable[Upload | Download], deleted: Iterable[str]
 
 
 def _kind(step: Upload | Download) -> int:
-    return step.here.kind if isinstance(step, Upload) else step.told.kind
+    return step.here.kind if isinstance(step, Upload) else step.remote.kind
 
 
 def _remote_deletion(take: Download) -> DeleteRemote:
-    there = take.told
+    there = take.remote
     look = local.Fingerprint(Kind(there.kind), there.size)
     return DeleteRemote(take.path, there.to_synced_state(look, None), there.etag or there.base)

@@ -406,7 +406,7 @@ class DeletionGuard:
     def _added(self, side: Side) -> list[str]:
         """Return the new files that the plan writes on a side, and the packs that it replaces."""
         if side is Side.LOCAL:
-            steps = [(take.path, take.was, take.told.kind) for take in self._plan.take]
+            steps = [(take.path, take.was, take.remote.kind) for take in self._plan.take]
         else:
             steps = [(give.path, give.was, give.here.kind) for give in self._plan.give]
         return [
@@ -419,7 +419,7 @@ class DeletionGuard:
         """Return the new path of each deleted file that was only moved."""
         plan = self._plan
         if side is Side.LOCAL:
-            arriving = {take.told.content: take.path for take in plan.take}
+            arriving = {take.remote.content: take.path for take in plan.take}
         else:
             arriving = {give.content.hash: give.path for give in plan.give if give.content}
         changing = self._planned_paths().union(*self._held.values())
@@ -528,7 +528,7 @@ class DeletionGuard:
         options, unseen = self._options, self._answer.unseen
         is_trusted = options.max_delete.is_unlimited or bool(self._held[Side.LOCAL].get(""))
         if not is_trusted:
-            arriving = {take.told.content for take in self._plan.take}
+            arriving = {take.remote.content for take in self._plan.take}
             deleted = self._deleted(Side.LOCAL).items()
             gone = [
                 path for path, content in deleted if path in unseen and content not in arriving

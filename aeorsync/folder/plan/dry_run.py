@@ -10,7 +10,7 @@ def report_plan(work: PassContext, plan: Plan) -> None:
     stats = work.stats
     work.troubles(plan.problems)
     for take in plan.take:
-        work.report(Planned(take.path, PlannedAction.DOWNLOAD, take.told.size))
+        work.report(Planned(take.path, PlannedAction.DOWNLOAD, take.remote.size))
     for give in plan.give:
         act = PlannedAction.CONFLICT if give.is_conflict else PlannedAction.UPLOAD
         work.report(Planned(give.path, act, give.here.size))

@@ -82,7 +82,7 @@ def test_what_was_placed_and_not_written_down_is_in_no_conflict_with_what_comes_
     whole = _Pull._record_done
 
     def refused(self: _Pull, takes: list[Download], done: Settled) -> None:
-        if any(take.told.kind == kind for take in takes):
+        if any(take.remote.kind == kind for take in takes):
             raise REFUSED
         whole(self, takes, done)
 
