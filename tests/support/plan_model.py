@@ -175,7 +175,7 @@ class Client:
         early: list[Download] = []
         late: list[Download] = []
         for take in plan.take:
-            was_folder = take.here is not None and take.here.kind is Kind.DIRECTORY
+            was_folder = take.fingerprint is not None and take.fingerprint.kind is Kind.DIRECTORY
             is_late = was_folder and take.remote.kind != Kind.DIRECTORY
             (late if is_late else early).append(take)
         for take in early:
@@ -196,7 +196,7 @@ class Client:
         if not has_room(self.tree, path):
             self._is_stuck(path)
             return
-        if (None if old is None else look(old)) != take.here:
+        if (None if old is None else look(old)) != take.fingerprint:
             return
         if old == FOLDER != state and below(self.tree, path):
             self._is_stuck(path)

@@ -56,7 +56,7 @@ def chunk_ids(chunks: bytes) -> list[bytes]:
 def find_sources(ledger: Ledger, take: Download) -> ChunkLocations:
     """Return where chunks of a file may lie on the disk. Blocking."""
     found: ChunkLocations = {}
-    if take.was is not None and take.here == take.was.fingerprint:
+    if take.was is not None and take.fingerprint == take.was.fingerprint:
         found = {
             place.id: ChunkLocation(take.path, place) for place in chunk_ranges(take.was.chunks)
         }

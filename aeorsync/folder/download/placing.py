@@ -186,9 +186,9 @@ class Placer:
 
         def make(folders: Folders, take: Download) -> Settled:
             folder, name = folders.of(take.path), local.name(take.path)
-            if take.here is not None and take.here.kind is not Kind.DIRECTORY:
-                self._require_content(folder, take.path, take.here, take.local_content)
-                folder.remove(name, take.here)
+            if take.fingerprint is not None and take.fingerprint.kind is not Kind.DIRECTORY:
+                self._require_content(folder, take.path, take.fingerprint, take.local_content)
+                folder.remove(name, take.fingerprint)
             folder.make_folder(name, take.remote.closed)
             return {
                 take.path: SyncedState(local.FOLDER, permissions=take.remote.permissions(take.was))
@@ -215,11 +215,11 @@ class Placer:
 
         def touch(folders: Folders, take: Download) -> Settled:
             folder = folders.of(take.path)
-            if take.here is None or take.local_content is None:
+            if take.fingerprint is None or take.local_content is None:
                 raise StaleError("it is not there any more")
             return {
                 take.path: self._touch(
-                    folder, take, take.here, take.local_content.chunks, syncs=syncs
+                    folder, take, take.fingerprint, take.local_content.chunks, syncs=syncs
                 )
             }
 
@@ -313,11 +313,11 @@ class Placer:
 
     def _make_room(self, folder: Directory, take: Download) -> Fingerprint | None:
         """Return what is expected at a path that is about to be written; a folder there goes."""
-        if take.here is None:
+        if take.fingerprint is None:
             return None
-        if take.here.kind is not Kind.DIRECTORY:
-            self._require_content(folder, take.path, take.here, take.local_content)
-            return take.here
+        if take.fingerprint.kind is not Kind.DIRECTORY:
+            self._require_content(folder, take.path, take.fingerprint, take.local_content)
+            return take.fingerprint
         if not folder.remove_folder(local.name(take.path)):
             raise NoFolderError(
                 "it is a file on the server now, and here a folder that still has files in it;"
@@ -476,7 +476,7 @@ def _assemble(take: Download, sources: ChunkSources) -> tuple[bytes, bytes]:
 def finish(folder: Directory, take: Download, file: Staged) -> None:
     """Set the times and the mode of a file before it is put in its place."""
     like = None
-    if take.here is not None and take.here.kind is Kind.FILE:
+    if take.fingerprint is not None and take.fingerprint.kind is Kind.FILE:
         like = folder.access(local.name(take.path))
     told = take.remote
     file.finish(
@@ -501,7 +501,7 @@ def respell_folders(work: PassContext, plan: Plan) -> bool:
     done = False
     for take in plan.take if gone else ():
         old, new = gone.get(take.path.casefold()), take.path
-        is_new = take.remote.kind == Kind.DIRECTORY and take.here is None
+        is_new = take.remote.kind == Kind.DIRECTORY and take.fingerprint is None
         if old is None or not is_new or local.parent(old) != local.parent(new):
             continue
         with suppress(LostError), work.root.at(new) as (folder, name):

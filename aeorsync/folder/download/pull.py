@@ -79,9 +79,9 @@ class _Pull:
         for some in _twins_last([take for take in self._takes if is_folder(take.remote)]):
             await self._step(self._placer.make_folders, await self._in_reach(some))
         leaves = [take for take in self._takes if not is_folder(take.remote)]
-        await self._place_leaves([take for take in leaves if not is_folder(take.here)])
+        await self._place_leaves([take for take in leaves if not is_folder(take.fingerprint)])
         await self._remove()
-        await self._place_leaves([take for take in leaves if is_folder(take.here)])
+        await self._place_leaves([take for take in leaves if is_folder(take.fingerprint)])
 
     def _can_hold(self, take: Download) -> bool:
         flaw = names.flaw(take.path)
@@ -138,7 +138,7 @@ class _Pull:
     def _find_moves(self, takes: list[Download]) -> list[Move]:
         wanted: dict[bytes, list[Download]] = defaultdict(list)
         for take in takes:
-            if take.here is None and take.remote.kind == Kind.FILE and take.remote.size:
+            if take.fingerprint is None and take.remote.kind == Kind.FILE and take.remote.size:
                 wanted[take.remote.content].append(take)
         if not wanted or not self._removes:
             return []

@@ -34,7 +34,7 @@ class Download(NamedTuple):
 
     path: str
     remote: RemoteState
-    here: Fingerprint | None
+    fingerprint: Fingerprint | None
     was: SyncedState | None
     local_content: Content | None = None
 

@@ -538,7 +538,7 @@ class DeletionGuard:
                 for take in self._plan.take
                 if take.path in unseen and not take.has_same_content
             ]
-            replaced = [take.path for take in takes if take.here is not None]
+            replaced = [take.path for take in takes if take.fingerprint is not None]
             paths = {*gone, *replaced}
             if not paths <= options.confirmed_paths:
                 if not options.dry_run:

@@ -331,7 +331,7 @@ class _Facts(NamedTuple):
 def _report_replaced_folders(plan: Plan) -> None:
     """Report a clash where the server has replaced a folder that has changes inside of it here."""
     replaced = {
-        take.path for take in plan.take if is_folder(take.here) and not is_folder(take.remote)
+        take.path for take in plan.take if is_folder(take.fingerprint) and not is_folder(take.remote)
     }
     clashes = replaced and replaced & folders_above(give.path for give in plan.give)
     if clashes:

@@ -80,7 +80,7 @@ def keep_unseen(work: PassContext, plan: Plan, unseen: Container[str]) -> None:
     """
     if not work.ledger.journal.doubt:
         return
-    replaced = [take.path for take in plan.take if take.here and not take.has_same_content]
+    replaced = [take.path for take in plan.take if take.fingerprint and not take.has_same_content]
     kept = {
         path for path in (*replaced, *(one.path for one in plan.local_deletes)) if path in unseen
     }
@@ -116,7 +116,7 @@ def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
     plan.give, plan.drop, plan.copy_edits = [], [], []
     plan.take = [step for step in plan.take if _needs(restore, step.path)]
     if restore.step is RestoreStep.REFILL:
-        plan.take, plan.local_deletes = [step for step in plan.take if step.here is None], []
+        plan.take, plan.local_deletes = [step for step in plan.take if step.fingerprint is None], []
     above_spared = local.folders_above(restore.spared)
     plan.local_deletes = [
         step
