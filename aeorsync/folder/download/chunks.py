@@ -56,9 +56,9 @@ def chunk_ids(chunks: bytes) -> list[bytes]:
 def find_sources(ledger: Ledger, take: Download) -> ChunkLocations:
     """Return where chunks of a file may lie on the disk. Blocking."""
     found: ChunkLocations = {}
-    if take.was is not None and take.fingerprint == take.was.fingerprint:
+    if take.synced is not None and take.fingerprint == take.synced.fingerprint:
         found = {
-            place.id: ChunkLocation(take.path, place) for place in chunk_ranges(take.was.chunks)
+            place.id: ChunkLocation(take.path, place) for place in chunk_ranges(take.synced.chunks)
         }
     if take.remote.size >= MIN_TWIN:
         for path, agreed in ledger.by_content(take.remote.content, limit=2):
@@ -125,9 +125,9 @@ class ChunkSources:
 
 def bases_of(take: Download, on_disk: Collection[bytes]) -> dict[bytes, tuple[bytes, ...]]:
     """Return the delta bases of a file's new chunks: old chunks here that are probably similar."""
-    if take.was is None or not take.was.chunks or take.remote.size < MIN_SIZE:
+    if take.synced is None or not take.synced.chunks or take.remote.size < MIN_SIZE:
         return {}
-    old = [(place.id, place.size) for place in chunk_ranges(take.was.chunks)]
+    old = [(place.id, place.size) for place in chunk_ranges(take.synced.chunks)]
     sizes = dict(old)
     names = chunk_ids(take.remote.chunks)
     fresh = [name for name in names if name not in sizes]

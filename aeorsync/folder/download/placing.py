@@ -191,7 +191,7 @@ class Placer:
                 folder.remove(name, take.fingerprint)
             folder.make_folder(name, take.remote.closed)
             return {
-                take.path: SyncedState(local.FOLDER, permissions=take.remote.permissions(take.was))
+                take.path: SyncedState(local.FOLDER, permissions=take.remote.permissions(take.synced))
             }
 
         return self._each(takes, make)
@@ -232,7 +232,7 @@ class Placer:
         def move(folders: Folders, step: Move) -> Settled:
             source, take, chunks = step
             # The file keeps its permissions, and with them what was agreed about these.
-            take = take._replace(was=self._work.ledger.agreed(source.path))
+            take = take._replace(synced=self._work.ledger.agreed(source.path))
             old, new = folders.of(source.path, makes=False), folders.of(take.path)
             told, name = take.remote, local.name(take.path)
             held = Content(told.content, source.here.size, b"")
@@ -357,7 +357,7 @@ class Placer:
         # A program that writes to the file changes its mtime. So the file is racy only when the
         # mtime is too recent; the ctime, which the placing itself changed, does not count.
         is_racy = local.is_recent_timestamp(here.mtime_ns, self._clock.now_ns())
-        told, permissions = take.remote, take.remote.permissions(take.was)
+        told, permissions = take.remote, take.remote.permissions(take.synced)
         return SyncedState(
             here,
             told.mtime_ns,

@@ -303,7 +303,7 @@ class _Pull:
     def _find_local_chunks(self, batch: list[Download]) -> tuple[ChunkLocations, Bases]:
         found: ChunkLocations = {}
         for take in batch:
-            if take.was is not None or take.remote.size >= MIN_TWIN:
+            if take.synced is not None or take.remote.size >= MIN_TWIN:
                 found |= find_sources(self._work.ledger, take)
         bases: dict[bytes, tuple[bytes, ...]] = {}
         for take in batch if found else ():
@@ -331,7 +331,7 @@ class _Pull:
             size += 0 if take.has_same_content else take.remote.size
             if take.path in settled:
                 self._work.stats.downloaded += 1
-                self._work.report(Downloaded(take.path, take.remote.size, take.was is None))
+                self._work.report(Downloaded(take.path, take.remote.size, take.synced is None))
         if takes:
             self._progress.add(len(takes), size)
 

@@ -35,7 +35,7 @@ class Download(NamedTuple):
     path: str
     remote: RemoteState
     fingerprint: Fingerprint | None
-    was: SyncedState | None
+    synced: SyncedState | None
     local_content: Content | None = None
 
     @property
@@ -47,7 +47,7 @@ class Download(NamedTuple):
     def granted_bits(self) -> int:
         """The read permission bits that were granted since the path was last synced."""
         return opened_bits(
-            self.was.permissions if self.was else None, self.remote.permissions(self.was)
+            self.synced.permissions if self.synced else None, self.remote.permissions(self.synced)
         )
 
 

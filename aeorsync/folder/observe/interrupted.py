@@ -98,7 +98,7 @@ def recognise_sent(work: PassContext, path: str, told: RemoteState | None) -> No
 
 def note_placing(ledger: Ledger, takes: Iterable[Download]) -> None:
     """Note the paths whose agreed versions are about to be replaced. Blocking."""
-    paths = [take.path for take in takes if take.was is not None and not take.has_same_content]
+    paths = [take.path for take in takes if take.synced is not None and not take.has_same_content]
     ledger.journal.placing.update(dict.fromkeys(paths, True))
 
 

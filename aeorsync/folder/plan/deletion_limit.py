@@ -406,7 +406,7 @@ class DeletionGuard:
     def _added(self, side: Side) -> list[str]:
         """Return the new files that the plan writes on a side, and the packs that it replaces."""
         if side is Side.LOCAL:
-            steps = [(take.path, take.was, take.remote.kind) for take in self._plan.take]
+            steps = [(take.path, take.synced, take.remote.kind) for take in self._plan.take]
         else:
             steps = [(give.path, give.was, give.here.kind) for give in self._plan.give]
         return [
