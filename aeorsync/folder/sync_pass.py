@@ -708,15 +708,15 @@ def read_moved(root: SafeRoot, plan: Plan) -> None:
     """
     gone = {drop.was.fingerprint: drop.was for drop in plan.drop if drop.kind is Kind.FILE}
     known = {
-        upload.path: Content(was.content, upload.here.size, was.chunks)
+        upload.path: Content(was.content, upload.fingerprint.size, was.chunks)
         for upload in plan.give
-        if upload.is_unread and (was := gone.get(upload.here)) and was.chunks and not was.is_racy
+        if upload.is_unread and (was := gone.get(upload.fingerprint)) and was.chunks and not was.is_racy
     }
     sizes = {scan_scope.size for scan_scope in gone}
     some = {
-        upload.path: upload.here
+        upload.path: upload.fingerprint
         for upload in plan.give
-        if upload.is_unread and upload.path not in known and upload.here.size in sizes
+        if upload.is_unread and upload.path not in known and upload.fingerprint.size in sizes
     }
     # A file that could not be read is reported when it is sent.
     known |= read_fresh(root, some, keeps=False).contents

@@ -226,8 +226,8 @@ class Client:
 
     def _push(self, plan: Plan) -> None:
         self._drop(plan.drop)
-        folders = [give for give in plan.give if give.here.kind is Kind.DIRECTORY]
-        leaves = [give for give in plan.give if give.here.kind is not Kind.DIRECTORY]
+        folders = [give for give in plan.give if give.fingerprint.kind is Kind.DIRECTORY]
+        leaves = [give for give in plan.give if give.fingerprint.kind is not Kind.DIRECTORY]
         self.chance.shuffle(leaves)
         for give in (*folders, *leaves):
             self._give(give)
@@ -243,7 +243,7 @@ class Client:
 
     def _give(self, give: Upload) -> None:
         state = self.tree.get(give.path)
-        if state is None or look(state) != give.here:
+        if state is None or look(state) != give.fingerprint:
             return
         if self.server.tree.get(give.path) == FOLDER != state:
             # A folder that is empty there by now was deleted by this client, or stays.

@@ -185,7 +185,7 @@ def _paths(plan: Plan) -> set[str]:
 
 
 def _folders(plan: Plan) -> set[str]:
-    gives = {give.path for give in plan.give if give.here.kind is Kind.DIRECTORY}
+    gives = {give.path for give in plan.give if give.fingerprint.kind is Kind.DIRECTORY}
     return gives | {take.path for take in plan.take if take.remote.kind == Kind.DIRECTORY}
 
 

@@ -178,9 +178,9 @@ class _Uploader:
             jobs = []
             for give in load.gives:
                 path = load.scope.absolute(give.path)
-                if give.here.kind is Kind.FILE:
+                if give.fingerprint.kind is Kind.FILE:
                     jobs.append(self._job(client, load.folder / give.path, path))
-                elif give.here.kind is Kind.SYMLINK:
+                elif give.fingerprint.kind is Kind.SYMLINK:
                     load.problems[path] = (
                         "is a symlink; symlinks in a folder cannot be uploaded to a fork"
                     )
@@ -196,7 +196,7 @@ class _Uploader:
     async def _leave_private(self, client: AsyncClient, load: SourceFolder) -> None:
         """Skip uploads into a nested private folder or over its marker file."""
         absolute, roots = load.scope.absolute, PrivateRootFinder(client)
-        has_folders = any(one.here.kind is Kind.DIRECTORY for one in load.gives)
+        has_folders = any(one.fingerprint.kind is Kind.DIRECTORY for one in load.gives)
         if len(load.gives) > _FEW or has_folders:
             found = await roots_in(client, absolute(""))
         else:

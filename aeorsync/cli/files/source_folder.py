@@ -52,7 +52,7 @@ class SourceFolder:
         for give in gives:
             if give.path not in self.taken:
                 plan.give.append(give)
-            elif give.here.kind is not Kind.DIRECTORY:
+            elif give.fingerprint.kind is not Kind.DIRECTORY:
                 self._leave(give.path, _THERE)
         return plan
 

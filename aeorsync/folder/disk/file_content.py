@@ -87,8 +87,8 @@ def read_fresh(root: SafeRoot, looks: Mapping[str, Fingerprint], *, keeps: bool 
 def read_edited(root: SafeRoot, source: Upload, *, may_grow: bool) -> Content:
     """Read a file of any size, of which the server has another version; see `require_content`."""
     with root.at(source.path) as (folder, name), folder.open_whole(name) as handle:
-        found = read(handle, root.chunking, source.here.size, source.here.size)
-        require_content(handle, source.here, found, may_grow=may_grow)
+        found = read(handle, root.chunking, source.fingerprint.size, source.fingerprint.size)
+        require_content(handle, source.fingerprint, found, may_grow=may_grow)
     return found
 
 

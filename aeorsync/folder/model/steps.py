@@ -69,7 +69,7 @@ class Upload(NamedTuple):
     """
 
     path: str
-    here: Fingerprint
+    fingerprint: Fingerprint
     content: Content | None
     target: str
     base: str | None
@@ -90,11 +90,11 @@ class Upload(NamedTuple):
         ``source`` is the synced state of the entry under its previous name. A file that
         ``is_replaced`` got its mode from a program, so that mode never widens access.
         """
-        if mode is None or self.here.kind is Kind.SYMLINK:
+        if mode is None or self.fingerprint.kind is Kind.SYMLINK:
             return self
         synced = source or self.was
         before = (
-            synced.permissions if synced is not None and synced.kind is self.here.kind else None
+            synced.permissions if synced is not None and synced.kind is self.fingerprint.kind else None
         )
         after = after_upload(before, mode)
         if is_replaced and self.was is not None and self.was.permissions is not None:
@@ -251,5 +251,5 @@ class Plan(msgspec.Struct):
 
     def upload_bytes(self, moves: Container[str]) -> int:
         """Return the bytes of the files to send; moved files need not be sent."""
-        files = (upload for upload in self.give if upload.here.kind is Kind.FILE)
-        return sum(upload.here.size for upload in files if upload.path not in moves)
+        files = (upload for upload in self.give if upload.fingerprint.kind is Kind.FILE)
+        return sum(upload.fingerprint.size for upload in files if upload.path not in moves)

@@ -274,8 +274,8 @@ def withhold_hidden(work: PassContext, plan: Plan) -> None:
     def is_hidden(give: Upload) -> bool:
         if give.path in aside:
             return True
-        if give.was is None and give.here.inode in inodes:
-            new = give.path, give.here
+        if give.was is None and give.fingerprint.inode in inodes:
+            new = give.path, give.fingerprint
             return any(is_same_file(work.root, old=old, new=new) for old in inodes[new[1].inode])
         return False
 
@@ -283,6 +283,6 @@ def withhold_hidden(work: PassContext, plan: Plan) -> None:
     for path in sorted(kept):
         work.report_problem(path, ProblemReason.REFUSED, _HIDDEN)
     # Folders that hold nothing else tell as little.
-    sent = [give.path for give in plan.give if give.here.kind is not Kind.DIRECTORY]
+    sent = [give.path for give in plan.give if give.fingerprint.kind is not Kind.DIRECTORY]
     kept |= local.folders_above(kept) - local.folders_above(set(sent) - kept)
     plan.give = [give for give in plan.give if give.path not in kept]

@@ -23,7 +23,7 @@ def delete_git_records(plan: Plan, kept: Collection[str]) -> None:
     skipped = _only_records(plan.give, kept)
     if gone or skipped:
         plan.local_deletes += [
-            DeleteLocal(give.path, give.here) for give in plan.give if give.path in gone
+            DeleteLocal(give.path, give.fingerprint) for give in plan.give if give.path in gone
         ]
         plan.local_deletes.sort(key=lambda step: step.path)
         plan.give = [give for give in plan.give if not (give.path in gone or give.path in skipped)]
@@ -49,7 +49,7 @@ def _only_records(transfers: Iterable[Upload | Download], deleted: Iterable[str]
 
 
 def _kind(step: Upload | Download) -> int:
-    return step.here.kind if isinstance(step, Upload) else step.remote.kind
+    return step.fingerprint.kind if isinstance(step, Upload) else step.remote.kind
 
 
 def _remote_deletion(take: Download) -> DeleteRemote:

@@ -13,7 +13,7 @@ def report_plan(work: PassContext, plan: Plan) -> None:
         work.report(Planned(take.path, PlannedAction.DOWNLOAD, take.remote.size))
     for give in plan.give:
         act = PlannedAction.CONFLICT if give.is_conflict else PlannedAction.UPLOAD
-        work.report(Planned(give.path, act, give.here.size))
+        work.report(Planned(give.path, act, give.fingerprint.size))
     for step in plan.local_deletes:
         work.report(Planned(step.path, PlannedAction.DELETE_LOCAL))
     for drop in plan.drop:

@@ -97,7 +97,7 @@ def keep_unseen(work: PassContext, plan: Plan, unseen: Container[str]) -> None:
 
 def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
     plan.give = [step for step in plan.give if _needs(restore, step.path)]
-    files = {step.path for step in plan.give if step.here.kind is not Kind.DIRECTORY}
+    files = {step.path for step in plan.give if step.fingerprint.kind is not Kind.DIRECTORY}
     plan.drop = [
         step for step in plan.drop if not files.isdisjoint(local.path_and_ancestors(step.path))
     ]

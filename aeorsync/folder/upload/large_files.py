@@ -122,7 +122,7 @@ class LargeUpload:
     @property
     def size(self) -> int:
         """Its size in bytes."""
-        return self.give.here.size
+        return self.give.fingerprint.size
 
     async def piece(self) -> bool:
         """Send the next piece of what the server lacks; return False when none is left."""
@@ -215,7 +215,7 @@ class NewUpload(LargeUpload):
         if self._cutting is not None:
             content = Content(self._cutting.hash, self._cutting.size, b"".join(self._cut))
             with disk_errors(self.path):
-                here, may_grow = self.give.here, self._may_grow
+                here, may_grow = self.give.fingerprint, self._may_grow
                 await bridge.run(require_content, self._handle, here, content, may_grow=may_grow)
             self.give = self.give.with_content(content)
         await self.close()
@@ -276,17 +276,17 @@ class LargeUploads:
         if done is None:
             return None
         self._work.stats.bytes_sent += done.work.stats.bytes_sent
-        here, content, was = done.give.here, done.give.content, give.was
+        here, content, was = done.give.fingerprint, done.give.content, give.was
         is_same = was and content and content.hash == was.content and not give.has_new_mode
         if was and is_same and is_untouched(was, here):
             # It only looked different, as after its disk was mounted again.
             self.untouched[give.path] = replace(was, fingerprint=here)
             return None
         self.there[give.path] = done
-        if here != give.here:
+        if here != give.fingerprint:
             # It has changed since: this pass commits what was sent, the next one the new content.
             self._work.remaining.retry_paths.add(give.path)
-        return give._replace(here=here).with_content(content)
+        return give._replace(fingerprint=here).with_content(content)
 
     def put_back(self, paths: Iterable[str]) -> None:
         """Keep the transfers of files that were not committed for the next pass."""
@@ -314,7 +314,7 @@ class LargeUploads:
                 lambda running: _goes_on(running.give, give),
                 lambda: kind(work.for_background_transfer(), give),
             )
-            self._progress.leave_out(give.here.size)
+            self._progress.leave_out(give.fingerprint.size)
         return done
 
 
@@ -340,5 +340,5 @@ def _places(give: Upload) -> Iterator[ChunkRange]:
 
 def _goes_on(one: Upload, other: Upload) -> bool:
     """Whether a file is as before, or has only grown: then its transfer is still right."""
-    was, now = one.here, other.here
+    was, now = one.fingerprint, other.fingerprint
     return was == now or (was.inode == now.inode and was.size <= now.size)

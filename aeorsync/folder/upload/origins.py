@@ -77,7 +77,7 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
     """Return the origins of what a plan uploads. Blocking."""
     if ledger.is_private:
         return Origins.none()  # they would tell the node plaintext names
-    files = [give for give in plan.give if give.here.kind is not Kind.DIRECTORY]
+    files = [give for give in plan.give if give.fingerprint.kind is not Kind.DIRECTORY]
     moved = _moved_files(root, plan, files)
     renamed = {
         source.path
@@ -108,11 +108,11 @@ def _moved_files(root: SafeRoot, plan: Plan, files: list[Upload]) -> dict[str, S
         return moved
     with root.folder() as top:
         for give in files:
-            source = left.get(give.here.inode)
+            source = left.get(give.fingerprint.inode)
             if source is not None and _is_same_file(top.handle, give, source.was.fingerprint):
-                moved[give.path] = left.pop(give.here.inode)
+                moved[give.path] = left.pop(give.fingerprint.inode)
     # Some file systems give a renamed file another inode number.
-    used, looks = {source.path for source in moved.values()}, {g.path: g.here for g in files}
+    used, looks = {source.path for source in moved.values()}, {g.path: g.fingerprint for g in files}
     for path, drop in plan.moves().items():
         if drop.path not in used and _is_unchanged(looks[path], drop.was.fingerprint):
             moved.setdefault(path, Source(drop.path, drop.was, drop.base))
@@ -126,16 +126,16 @@ def _left(drops: Iterable[DeleteRemote], files: Iterable[Upload]) -> Iterator[So
             yield Source(drop.path, drop.was, drop.base)
     for give in files:
         was = give.was
-        if was and was.kind is not Kind.DIRECTORY and was.fingerprint.inode != give.here.inode:
+        if was and was.kind is not Kind.DIRECTORY and was.fingerprint.inode != give.fingerprint.inode:
             yield Source(give.path, was, give.base)
 
 
 def _is_same_file(top: int, give: Upload, was: Fingerprint) -> bool:
     """Whether an upload with the inode number of an agreed file is that file, perhaps edited."""
-    if _is_unchanged(give.here, was):
+    if _is_unchanged(give.fingerprint, was):
         return True
     born = birth_ns(top, give.path)
-    return give.here.kind is was.kind and born is not None and born <= was.ctime_ns
+    return give.fingerprint.kind is was.kind and born is not None and born <= was.ctime_ns
 
 
 def _is_unchanged(here: Fingerprint, was: Fingerprint) -> bool:
@@ -145,7 +145,7 @@ def _is_unchanged(here: Fingerprint, was: Fingerprint) -> bool:
 def _was_renamed_earlier(ledger: Ledger, give: Upload, was: SyncedState) -> bool:
     """Whether an earlier pass has uploaded the file that was at a path, under another name."""
     look = was.fingerprint
-    return look.inode != give.here.inode and any(
+    return look.inode != give.fingerprint.inode and any(
         path != give.path
         and twin.fingerprint.equals_ignoring_ctime(look)
         and not scratch_names.is_set_aside(give.path, path)
@@ -172,7 +172,7 @@ def _directories(
     left = [Source(drop.path, drop.was) for drop in plan.drop if drop.kind is Kind.DIRECTORY]
     left += [Source(path, agreed[path]) for path in replaced]
     if by_id := _by_id(left):
-        new = (give.path for give in plan.give if give.here.kind is Kind.DIRECTORY)
+        new = (give.path for give in plan.give if give.fingerprint.kind is Kind.DIRECTORY)
         ids = directory_ids.read_ids(root, new)
         sources |= {path: by_id.pop(one) for path, one in ids.items() if one in by_id}
     return sources, replaced

@@ -293,7 +293,7 @@ class _Push:
 
     def _read(self, unread: list[Upload]) -> tuple[Fresh, list[Problem]]:
         """Read files, and find the keys among them that must not travel."""
-        fresh = read_fresh(self._work.root, {give.path: give.here for give in unread})
+        fresh = read_fresh(self._work.root, {give.path: give.fingerprint for give in unread})
         return fresh, places.keep_back(self._work.ledger, fresh.data)
 
     def _without(self, batch: Batch, spoiled: Mapping[str, AeorError]) -> Batch:
@@ -416,7 +416,7 @@ class _Push:
         return {
             give.path
             for give in gives
-            if give.was and self._work.root.is_replaced(give.path, give.was.fingerprint, give.here)
+            if give.was and self._work.root.is_replaced(give.path, give.was.fingerprint, give.fingerprint)
         }
 
     async def _record(
@@ -469,13 +469,13 @@ class _Push:
             source = batch.moves.get(give.path)
             stats.uploaded += 1
             if source is None:
-                size = give.here.size if give.here.kind is Kind.FILE else 0
+                size = give.fingerprint.size if give.fingerprint.kind is Kind.FILE else 0
                 work.report(Uploaded(give.path, size, give.was is None))
             else:
                 stats.moved += 1
                 moved.add(source)
                 work.report(Moved(source, give.path, Side.REMOTE))
-            if abs(give.here.mtime_ns) == MAX_TIME:
+            if abs(give.fingerprint.mtime_ns) == MAX_TIME:
                 work.report(Noted(give.path, _FAR_DATE))
         given = {give.path for give in batch.gives}
         for drop in batch.drops:
@@ -539,7 +539,7 @@ def _changes(
             continue
         # If only times or the executable bit changed, there are no bytes to send.
         is_sent = give.is_unread or give.content is not None
-        size = give.here.size if give.here.kind is Kind.FILE and is_sent else 0
+        size = give.fingerprint.size if give.fingerprint.kind is Kind.FILE and is_sent else 0
         if not (size and large.is_large(give.path, size)):
             yield Batch(gives=[give], size=size)
         elif (there := large.arrived(give)) is not None:
@@ -553,7 +553,7 @@ def _drops(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]]:
     drops, turned = list(plan.drop), set[str]()
     for give in plan.give:
         was = give.was
-        if was and (was.kind is Kind.DIRECTORY) != (give.here.kind is Kind.DIRECTORY):
+        if was and (was.kind is Kind.DIRECTORY) != (give.fingerprint.kind is Kind.DIRECTORY):
             drops.append(DeleteRemote(give.path, was, was.base))
             turned.add(give.path)
     drops.sort(key=lambda drop: drop.path.split("/"), reverse=True)
@@ -575,7 +575,7 @@ def _request(
     bits = modes or {}
     files, links, folders = [], [], []
     for give in batch.gives:
-        path, here, shown = absolute(give.path), give.here, give.visible_version
+        path, here, shown = absolute(give.path), give.fingerprint, give.visible_version
         match here.kind:
             case Kind.DIRECTORY:
                 mode = print_mode(
@@ -616,8 +616,8 @@ def commit_file(path: str, give: Upload, mode: int | None) -> CommitFile:
         content_hash=content.hash.hex(),
         size=content.size,
         base=give.base,
-        mtime_ns=give.here.mtime_ns,
-        executable=None if mode is None else give.here.executable,
+        mtime_ns=give.fingerprint.mtime_ns,
+        executable=None if mode is None else give.fingerprint.executable,
         mode=_print_closed(give.restricted_bits(PLAIN if mode is None else mode)),
         exact_mode=give.widens_access,
     )
@@ -648,7 +648,7 @@ def _print_closed(closed: int) -> str:
 
 def _may_be_key(give: Upload, batch: Batch) -> bool:
     """Whether a file of which only the hashes are known has to be looked into before it goes."""
-    return give.content is not None and give.here.size <= _SMALL and give.path not in batch.moves
+    return give.content is not None and give.fingerprint.size <= _SMALL and give.path not in batch.moves
 
 
 def _is_refusal(error: AeorError) -> bool:
@@ -667,8 +667,8 @@ def _sent(batch: Batch) -> list[SentChange]:
         *(
             SentChange(
                 give.path,
-                give.here,
-                give.here.mtime_ns,
+                give.fingerprint,
+                give.fingerprint.mtime_ns,
                 *_held(give),
                 give.was is None,
                 give.permissions,
@@ -682,9 +682,9 @@ def _held(give: Upload) -> tuple[bytes, bytes]:
     """Return the content that is agreed after an upload, and its chunks; see `Agreed`."""
     if give.content is not None:
         return give.content.hash, give.content.chunks
-    if give.here.kind is Kind.SYMLINK:
+    if give.fingerprint.kind is Kind.SYMLINK:
         return give.target.encode(), b""
-    if give.was is not None and give.here.kind is Kind.FILE:
+    if give.was is not None and give.fingerprint.kind is Kind.FILE:
         return give.was.content, give.was.chunks
     return b"", b""
 
