@@ -247,7 +247,7 @@ class Client:
             return
         if self.server.tree.get(give.path) == FOLDER != state:
             # A folder that is empty there by now was deleted by this client, or stays.
-            is_ours = give.was is not None and give.was.kind is Kind.DIRECTORY
+            is_ours = give.synced is not None and give.synced.kind is Kind.DIRECTORY
             if not (is_ours and self.server.delete(give.path, None)):
                 self._is_stuck(give.path)
                 return

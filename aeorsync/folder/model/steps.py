@@ -73,7 +73,7 @@ class Upload(NamedTuple):
     content: Content | None
     target: str
     base: str | None
-    was: SyncedState | None
+    synced: SyncedState | None
     is_conflict: bool = False
     is_unread: bool = False
     fails_on_conflict: bool = False
@@ -92,19 +92,19 @@ class Upload(NamedTuple):
         """
         if mode is None or self.fingerprint.kind is Kind.SYMLINK:
             return self
-        synced = source or self.was
+        synced = source or self.synced
         before = (
             synced.permissions if synced is not None and synced.kind is self.fingerprint.kind else None
         )
         after = after_upload(before, mode)
-        if is_replaced and self.was is not None and self.was.permissions is not None:
-            after = Permissions(after.shared | self.was.permissions.shared, after.local)
+        if is_replaced and self.synced is not None and self.synced.permissions is not None:
+            after = Permissions(after.shared | self.synced.permissions.shared, after.local)
         return self._replace(permissions=after)
 
     @property
     def was_restricted(self) -> bool:
         """Whether the upload replaces a file that some users were not allowed to read."""
-        synced = self.was
+        synced = self.synced
         return bool(
             synced
             and synced.kind is Kind.FILE
@@ -119,7 +119,7 @@ class Upload(NamedTuple):
     @property
     def widens_access(self) -> bool:
         """Whether the upload lets additional users read the file."""
-        return opened_bits(self.was.permissions if self.was else None, self.permissions) != 0
+        return opened_bits(self.synced.permissions if self.synced else None, self.permissions) != 0
 
     def with_content(self, content: Content | None) -> "Upload":
         """Return this step with the content that has been read, if any."""
@@ -231,7 +231,7 @@ class Plan(msgspec.Struct):
                 gone.setdefault(delete.was.content, []).append(delete)
         found: dict[str, DeleteRemote] = {}
         for upload in self.give if gone else ():
-            sources = None if upload.was or not upload.content else gone.get(upload.content.hash)
+            sources = None if upload.synced or not upload.content else gone.get(upload.content.hash)
             if sources:
                 found[upload.path] = sources.pop()
         return found

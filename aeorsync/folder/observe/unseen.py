@@ -274,7 +274,7 @@ def withhold_hidden(work: PassContext, plan: Plan) -> None:
     def is_hidden(give: Upload) -> bool:
         if give.path in aside:
             return True
-        if give.was is None and give.fingerprint.inode in inodes:
+        if give.synced is None and give.fingerprint.inode in inodes:
             new = give.path, give.fingerprint
             return any(is_same_file(work.root, old=old, new=new) for old in inodes[new[1].inode])
         return False

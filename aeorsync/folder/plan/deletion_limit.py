@@ -408,7 +408,7 @@ class DeletionGuard:
         if side is Side.LOCAL:
             steps = [(take.path, take.synced, take.remote.kind) for take in self._plan.take]
         else:
-            steps = [(give.path, give.was, give.fingerprint.kind) for give in self._plan.give]
+            steps = [(give.path, give.synced, give.fingerprint.kind) for give in self._plan.give]
         return [
             path
             for path, was, kind in steps

@@ -276,7 +276,7 @@ class LargeUploads:
         if done is None:
             return None
         self._work.stats.bytes_sent += done.work.stats.bytes_sent
-        here, content, was = done.give.fingerprint, done.give.content, give.was
+        here, content, was = done.give.fingerprint, done.give.content, give.synced
         is_same = was and content and content.hash == was.content and not give.has_new_mode
         if was and is_same and is_untouched(was, here):
             # It only looked different, as after its disk was mounted again.
@@ -308,7 +308,7 @@ class LargeUploads:
             tell_refused(work, give.path, error)
             return None
         if done is None:
-            kind = NewUpload if give.is_unread and give.was is None else LargeUpload
+            kind = NewUpload if give.is_unread and give.synced is None else LargeUpload
             lane.send(
                 give.path,
                 lambda running: _goes_on(running.give, give),

@@ -87,12 +87,12 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
     directories, ids = _directories(root, ledger, plan, renamed)
     sources: dict[str, Source | None] = {**directories, **moved}
     for give in files:
-        if give.was is None or give.was.kind is Kind.DIRECTORY:
+        if give.synced is None or give.synced.kind is Kind.DIRECTORY:
             continue
         is_new = give.path in renamed or not ids.keys().isdisjoint(
             local.path_and_ancestors(give.path)
         )
-        if is_new or _was_renamed_earlier(ledger, give, give.was):
+        if is_new or _was_renamed_earlier(ledger, give, give.synced):
             source = moved.get(give.path)
             # The server would take a move from a temporary name for a save of the old file.
             if source is None or scratch_names.is_temporary_for(source.path, give.path):
@@ -125,7 +125,7 @@ def _left(drops: Iterable[DeleteRemote], files: Iterable[Upload]) -> Iterator[So
         if drop.kind is not Kind.DIRECTORY:
             yield Source(drop.path, drop.was, drop.base)
     for give in files:
-        was = give.was
+        was = give.synced
         if was and was.kind is not Kind.DIRECTORY and was.fingerprint.inode != give.fingerprint.inode:
             yield Source(give.path, was, give.base)
 

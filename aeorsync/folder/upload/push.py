@@ -287,7 +287,7 @@ class _Push:
             }
         async with turn:
             chunks, spoiled = await bridge.run(read_wanted, self._work.root, files, wanted, fresh)
-        if batch.size > UNASKED and any(give.was for give in files):
+        if batch.size > UNASKED and any(give.synced for give in files):
             chunks = await Recipes(self._work).send(files, chunks)
         return self._without(batch, spoiled), chunks
 
@@ -416,7 +416,7 @@ class _Push:
         return {
             give.path
             for give in gives
-            if give.was and self._work.root.is_replaced(give.path, give.was.fingerprint, give.fingerprint)
+            if give.synced and self._work.root.is_replaced(give.path, give.synced.fingerprint, give.fingerprint)
         }
 
     async def _record(
@@ -470,7 +470,7 @@ class _Push:
             stats.uploaded += 1
             if source is None:
                 size = give.fingerprint.size if give.fingerprint.kind is Kind.FILE else 0
-                work.report(Uploaded(give.path, size, give.was is None))
+                work.report(Uploaded(give.path, size, give.synced is None))
             else:
                 stats.moved += 1
                 moved.add(source)
@@ -552,7 +552,7 @@ def _drops(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]]:
     """Return the deletions, deepest first: those that are in the way, and all of them."""
     drops, turned = list(plan.drop), set[str]()
     for give in plan.give:
-        was = give.was
+        was = give.synced
         if was and (was.kind is Kind.DIRECTORY) != (give.fingerprint.kind is Kind.DIRECTORY):
             drops.append(DeleteRemote(give.path, was, was.base))
             turned.add(give.path)
@@ -606,7 +606,7 @@ def _request(
 def commit_file(path: str, give: Upload, mode: int | None) -> CommitFile:
     """Return a file's part of the request; without permission bits where the disk has none."""
     # No content means that only the times or the executable bit changed.
-    content = give.content or (give.was.file_content if give.was else None)
+    content = give.content or (give.synced.file_content if give.synced else None)
     if content is None:
         raise StaleError(f"{path} has not been read")
     return CommitFile(
@@ -670,7 +670,7 @@ def _sent(batch: Batch) -> list[SentChange]:
                 give.fingerprint,
                 give.fingerprint.mtime_ns,
                 *_held(give),
-                give.was is None,
+                give.synced is None,
                 give.permissions,
             )
             for give in batch.gives
@@ -684,8 +684,8 @@ def _held(give: Upload) -> tuple[bytes, bytes]:
         return give.content.hash, give.content.chunks
     if give.fingerprint.kind is Kind.SYMLINK:
         return give.target.encode(), b""
-    if give.was is not None and give.fingerprint.kind is Kind.FILE:
-        return give.was.content, give.was.chunks
+    if give.synced is not None and give.fingerprint.kind is Kind.FILE:
+        return give.synced.content, give.synced.chunks
     return b"", b""
 
 

@@ -63,7 +63,7 @@ def _unknown(work: PassContext, gives: Iterable[Upload]) -> set[bytes]:
     """Return the ids of the chunks that were never agreed on."""
     names: set[bytes] = set()
     for give in gives:
-        content, was = give.content, give.was
+        content, was = give.content, give.synced
         if content is None:
             continue
         if was is None and content.size >= MIN_TWIN:
@@ -76,8 +76,8 @@ def _unknown(work: PassContext, gives: Iterable[Upload]) -> set[bytes]:
 def _bases(gives: Iterable[Upload], wanted: set[bytes]) -> Bases:
     found: dict[bytes, tuple[bytes, ...]] = {}
     for give in gives if wanted else ():
-        if give.content is not None and give.was is not None:
-            old = list(REFERENCE.iter_unpack(give.was.chunks))
+        if give.content is not None and give.synced is not None:
+            old = list(REFERENCE.iter_unpack(give.synced.chunks))
             new = list(REFERENCE.iter_unpack(give.content.chunks))
             found.update(find_replaced(old, new, wanted))
     return found
