@@ -210,15 +210,15 @@ class Client:
         )
 
     def _remove(self, removes: list[DeleteLocal]) -> None:
-        leaves = [step for step in removes if step.here.kind is not Kind.DIRECTORY]
+        leaves = [step for step in removes if step.fingerprint.kind is not Kind.DIRECTORY]
         self.chance.shuffle(leaves)
-        inner = [step for step in removes if step.here.kind is Kind.DIRECTORY]
+        inner = [step for step in removes if step.fingerprint.kind is Kind.DIRECTORY]
         inner.sort(key=lambda step: step.path.split("/"), reverse=True)
         for step in (*leaves, *inner):
             old = self.tree.get(step.path)
             if old == FOLDER and below(self.tree, step.path):
                 continue
-            if old is None or look(old) == step.here:
+            if old is None or look(old) == step.fingerprint:
                 self.tree.pop(step.path, None)
                 self._agree(step.path, None)
 

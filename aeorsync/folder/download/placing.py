@@ -235,9 +235,9 @@ class Placer:
             take = take._replace(synced=self._work.ledger.agreed(source.path))
             old, new = folders.of(source.path, makes=False), folders.of(take.path)
             told, name = take.remote, local.name(take.path)
-            held = Content(told.content, source.here.size, b"")
-            self._require_content(old, source.path, source.here, held)
-            old.move(local.name(source.path), new, name, source.here)
+            held = Content(told.content, source.fingerprint.size, b"")
+            self._require_content(old, source.path, source.fingerprint, held)
+            old.move(local.name(source.path), new, name, source.fingerprint)
             here = new.look(name)
             if here is None:
                 raise StaleError("it is not there any more")
@@ -252,8 +252,8 @@ class Placer:
 
     def remove(self, removes: Sequence[DeleteLocal]) -> Settled:
         """Delete files and symlinks, then the folders that are empty by then, deepest first."""
-        leaves = [step for step in removes if step.here.kind is not Kind.DIRECTORY]
-        inner = [step for step in removes if step.here.kind is Kind.DIRECTORY]
+        leaves = [step for step in removes if step.fingerprint.kind is not Kind.DIRECTORY]
+        inner = [step for step in removes if step.fingerprint.kind is Kind.DIRECTORY]
         inner.sort(key=lambda step: step.path.split("/"), reverse=True)
 
         def remove(folders: Folders, step: DeleteLocal) -> Settled:
@@ -261,7 +261,7 @@ class Placer:
                 folder, name = folders.of(step.path, makes=False), local.name(step.path)
             except NoFolderError:
                 return {step.path: None}
-            if step.here.kind is Kind.DIRECTORY:
+            if step.fingerprint.kind is Kind.DIRECTORY:
                 if not folder.remove_folder(name):
                     text = "it is gone on the server; here it stays for what is in it"
                     self._work.report_problem(step.path, ProblemReason.NOT_EMPTY, text)
@@ -269,9 +269,9 @@ class Placer:
             elif folder.look(name) is not None:
                 agreed = self._work.ledger.agreed(step.path)
                 self._require_content(
-                    folder, step.path, step.here, agreed.file_content if agreed else None
+                    folder, step.path, step.fingerprint, agreed.file_content if agreed else None
                 )
-                folder.remove(name, step.here)
+                folder.remove(name, step.fingerprint)
             return {step.path: None}
 
         return self._each([*leaves, *inner], remove)
@@ -497,7 +497,7 @@ def respell_folders(work: PassContext, plan: Plan) -> bool:
     everything: what the server has under neither name goes as ever. After a crash in between, the
     next scan finds the folder under its new name, with equal contents.
     """
-    gone = {step.path.casefold(): step.path for step in plan.local_deletes if is_folder(step.here)}
+    gone = {step.path.casefold(): step.path for step in plan.local_deletes if is_folder(step.fingerprint)}
     done = False
     for take in plan.take if gone else ():
         old, new = gone.get(take.path.casefold()), take.path

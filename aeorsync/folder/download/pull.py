@@ -147,7 +147,7 @@ class _Pull:
             agreed = self._work.ledger.agreed(source.path)
             if (
                 agreed
-                and source.here.kind is Kind.FILE
+                and source.fingerprint.kind is Kind.FILE
                 and (waiting := wanted.get(agreed.content))
             ):
                 moves.append(Move(source, waiting.pop(0), agreed.chunks))

@@ -130,7 +130,7 @@ class DeleteLocal(NamedTuple):
     """Delete an entry in the folder."""
 
     path: str
-    here: Fingerprint
+    fingerprint: Fingerprint
 
 
 class DeleteRemote(NamedTuple):

@@ -395,7 +395,7 @@ class DeletionGuard:
             drops = (drop for drop in self._plan.drop if drop.kind is not Kind.DIRECTORY)
             return {drop.path: drop.was.content for drop in drops}
         paths = (
-            step.path for step in self._plan.local_deletes if step.here.kind is not Kind.DIRECTORY
+            step.path for step in self._plan.local_deletes if step.fingerprint.kind is not Kind.DIRECTORY
         )
         return {path: was.content if (was := self._ledger.agreed(path)) else b"" for path in paths}
 

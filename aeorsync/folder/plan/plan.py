@@ -350,8 +350,8 @@ def _keep_needed_folders(plan: Plan) -> None:
         if drop.path in needed_here and drop.kind is Kind.DIRECTORY:
             plan.take.append(Download(drop.path, RemoteState(Kind.DIRECTORY), None, None))
     for remove in plan.local_deletes:
-        if remove.path in needed_there and remove.here.kind is Kind.DIRECTORY:
-            plan.give.append(Upload(remove.path, remove.here, None, "", "", None))
+        if remove.path in needed_there and remove.fingerprint.kind is Kind.DIRECTORY:
+            plan.give.append(Upload(remove.path, remove.fingerprint, None, "", "", None))
     taken = {take.path for take in plan.take}
     given = {give.path for give in plan.give}
     plan.drop = [drop for drop in plan.drop if drop.path not in taken]
