@@ -706,7 +706,7 @@ def read_moved(root: SafeRoot, plan: Plan) -> None:
     In a folder that was renamed each file looks as before, and is not read again: a program that
     had written to it would have changed its ctime.
     """
-    gone = {drop.was.fingerprint: drop.was for drop in plan.drop if drop.kind is Kind.FILE}
+    gone = {drop.synced.fingerprint: drop.synced for drop in plan.drop if drop.kind is Kind.FILE}
     known = {
         upload.path: Content(was.content, upload.fingerprint.size, was.chunks)
         for upload in plan.give

@@ -140,14 +140,14 @@ class DeleteRemote(NamedTuple):
     """
 
     path: str
-    was: SyncedState
+    synced: SyncedState
     base: str
     is_confirmed: bool = False
 
     @property
     def kind(self) -> Kind:
         """Kind of the entry on the server."""
-        return self.was.kind
+        return self.synced.kind
 
 
 class EditCopy(NamedTuple):
@@ -227,8 +227,8 @@ class Plan(msgspec.Struct):
         gone: dict[bytes, list[DeleteRemote]] = {}
         for delete in reversed(self.drop):
             # All empty files have the same content, so they do not identify a move.
-            if delete.kind is Kind.FILE and delete.was.fingerprint.size:
-                gone.setdefault(delete.was.content, []).append(delete)
+            if delete.kind is Kind.FILE and delete.synced.fingerprint.size:
+                gone.setdefault(delete.synced.content, []).append(delete)
         found: dict[str, DeleteRemote] = {}
         for upload in self.give if gone else ():
             sources = None if upload.synced or not upload.content else gone.get(upload.content.hash)
@@ -238,7 +238,7 @@ class Plan(msgspec.Struct):
 
     def move_sources(self, moves: Mapping[str, DeleteRemote]) -> dict[str, SyncedState]:
         """Return the synced states of moved files and their directories, by new path."""
-        dropped = {delete.path: delete.was for delete in self.drop} if moves else {}
+        dropped = {delete.path: delete.synced for delete in self.drop} if moves else {}
         sources: dict[str, SyncedState] = {}
         for path, delete in moves.items():
             for new, old in zip(

@@ -393,7 +393,7 @@ class DeletionGuard:
         """Return the content of each file or symlink that the plan deletes on a side, by path."""
         if side is Side.REMOTE:
             drops = (drop for drop in self._plan.drop if drop.kind is not Kind.DIRECTORY)
-            return {drop.path: drop.was.content for drop in drops}
+            return {drop.path: drop.synced.content for drop in drops}
         paths = (
             step.path for step in self._plan.local_deletes if step.fingerprint.kind is not Kind.DIRECTORY
         )

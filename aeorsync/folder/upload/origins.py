@@ -114,8 +114,8 @@ def _moved_files(root: SafeRoot, plan: Plan, files: list[Upload]) -> dict[str, S
     # Some file systems give a renamed file another inode number.
     used, looks = {source.path for source in moved.values()}, {g.path: g.fingerprint for g in files}
     for path, drop in plan.moves().items():
-        if drop.path not in used and _is_unchanged(looks[path], drop.was.fingerprint):
-            moved.setdefault(path, Source(drop.path, drop.was, drop.base))
+        if drop.path not in used and _is_unchanged(looks[path], drop.synced.fingerprint):
+            moved.setdefault(path, Source(drop.path, drop.synced, drop.base))
     return moved
 
 
@@ -123,7 +123,7 @@ def _left(drops: Iterable[DeleteRemote], files: Iterable[Upload]) -> Iterator[So
     """Yield the agreed files and symlinks that are not at their paths any more."""
     for drop in drops:
         if drop.kind is not Kind.DIRECTORY:
-            yield Source(drop.path, drop.was, drop.base)
+            yield Source(drop.path, drop.synced, drop.base)
     for give in files:
         was = give.synced
         if was and was.kind is not Kind.DIRECTORY and was.fingerprint.inode != give.fingerprint.inode:
@@ -169,7 +169,7 @@ def _directories(
         if _is_replaced(id_of(was), now.get(path, UNKNOWN), is_refilled=path in refilled)
     }
     sources: dict[str, Source | None] = dict.fromkeys(replaced)
-    left = [Source(drop.path, drop.was) for drop in plan.drop if drop.kind is Kind.DIRECTORY]
+    left = [Source(drop.path, drop.synced) for drop in plan.drop if drop.kind is Kind.DIRECTORY]
     left += [Source(path, agreed[path]) for path in replaced]
     if by_id := _by_id(left):
         new = (give.path for give in plan.give if give.fingerprint.kind is Kind.DIRECTORY)
