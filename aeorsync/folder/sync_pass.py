@@ -361,7 +361,7 @@ class SyncPass:
         context.conflict_updates.update(plan.conflict_updates)
         await bridge.run(self._record_equal, plan)
         first, last = deleted_directories.split_at_conflicts(plan)
-        if first.take or first.local_deletes:
+        if first.downloads or first.local_deletes:
             await pull(context, first, self._pair.clock)
         if plan.give or plan.drop:
             await push(context, plan)
@@ -377,7 +377,7 @@ class SyncPass:
                 plan.conflict_updates,
                 pushes=self._sends,
             )
-        if last.take or last.local_deletes:
+        if last.downloads or last.local_deletes:
             await pull(context, last, self._pair.clock)
 
     async def _cancel_obsolete_transfers(self, plan: Plan) -> None:
@@ -387,7 +387,7 @@ class SyncPass:
         scanned, traffic = self._scan_scope.paths, self._pair.traffic
         traffic.uploads.keep({upload.path for upload in plan.give}, scanned)
         if scanned is None:
-            traffic.downloads.keep({download.path for download in plan.take})
+            traffic.downloads.keep({download.path for download in plan.downloads})
         elif self._scan_scope.remote and traffic.downloads:
             paths, change_of = [one.path for one in traffic.downloads], self._ledger.change_of
             waiting = await bridge.run(lambda: {at for at in paths if change_of(at) is not None})

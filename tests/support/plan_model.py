@@ -174,7 +174,7 @@ class Client:
     def _pull(self, plan: Plan) -> None:
         early: list[Download] = []
         late: list[Download] = []
-        for take in plan.take:
+        for take in plan.downloads:
             was_folder = take.fingerprint is not None and take.fingerprint.kind is Kind.DIRECTORY
             is_late = was_folder and take.remote.kind != Kind.DIRECTORY
             (late if is_late else early).append(take)

@@ -181,16 +181,16 @@ def _server(client: AsyncClient, scope: RemoteScope) -> Server:
 
 
 def _paths(plan: Plan) -> set[str]:
-    return {give.path for give in plan.give} | {take.path for take in plan.take}
+    return {give.path for give in plan.give} | {take.path for take in plan.downloads}
 
 
 def _folders(plan: Plan) -> set[str]:
     gives = {give.path for give in plan.give if give.fingerprint.kind is Kind.DIRECTORY}
-    return gives | {take.path for take in plan.take if take.remote.kind == Kind.DIRECTORY}
+    return gives | {take.path for take in plan.downloads if take.remote.kind == Kind.DIRECTORY}
 
 
 def _size(plan: Plan) -> int:
-    return plan.upload_bytes(()) + sum(take.remote.size for take in plan.take)
+    return plan.upload_bytes(()) + sum(take.remote.size for take in plan.downloads)
 
 
 async def list_remote_folder(client: AsyncClient, scope: RemoteScope) -> dict[str, RemoteState]:

@@ -108,7 +108,7 @@ class TargetFolder:
                 if remote.kind == Kind.FILE and (remote.size > LARGE or not remote.version):
                     self.alone[path] = remote.size
                 else:
-                    plan.take.append(take)
+                    plan.downloads.append(take)
         return plan
 
     def _take(self, held: Holder, path: str, remote: RemoteState) -> Download | None:

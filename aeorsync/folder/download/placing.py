@@ -499,7 +499,7 @@ def respell_folders(work: PassContext, plan: Plan) -> bool:
     """
     gone = {step.path.casefold(): step.path for step in plan.local_deletes if is_folder(step.fingerprint)}
     done = False
-    for take in plan.take if gone else ():
+    for take in plan.downloads if gone else ():
         old, new = gone.get(take.path.casefold()), take.path
         is_new = take.remote.kind == Kind.DIRECTORY and take.fingerprint is None
         if old is None or not is_new or local.parent(old) != local.parent(new):

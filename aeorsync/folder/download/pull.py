@@ -63,7 +63,7 @@ class _Pull:
         self._work = work
         self._placer = Placer(work, clock)
         self._removes = {step.path: step for step in plan.local_deletes}
-        self._takes = [take for take in plan.take if self._can_hold(take)]
+        self._takes = [take for take in plan.downloads if self._can_hold(take)]
         size = sum(take.remote.size for take in self._takes if not take.has_same_content)
         count = len(self._takes) + len(self._removes)
         self._progress = ProgressCount(Phase.PULL, work.report, count, size)

@@ -213,7 +213,7 @@ class Plan(msgspec.Struct):
             which discards their version.
     """
 
-    take: list[Download] = msgspec.field(default_factory=list)
+    downloads: list[Download] = msgspec.field(default_factory=list)
     give: list[Upload] = msgspec.field(default_factory=list)
     local_deletes: list[DeleteLocal] = msgspec.field(default_factory=list)
     drop: list[DeleteRemote] = msgspec.field(default_factory=list)

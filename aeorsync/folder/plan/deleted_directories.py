@@ -133,9 +133,9 @@ def split_at_conflicts(plan: Plan) -> tuple[Plan, Plan]:
     first, last = Plan(), Plan()
     for step in plan.local_deletes:
         (last if step.path in above else first).local_deletes.append(step)
-    for take in plan.take:
+    for take in plan.downloads:
         is_replaced = take.path in above and not remote.is_folder(take.remote)
-        (last if is_replaced else first).take.append(take)
+        (last if is_replaced else first).downloads.append(take)
     return first, last
 
 

@@ -27,10 +27,10 @@ def delete_git_records(plan: Plan, kept: Collection[str]) -> None:
         ]
         plan.local_deletes.sort(key=lambda step: step.path)
         plan.give = [give for give in plan.give if not (give.path in gone or give.path in skipped)]
-    if gone := _only_records(plan.take, (step.path for step in plan.drop)):
-        plan.drop += [_remote_deletion(take) for take in plan.take if take.path in gone]
+    if gone := _only_records(plan.downloads, (step.path for step in plan.drop)):
+        plan.drop += [_remote_deletion(take) for take in plan.downloads if take.path in gone]
         plan.drop.sort(key=lambda step: step.path)
-        plan.take = [take for take in plan.take if take.path not in gone]
+        plan.downloads = [take for take in plan.downloads if take.path not in gone]
 
 
 def _only_records(transfers: Iterable[Upload | Download], deleted: Iterable[str]) -> set[str]:

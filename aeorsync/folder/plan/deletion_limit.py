@@ -401,12 +401,12 @@ class DeletionGuard:
 
     def _written(self, side: Side) -> list[str]:
         """Return the paths that the plan writes on a side."""
-        return [step.path for step in (self._plan.take if side is Side.LOCAL else self._plan.give)]
+        return [step.path for step in (self._plan.downloads if side is Side.LOCAL else self._plan.give)]
 
     def _added(self, side: Side) -> list[str]:
         """Return the new files that the plan writes on a side, and the packs that it replaces."""
         if side is Side.LOCAL:
-            steps = [(take.path, take.synced, take.remote.kind) for take in self._plan.take]
+            steps = [(take.path, take.synced, take.remote.kind) for take in self._plan.downloads]
         else:
             steps = [(give.path, give.synced, give.fingerprint.kind) for give in self._plan.give]
         return [
@@ -419,7 +419,7 @@ class DeletionGuard:
         """Return the new path of each deleted file that was only moved."""
         plan = self._plan
         if side is Side.LOCAL:
-            arriving = {take.remote.content: take.path for take in plan.take}
+            arriving = {take.remote.content: take.path for take in plan.downloads}
         else:
             arriving = {give.content.hash: give.path for give in plan.give if give.content}
         changing = self._planned_paths().union(*self._held.values())
@@ -427,7 +427,7 @@ class DeletionGuard:
 
     def _planned_paths(self) -> set[str]:
         plan = self._plan
-        lists = plan.take, plan.give, plan.local_deletes, plan.drop
+        lists = plan.downloads, plan.give, plan.local_deletes, plan.drop
         return {step.path for steps in lists for step in steps}
 
     def _total(self) -> int:
@@ -528,14 +528,14 @@ class DeletionGuard:
         options, unseen = self._options, self._answer.unseen
         is_trusted = options.max_delete.is_unlimited or bool(self._held[Side.LOCAL].get(""))
         if not is_trusted:
-            arriving = {take.remote.content for take in self._plan.take}
+            arriving = {take.remote.content for take in self._plan.downloads}
             deleted = self._deleted(Side.LOCAL).items()
             gone = [
                 path for path, content in deleted if path in unseen and content not in arriving
             ]
             takes = [
                 take
-                for take in self._plan.take
+                for take in self._plan.downloads
                 if take.path in unseen and not take.has_same_content
             ]
             replaced = [take.path for take in takes if take.fingerprint is not None]
@@ -671,7 +671,7 @@ def _keep_files(plan: Plan, held: Collection[str]) -> None:
 def _restrict_to_deletions(plan: Plan, files: Collection[str]) -> None:
     """Reduce a plan to the deletions of some files, with their folders and conflict copies."""
     paths = local.folders_above(files).union(files)
-    plan.take, plan.give, plan.state_updates = [], [], {}
+    plan.downloads, plan.give, plan.state_updates = [], [], {}
     plan.local_deletes = [step for step in plan.local_deletes if step.path in paths]
     plan.drop = [drop for drop in plan.drop if drop.path in paths]
     plan.copy_edits = [

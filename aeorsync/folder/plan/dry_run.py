@@ -9,7 +9,7 @@ def report_plan(work: PassContext, plan: Plan) -> None:
     """Report and count the steps of a plan, for a dry run."""
     stats = work.stats
     work.troubles(plan.problems)
-    for take in plan.take:
+    for take in plan.downloads:
         work.report(Planned(take.path, PlannedAction.DOWNLOAD, take.remote.size))
     for give in plan.give:
         act = PlannedAction.CONFLICT if give.is_conflict else PlannedAction.UPLOAD
@@ -18,7 +18,7 @@ def report_plan(work: PassContext, plan: Plan) -> None:
         work.report(Planned(step.path, PlannedAction.DELETE_LOCAL))
     for drop in plan.drop:
         work.report(Planned(drop.path, PlannedAction.DELETE_REMOTE))
-    stats.downloaded += len(plan.take)
+    stats.downloaded += len(plan.downloads)
     stats.uploaded += len(plan.give)
     stats.deleted_local += len(plan.local_deletes)
     stats.deleted_remote += len(plan.drop)

@@ -52,7 +52,7 @@ def has_new_rules(
 
 def put_first(plan: Plan, ledger: Ledger) -> bool:
     """Leave out what has to wait for ignore files; return whether any are written or deleted."""
-    coming = [take.path for take in plan.take]
+    coming = [take.path for take in plan.downloads]
     coming += [give.path for give in plan.give if give.is_conflict]
     coming += [
         path for path, told in plan.conflict_updates.items() if _lacks_copies(ledger, path, told)
@@ -66,7 +66,7 @@ def put_first(plan: Plan, ledger: Ledger) -> bool:
         above = (*local.path_and_ancestors(local.parent(path)), "")
         return not (_is_ignore_file(path) or path in ways or folders.isdisjoint(above))
 
-    plan.take = [step for step in plan.take if not waits(step.path)]
+    plan.downloads = [step for step in plan.downloads if not waits(step.path)]
     plan.give = [step for step in plan.give if not waits(step.path)]
     plan.local_deletes = [step for step in plan.local_deletes if not waits(step.path)]
     plan.drop = [step for step in plan.drop if not waits(step.path)]

@@ -212,7 +212,7 @@ class Planner:
             case Verb.FORGET:
                 plan.state_updates[path] = None
             case Verb.DOWNLOAD:
-                plan.take.append(facts.queue_acknowledgement(path))
+                plan.downloads.append(facts.queue_acknowledgement(path))
             case Verb.UPLOAD if path in self._not_to_upload:
                 self.skipped.add(path)
             case Verb.UPLOAD:
@@ -331,11 +331,11 @@ class _Facts(NamedTuple):
 def _report_replaced_folders(plan: Plan) -> None:
     """Report a clash where the server has replaced a folder that has changes inside of it here."""
     replaced = {
-        take.path for take in plan.take if is_folder(take.fingerprint) and not is_folder(take.remote)
+        take.path for take in plan.downloads if is_folder(take.fingerprint) and not is_folder(take.remote)
     }
     clashes = replaced and replaced & folders_above(give.path for give in plan.give)
     if clashes:
-        plan.take = [take for take in plan.take if take.path not in clashes]
+        plan.downloads = [take for take in plan.downloads if take.path not in clashes]
         plan.give = [
             give for give in plan.give if clashes.isdisjoint(path_and_ancestors(give.path))
         ]
@@ -344,19 +344,19 @@ def _report_replaced_folders(plan: Plan) -> None:
 
 def _keep_needed_folders(plan: Plan) -> None:
     """Keep a folder that one side deleted while the other side has changes inside of it."""
-    needed_here = folders_above([take.path for take in plan.take])
+    needed_here = folders_above([take.path for take in plan.downloads])
     needed_there = folders_above([give.path for give in plan.give])
     for drop in plan.drop:
         if drop.path in needed_here and drop.kind is Kind.DIRECTORY:
-            plan.take.append(Download(drop.path, RemoteState(Kind.DIRECTORY), None, None))
+            plan.downloads.append(Download(drop.path, RemoteState(Kind.DIRECTORY), None, None))
     for remove in plan.local_deletes:
         if remove.path in needed_there and remove.fingerprint.kind is Kind.DIRECTORY:
             plan.give.append(Upload(remove.path, remove.fingerprint, None, "", "", None))
-    taken = {take.path for take in plan.take}
+    taken = {take.path for take in plan.downloads}
     given = {give.path for give in plan.give}
     plan.drop = [drop for drop in plan.drop if drop.path not in taken]
     plan.local_deletes = [remove for remove in plan.local_deletes if remove.path not in given]
-    plan.take.sort(key=_path)
+    plan.downloads.sort(key=_path)
     plan.give.sort(key=_path)
 
 

@@ -80,7 +80,7 @@ def keep_unseen(work: PassContext, plan: Plan, unseen: Container[str]) -> None:
     """
     if not work.ledger.journal.doubt:
         return
-    replaced = [take.path for take in plan.take if take.fingerprint and not take.has_same_content]
+    replaced = [take.path for take in plan.downloads if take.fingerprint and not take.has_same_content]
     kept = {
         path for path in (*replaced, *(one.path for one in plan.local_deletes)) if path in unseen
     }
@@ -92,7 +92,7 @@ def keep_unseen(work: PassContext, plan: Plan, unseen: Container[str]) -> None:
     plan.local_deletes = [
         step for step in plan.local_deletes if not (step.path in kept or step.path in above)
     ]
-    plan.take = [step for step in plan.take if step.path not in kept]
+    plan.downloads = [step for step in plan.downloads if step.path not in kept]
 
 
 def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
@@ -106,17 +106,17 @@ def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
     ]
     # The server's ignore files come first, as in every pass. Nothing else is replaced yet: this
     # disk may have the last good copy of a file.
-    rules = {step.path for step in plan.take if _has_rules(restore, step.path)}
+    rules = {step.path for step in plan.downloads if _has_rules(restore, step.path)}
     rules |= local.folders_above(rules)
-    plan.take = [step for step in plan.take if step.path in rules]
+    plan.downloads = [step for step in plan.downloads if step.path in rules]
     plan.local_deletes = []
 
 
 def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
     plan.give, plan.drop, plan.copy_edits = [], [], []
-    plan.take = [step for step in plan.take if _needs(restore, step.path)]
+    plan.downloads = [step for step in plan.downloads if _needs(restore, step.path)]
     if restore.step is RestoreStep.REFILL:
-        plan.take, plan.local_deletes = [step for step in plan.take if step.fingerprint is None], []
+        plan.downloads, plan.local_deletes = [step for step in plan.downloads if step.fingerprint is None], []
     above_spared = local.folders_above(restore.spared)
     plan.local_deletes = [
         step

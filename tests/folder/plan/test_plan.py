@@ -19,7 +19,7 @@ def test_a_version_that_was_deleted_here_as_a_copy_does_not_come_back_as_the_fil
     planner.add_copy(LocalChange("plan (conflict)", None, copy=copy), copy)
     # Released servers show it in the place of what somebody else deleted meanwhile.
     planner.add("plan", None, None, RemoteState(Kind.FILE, b"two", 3, version="v2"))
-    assert planner.finish().take == []
+    assert planner.finish().downloads == []
 
 
 @pytest.mark.parametrize("was_asked_for", [True, False])
@@ -38,7 +38,7 @@ def test_another_version_of_the_same_bytes_is_not_deleted() -> None:
     planner.add("plan", AGREED, gone, RemoteState(Kind.FILE, b"old", 3, mtime_ns=1, version="v9"))
     plan = planner.finish()
     assert plan.drop == []
-    assert [take.path for take in plan.take] == ["plan"]
+    assert [take.path for take in plan.downloads] == ["plan"]
 
 
 def test_an_equal_file_that_came_meanwhile_is_not_among_what_was_deleted() -> None:
