@@ -363,7 +363,7 @@ class SyncPass:
         first, last = deleted_directories.split_at_conflicts(plan)
         if first.downloads or first.local_deletes:
             await pull(context, first, self._pair.clock)
-        if plan.give or plan.drop:
+        if plan.uploads or plan.drop:
             await push(context, plan)
         # An edited copy is committed together with the version that readers see, which `push` may
         # replace: so `push` comes first.
@@ -385,7 +385,7 @@ class SyncPass:
         if self._context.remaining.needs_full_pass:
             return
         scanned, traffic = self._scan_scope.paths, self._pair.traffic
-        traffic.uploads.keep({upload.path for upload in plan.give}, scanned)
+        traffic.uploads.keep({upload.path for upload in plan.uploads}, scanned)
         if scanned is None:
             traffic.downloads.keep({download.path for download in plan.downloads})
         elif self._scan_scope.remote and traffic.downloads:
@@ -654,9 +654,9 @@ class SyncPass:
         if not self._options.dry_run and ignore_files_first.put_first(plan, self._ledger):
             self._ledger.journal.cursor = None
             self._context.remaining.needs_full_pass = True
-        if plan.give:
+        if plan.uploads:
             withhold_hidden(self._context, plan)
-        if plan.give or plan.problems:
+        if plan.uploads or plan.problems:
             places.withhold_at_signs(self._context, plan)
         return plan
 
@@ -709,15 +709,15 @@ def read_moved(root: SafeRoot, plan: Plan) -> None:
     gone = {drop.synced.fingerprint: drop.synced for drop in plan.drop if drop.kind is Kind.FILE}
     known = {
         upload.path: Content(was.content, upload.fingerprint.size, was.chunks)
-        for upload in plan.give
+        for upload in plan.uploads
         if upload.is_unread and (was := gone.get(upload.fingerprint)) and was.chunks and not was.is_racy
     }
     sizes = {scan_scope.size for scan_scope in gone}
     some = {
         upload.path: upload.fingerprint
-        for upload in plan.give
+        for upload in plan.uploads
         if upload.is_unread and upload.path not in known and upload.fingerprint.size in sizes
     }
     # A file that could not be read is reported when it is sent.
     known |= read_fresh(root, some, keeps=False).contents
-    plan.give = [upload.with_content(known.get(upload.path)) for upload in plan.give]
+    plan.uploads = [upload.with_content(known.get(upload.path)) for upload in plan.uploads]

@@ -226,8 +226,8 @@ class Client:
 
     def _push(self, plan: Plan) -> None:
         self._drop(plan.drop)
-        folders = [give for give in plan.give if give.fingerprint.kind is Kind.DIRECTORY]
-        leaves = [give for give in plan.give if give.fingerprint.kind is not Kind.DIRECTORY]
+        folders = [give for give in plan.uploads if give.fingerprint.kind is Kind.DIRECTORY]
+        leaves = [give for give in plan.uploads if give.fingerprint.kind is not Kind.DIRECTORY]
         self.chance.shuffle(leaves)
         for give in (*folders, *leaves):
             self._give(give)

@@ -181,11 +181,11 @@ def _server(client: AsyncClient, scope: RemoteScope) -> Server:
 
 
 def _paths(plan: Plan) -> set[str]:
-    return {give.path for give in plan.give} | {take.path for take in plan.downloads}
+    return {give.path for give in plan.uploads} | {take.path for take in plan.downloads}
 
 
 def _folders(plan: Plan) -> set[str]:
-    gives = {give.path for give in plan.give if give.fingerprint.kind is Kind.DIRECTORY}
+    gives = {give.path for give in plan.uploads if give.fingerprint.kind is Kind.DIRECTORY}
     return gives | {take.path for take in plan.downloads if take.remote.kind == Kind.DIRECTORY}
 
 

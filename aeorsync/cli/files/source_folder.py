@@ -51,7 +51,7 @@ class SourceFolder:
         plan = Plan()
         for give in gives:
             if give.path not in self.taken:
-                plan.give.append(give)
+                plan.uploads.append(give)
             elif give.fingerprint.kind is not Kind.DIRECTORY:
                 self._leave(give.path, _THERE)
         return plan

@@ -214,7 +214,7 @@ class Plan(msgspec.Struct):
     """
 
     downloads: list[Download] = msgspec.field(default_factory=list)
-    give: list[Upload] = msgspec.field(default_factory=list)
+    uploads: list[Upload] = msgspec.field(default_factory=list)
     local_deletes: list[DeleteLocal] = msgspec.field(default_factory=list)
     drop: list[DeleteRemote] = msgspec.field(default_factory=list)
     state_updates: dict[str, SyncedState | None] = msgspec.field(default_factory=dict)
@@ -230,7 +230,7 @@ class Plan(msgspec.Struct):
             if delete.kind is Kind.FILE and delete.synced.fingerprint.size:
                 gone.setdefault(delete.synced.content, []).append(delete)
         found: dict[str, DeleteRemote] = {}
-        for upload in self.give if gone else ():
+        for upload in self.uploads if gone else ():
             sources = None if upload.synced or not upload.content else gone.get(upload.content.hash)
             if sources:
                 found[upload.path] = sources.pop()
@@ -251,5 +251,5 @@ class Plan(msgspec.Struct):
 
     def upload_bytes(self, moves: Container[str]) -> int:
         """Return the bytes of the files to send; moved files need not be sent."""
-        files = (upload for upload in self.give if upload.fingerprint.kind is Kind.FILE)
+        files = (upload for upload in self.uploads if upload.fingerprint.kind is Kind.FILE)
         return sum(upload.fingerprint.size for upload in files if upload.path not in moves)

@@ -273,17 +273,17 @@ def withhold_at_signs(work: PassContext, plan: Plan) -> None:
     signs = {path for path, _ in ledger.by_content(_SIGN)}
     clashes = {problem.path for problem in plan.problems if problem.why is ProblemReason.CLASH}
     if ledger.has_pending():
-        for folder in clashes | local.folders_above(give.path for give in plan.give):
+        for folder in clashes | local.folders_above(give.path for give in plan.uploads):
             state = remote.decode(ledger.change_of(folder) or b"")
             if state is not None and state.content == _SIGN:
                 signs.add(folder)
     if not signs:
         return
     met = signs.intersection(
-        way for give in plan.give for way in local.path_and_ancestors(give.path)
+        way for give in plan.uploads for way in local.path_and_ancestors(give.path)
     )
     met |= signs & clashes
-    plan.give = [give for give in plan.give if met.isdisjoint(local.path_and_ancestors(give.path))]
+    plan.uploads = [give for give in plan.uploads if met.isdisjoint(local.path_and_ancestors(give.path))]
     plan.problems = [problem for problem in plan.problems if problem.path not in met]
     for path in sorted(met):
         work.report_problem(path, ProblemReason.CLASH, _NOW_PRIVATE)

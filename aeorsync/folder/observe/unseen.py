@@ -279,10 +279,10 @@ def withhold_hidden(work: PassContext, plan: Plan) -> None:
             return any(is_same_file(work.root, old=old, new=new) for old in inodes[new[1].inode])
         return False
 
-    kept = {give.path for give in plan.give if is_hidden(give)}
+    kept = {give.path for give in plan.uploads if is_hidden(give)}
     for path in sorted(kept):
         work.report_problem(path, ProblemReason.REFUSED, _HIDDEN)
     # Folders that hold nothing else tell as little.
-    sent = [give.path for give in plan.give if give.fingerprint.kind is not Kind.DIRECTORY]
+    sent = [give.path for give in plan.uploads if give.fingerprint.kind is not Kind.DIRECTORY]
     kept |= local.folders_above(kept) - local.folders_above(set(sent) - kept)
-    plan.give = [give for give in plan.give if give.path not in kept]
+    plan.uploads = [give for give in plan.uploads if give.path not in kept]

@@ -19,14 +19,14 @@ def delete_git_records(plan: Plan, kept: Collection[str]) -> None:
 
     ``kept`` are the paths that were deleted on the server, and stay here because of the options.
     """
-    gone = _only_records(plan.give, (step.path for step in plan.local_deletes))
-    skipped = _only_records(plan.give, kept)
+    gone = _only_records(plan.uploads, (step.path for step in plan.local_deletes))
+    skipped = _only_records(plan.uploads, kept)
     if gone or skipped:
         plan.local_deletes += [
-            DeleteLocal(give.path, give.fingerprint) for give in plan.give if give.path in gone
+            DeleteLocal(give.path, give.fingerprint) for give in plan.uploads if give.path in gone
         ]
         plan.local_deletes.sort(key=lambda step: step.path)
-        plan.give = [give for give in plan.give if not (give.path in gone or give.path in skipped)]
+        plan.uploads = [give for give in plan.uploads if not (give.path in gone or give.path in skipped)]
     if gone := _only_records(plan.downloads, (step.path for step in plan.drop)):
         plan.drop += [_remote_deletion(take) for take in plan.downloads if take.path in gone]
         plan.drop.sort(key=lambda step: step.path)

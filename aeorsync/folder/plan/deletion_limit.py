@@ -401,14 +401,14 @@ class DeletionGuard:
 
     def _written(self, side: Side) -> list[str]:
         """Return the paths that the plan writes on a side."""
-        return [step.path for step in (self._plan.downloads if side is Side.LOCAL else self._plan.give)]
+        return [step.path for step in (self._plan.downloads if side is Side.LOCAL else self._plan.uploads)]
 
     def _added(self, side: Side) -> list[str]:
         """Return the new files that the plan writes on a side, and the packs that it replaces."""
         if side is Side.LOCAL:
             steps = [(take.path, take.synced, take.remote.kind) for take in self._plan.downloads]
         else:
-            steps = [(give.path, give.synced, give.fingerprint.kind) for give in self._plan.give]
+            steps = [(give.path, give.synced, give.fingerprint.kind) for give in self._plan.uploads]
         return [
             path
             for path, was, kind in steps
@@ -421,13 +421,13 @@ class DeletionGuard:
         if side is Side.LOCAL:
             arriving = {take.remote.content: take.path for take in plan.downloads}
         else:
-            arriving = {give.content.hash: give.path for give in plan.give if give.content}
+            arriving = {give.content.hash: give.path for give in plan.uploads if give.content}
         changing = self._planned_paths().union(*self._held.values())
         return routine_deletions.find_moves(self._ledger, deleted, arriving, changing)
 
     def _planned_paths(self) -> set[str]:
         plan = self._plan
-        lists = plan.downloads, plan.give, plan.local_deletes, plan.drop
+        lists = plan.downloads, plan.uploads, plan.local_deletes, plan.drop
         return {step.path for steps in lists for step in steps}
 
     def _total(self) -> int:
@@ -671,7 +671,7 @@ def _keep_files(plan: Plan, held: Collection[str]) -> None:
 def _restrict_to_deletions(plan: Plan, files: Collection[str]) -> None:
     """Reduce a plan to the deletions of some files, with their folders and conflict copies."""
     paths = local.folders_above(files).union(files)
-    plan.downloads, plan.give, plan.state_updates = [], [], {}
+    plan.downloads, plan.uploads, plan.state_updates = [], [], {}
     plan.local_deletes = [step for step in plan.local_deletes if step.path in paths]
     plan.drop = [drop for drop in plan.drop if drop.path in paths]
     plan.copy_edits = [

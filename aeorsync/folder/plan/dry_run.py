@@ -11,7 +11,7 @@ def report_plan(work: PassContext, plan: Plan) -> None:
     work.troubles(plan.problems)
     for take in plan.downloads:
         work.report(Planned(take.path, PlannedAction.DOWNLOAD, take.remote.size))
-    for give in plan.give:
+    for give in plan.uploads:
         act = PlannedAction.CONFLICT if give.is_conflict else PlannedAction.UPLOAD
         work.report(Planned(give.path, act, give.fingerprint.size))
     for step in plan.local_deletes:
@@ -19,6 +19,6 @@ def report_plan(work: PassContext, plan: Plan) -> None:
     for drop in plan.drop:
         work.report(Planned(drop.path, PlannedAction.DELETE_REMOTE))
     stats.downloaded += len(plan.downloads)
-    stats.uploaded += len(plan.give)
+    stats.uploaded += len(plan.uploads)
     stats.deleted_local += len(plan.local_deletes)
     stats.deleted_remote += len(plan.drop)

@@ -53,7 +53,7 @@ def has_new_rules(
 def put_first(plan: Plan, ledger: Ledger) -> bool:
     """Leave out what has to wait for ignore files; return whether any are written or deleted."""
     coming = [take.path for take in plan.downloads]
-    coming += [give.path for give in plan.give if give.is_conflict]
+    coming += [give.path for give in plan.uploads if give.is_conflict]
     coming += [
         path for path, told in plan.conflict_updates.items() if _lacks_copies(ledger, path, told)
     ]
@@ -67,7 +67,7 @@ def put_first(plan: Plan, ledger: Ledger) -> bool:
         return not (_is_ignore_file(path) or path in ways or folders.isdisjoint(above))
 
     plan.downloads = [step for step in plan.downloads if not waits(step.path)]
-    plan.give = [step for step in plan.give if not waits(step.path)]
+    plan.uploads = [step for step in plan.uploads if not waits(step.path)]
     plan.local_deletes = [step for step in plan.local_deletes if not waits(step.path)]
     plan.drop = [step for step in plan.drop if not waits(step.path)]
     plan.copy_edits = [step for step in plan.copy_edits if not waits(step.path)]

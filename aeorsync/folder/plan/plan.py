@@ -181,7 +181,7 @@ class Planner:
 
     def _choose_notes(self) -> None:
         """Choose one version of each git record: ours if HEAD moved here, else the server's."""
-        given = {give.path for give in self._plan.give} | self._notes.keys() if self._notes else ()
+        given = {give.path for give in self._plan.uploads} | self._notes.keys() if self._notes else ()
         for path, facts in self._notes.items():
             ours = (
                 program_files.head_log(path) in given or self._policy.direction is Direction.PUSH
@@ -216,7 +216,7 @@ class Planner:
             case Verb.UPLOAD if path in self._not_to_upload:
                 self.skipped.add(path)
             case Verb.UPLOAD:
-                plan.give.append(facts.give(path, decision))
+                plan.uploads.append(facts.give(path, decision))
             case Verb.DELETE_LOCAL:
                 plan.local_deletes.append(DeleteLocal(path, facts.here))
             case Verb.DELETE_REMOTE:
@@ -333,11 +333,11 @@ def _report_replaced_folders(plan: Plan) -> None:
     replaced = {
         take.path for take in plan.downloads if is_folder(take.fingerprint) and not is_folder(take.remote)
     }
-    clashes = replaced and replaced & folders_above(give.path for give in plan.give)
+    clashes = replaced and replaced & folders_above(give.path for give in plan.uploads)
     if clashes:
         plan.downloads = [take for take in plan.downloads if take.path not in clashes]
-        plan.give = [
-            give for give in plan.give if clashes.isdisjoint(path_and_ancestors(give.path))
+        plan.uploads = [
+            give for give in plan.uploads if clashes.isdisjoint(path_and_ancestors(give.path))
         ]
         plan.problems += [Problem(path, *_TEXTS[Reason.CLASH]) for path in sorted(clashes)]
 
@@ -345,19 +345,19 @@ def _report_replaced_folders(plan: Plan) -> None:
 def _keep_needed_folders(plan: Plan) -> None:
     """Keep a folder that one side deleted while the other side has changes inside of it."""
     needed_here = folders_above([take.path for take in plan.downloads])
-    needed_there = folders_above([give.path for give in plan.give])
+    needed_there = folders_above([give.path for give in plan.uploads])
     for drop in plan.drop:
         if drop.path in needed_here and drop.kind is Kind.DIRECTORY:
             plan.downloads.append(Download(drop.path, RemoteState(Kind.DIRECTORY), None, None))
     for remove in plan.local_deletes:
         if remove.path in needed_there and remove.fingerprint.kind is Kind.DIRECTORY:
-            plan.give.append(Upload(remove.path, remove.fingerprint, None, "", "", None))
+            plan.uploads.append(Upload(remove.path, remove.fingerprint, None, "", "", None))
     taken = {take.path for take in plan.downloads}
-    given = {give.path for give in plan.give}
+    given = {give.path for give in plan.uploads}
     plan.drop = [drop for drop in plan.drop if drop.path not in taken]
     plan.local_deletes = [remove for remove in plan.local_deletes if remove.path not in given]
     plan.downloads.sort(key=_path)
-    plan.give.sort(key=_path)
+    plan.uploads.sort(key=_path)
 
 
 def _path(step: Download | Upload) -> list[str]:

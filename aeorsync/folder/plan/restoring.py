@@ -96,8 +96,8 @@ def keep_unseen(work: PassContext, plan: Plan, unseen: Container[str]) -> None:
 
 
 def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
-    plan.give = [step for step in plan.give if _needs(restore, step.path)]
-    files = {step.path for step in plan.give if step.fingerprint.kind is not Kind.DIRECTORY}
+    plan.uploads = [step for step in plan.uploads if _needs(restore, step.path)]
+    files = {step.path for step in plan.uploads if step.fingerprint.kind is not Kind.DIRECTORY}
     plan.drop = [
         step for step in plan.drop if not files.isdisjoint(local.path_and_ancestors(step.path))
     ]
@@ -113,7 +113,7 @@ def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
 
 
 def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
-    plan.give, plan.drop, plan.copy_edits = [], [], []
+    plan.uploads, plan.drop, plan.copy_edits = [], [], []
     plan.downloads = [step for step in plan.downloads if _needs(restore, step.path)]
     if restore.step is RestoreStep.REFILL:
         plan.downloads, plan.local_deletes = [step for step in plan.downloads if step.fingerprint is None], []

@@ -77,7 +77,7 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
     """Return the origins of what a plan uploads. Blocking."""
     if ledger.is_private:
         return Origins.none()  # they would tell the node plaintext names
-    files = [give for give in plan.give if give.fingerprint.kind is not Kind.DIRECTORY]
+    files = [give for give in plan.uploads if give.fingerprint.kind is not Kind.DIRECTORY]
     moved = _moved_files(root, plan, files)
     renamed = {
         source.path
@@ -158,7 +158,7 @@ def _directories(
 ) -> tuple[dict[str, Source | None], dict[str, int]]:
     """Return the origins of directories, and the ids of those that have replaced agreed ones."""
     dropped = {drop.path for drop in plan.drop}
-    above = local.folders_above([*dropped, *(give.path for give in plan.give)]) - dropped
+    above = local.folders_above([*dropped, *(give.path for give in plan.uploads)]) - dropped
     rows = ((path, ledger.agreed(path)) for path in above)
     agreed = {path: was for path, was in rows if was is not None and was.kind is Kind.DIRECTORY}
     now = directory_ids.read_ids(root, agreed)
@@ -172,7 +172,7 @@ def _directories(
     left = [Source(drop.path, drop.synced) for drop in plan.drop if drop.kind is Kind.DIRECTORY]
     left += [Source(path, agreed[path]) for path in replaced]
     if by_id := _by_id(left):
-        new = (give.path for give in plan.give if give.fingerprint.kind is Kind.DIRECTORY)
+        new = (give.path for give in plan.uploads if give.fingerprint.kind is Kind.DIRECTORY)
         ids = directory_ids.read_ids(root, new)
         sources |= {path: by_id.pop(one) for path, one in ids.items() if one in by_id}
     return sources, replaced
@@ -187,7 +187,7 @@ def _refilled(ledger: Ledger, plan: Plan, gone: Collection[str]) -> set[str]:
 
     Where the disk cannot tell directories apart, these count as new.
     """
-    both = {local.parent(path) for path in gone} & {local.parent(give.path) for give in plan.give}
+    both = {local.parent(path) for path in gone} & {local.parent(give.path) for give in plan.uploads}
     return {
         directory
         for directory in both

@@ -163,8 +163,8 @@ class _Push:
         self._refused = 0
         self._denied: set[str] = set()  # what cannot be deleted from here
         self._needed: set[str] = set()
-        total = len(plan.give) + len(plan.drop)
-        self._paths = {give.path for give in plan.give} | {drop.path for drop in plan.drop}
+        total = len(plan.uploads) + len(plan.drop)
+        self._paths = {give.path for give in plan.uploads} | {drop.path for drop in plan.drop}
         self._moves = plan.moves()
         self._sources = plan.move_sources(self._moves)
         self._progress = ProgressCount(
@@ -532,7 +532,7 @@ def _changes(
     blocking, drops = _drops(plan)
     yield from (Batch([drop]) for drop in blocking)
     gone = {drop.path for drop in blocking}
-    for give in plan.give:
+    for give in plan.uploads:
         was = moves.get(give.path)
         if was is not None:
             yield Batch([] if was.path in gone else [was], [give], moves={give.path: was.path})
@@ -551,7 +551,7 @@ def _changes(
 def _drops(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]]:
     """Return the deletions, deepest first: those that are in the way, and all of them."""
     drops, turned = list(plan.drop), set[str]()
-    for give in plan.give:
+    for give in plan.uploads:
         was = give.synced
         if was and (was.kind is Kind.DIRECTORY) != (give.fingerprint.kind is Kind.DIRECTORY):
             drops.append(DeleteRemote(give.path, was, was.base))
