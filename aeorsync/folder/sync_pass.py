@@ -228,7 +228,7 @@ class SyncPass:
         )
         plan = await bridge.run(self._plan, local_changes, waiting, response)
         await self._report_problems()
-        if plan.drop:
+        if plan.remote_deletes:
             await bridge.run(read_moved, self._context.root, plan)
         is_dry = self._options.dry_run
         if (
@@ -363,7 +363,7 @@ class SyncPass:
         first, last = deleted_directories.split_at_conflicts(plan)
         if first.downloads or first.local_deletes:
             await pull(context, first, self._pair.clock)
-        if plan.uploads or plan.drop:
+        if plan.uploads or plan.remote_deletes:
             await push(context, plan)
         # An edited copy is committed together with the version that readers see, which `push` may
         # replace: so `push` comes first.
@@ -706,7 +706,7 @@ def read_moved(root: SafeRoot, plan: Plan) -> None:
     In a folder that was renamed each file looks as before, and is not read again: a program that
     had written to it would have changed its ctime.
     """
-    gone = {drop.synced.fingerprint: drop.synced for drop in plan.drop if drop.kind is Kind.FILE}
+    gone = {drop.synced.fingerprint: drop.synced for drop in plan.remote_deletes if drop.kind is Kind.FILE}
     known = {
         upload.path: Content(was.content, upload.fingerprint.size, was.chunks)
         for upload in plan.uploads

@@ -25,6 +25,6 @@ def test_only_a_look_that_is_sure_stands_for_the_content(
     known = file_content.of(OLD)
     was = replace(SyncedState(look, 0, known.hash, known.chunks), **change)
     give = Upload("file", look, None, "", "", None, is_unread=True)
-    plan = Plan(uploads=[give], drop=[DeleteRemote("before", was, "")])
+    plan = Plan(uploads=[give], remote_deletes=[DeleteRemote("before", was, "")])
     read_moved(root, plan)
     assert plan.uploads == [give._replace(content=file_content.of(found), is_unread=False)]

@@ -225,7 +225,7 @@ class Client:
     # There
 
     def _push(self, plan: Plan) -> None:
-        self._drop(plan.drop)
+        self._drop(plan.remote_deletes)
         folders = [give for give in plan.uploads if give.fingerprint.kind is Kind.DIRECTORY]
         leaves = [give for give in plan.uploads if give.fingerprint.kind is not Kind.DIRECTORY]
         self.chance.shuffle(leaves)

@@ -216,7 +216,7 @@ class Plan(msgspec.Struct):
     downloads: list[Download] = msgspec.field(default_factory=list)
     uploads: list[Upload] = msgspec.field(default_factory=list)
     local_deletes: list[DeleteLocal] = msgspec.field(default_factory=list)
-    drop: list[DeleteRemote] = msgspec.field(default_factory=list)
+    remote_deletes: list[DeleteRemote] = msgspec.field(default_factory=list)
     state_updates: dict[str, SyncedState | None] = msgspec.field(default_factory=dict)
     conflict_updates: dict[str, RemoteState | None] = msgspec.field(default_factory=dict)
     copy_edits: list[EditCopy] = msgspec.field(default_factory=list)
@@ -225,7 +225,7 @@ class Plan(msgspec.Struct):
     def moves(self) -> dict[str, DeleteRemote]:
         """Return the deletions whose content is uploaded at another path, by that path."""
         gone: dict[bytes, list[DeleteRemote]] = {}
-        for delete in reversed(self.drop):
+        for delete in reversed(self.remote_deletes):
             # All empty files have the same content, so they do not identify a move.
             if delete.kind is Kind.FILE and delete.synced.fingerprint.size:
                 gone.setdefault(delete.synced.content, []).append(delete)
@@ -238,7 +238,7 @@ class Plan(msgspec.Struct):
 
     def move_sources(self, moves: Mapping[str, DeleteRemote]) -> dict[str, SyncedState]:
         """Return the synced states of moved files and their directories, by new path."""
-        dropped = {delete.path: delete.synced for delete in self.drop} if moves else {}
+        dropped = {delete.path: delete.synced for delete in self.remote_deletes} if moves else {}
         sources: dict[str, SyncedState] = {}
         for path, delete in moves.items():
             for new, old in zip(

@@ -79,11 +79,11 @@ def in_moved_stores(founds: Mapping[str, LocalChange], pending: Iterable[str]) -
 
 def plan_remote(ledger: Ledger, selection: Selection, plan: Plan) -> None:
     """Adjust the directory deletions on the server to the ignored files in them. Blocking."""
-    directories = {drop.path for drop in plan.drop if drop.kind is Kind.DIRECTORY}
+    directories = {drop.path for drop in plan.remote_deletes if drop.kind is Kind.DIRECTORY}
     if not (directories and ledger.has_pending()):
         return
     outermost = (path for path in directories if local.parent(path) not in directories)
-    dropped = {drop.path for drop in plan.drop}
+    dropped = {drop.path for drop in plan.remote_deletes}
     system_files, others = list[DeleteRemote](), list[str]()
     for path in sorted(set[str]().union(*map(ledger.waiting_inside, outermost))):
         state = remote.decode(ledger.change_of(path) or b"")
@@ -95,9 +95,9 @@ def plan_remote(ledger: Ledger, selection: Selection, plan: Plan) -> None:
         else:
             others.append(path)
     kept = local.folders_above(others)
-    plan.drop = [drop for drop in plan.drop if drop.path not in kept]
+    plan.remote_deletes = [drop for drop in plan.remote_deletes if drop.path not in kept]
     deleted = directories - kept
-    plan.drop += [drop for drop in system_files if local.parent(drop.path) in deleted]
+    plan.remote_deletes += [drop for drop in system_files if local.parent(drop.path) in deleted]
 
 
 def plan_local(root: SafeRoot, ledger: Ledger, selection: Selection, plan: Plan) -> None:

@@ -392,7 +392,7 @@ class DeletionGuard:
     def _deleted(self, side: Side) -> dict[str, bytes]:
         """Return the content of each file or symlink that the plan deletes on a side, by path."""
         if side is Side.REMOTE:
-            drops = (drop for drop in self._plan.drop if drop.kind is not Kind.DIRECTORY)
+            drops = (drop for drop in self._plan.remote_deletes if drop.kind is not Kind.DIRECTORY)
             return {drop.path: drop.synced.content for drop in drops}
         paths = (
             step.path for step in self._plan.local_deletes if step.fingerprint.kind is not Kind.DIRECTORY
@@ -427,7 +427,7 @@ class DeletionGuard:
 
     def _planned_paths(self) -> set[str]:
         plan = self._plan
-        lists = plan.downloads, plan.uploads, plan.local_deletes, plan.drop
+        lists = plan.downloads, plan.uploads, plan.local_deletes, plan.remote_deletes
         return {step.path for steps in lists for step in steps}
 
     def _total(self) -> int:
@@ -646,8 +646,8 @@ class DeletionGuard:
         if not confirmed or options.dry_run or options.direction is Direction.PULL:
             return
         if decision.side is Side.REMOTE:
-            self._plan.drop = [
-                x._replace(is_confirmed=x.path in confirmed) for x in self._plan.drop
+            self._plan.remote_deletes = [
+                x._replace(is_confirmed=x.path in confirmed) for x in self._plan.remote_deletes
             ]
         elif not self._held[Side.LOCAL].get(""):  # that answer was about the server, not the files
             versions = await self._versions(confirmed - self._answer.confirmed)
@@ -662,7 +662,7 @@ def _keep_files(plan: Plan, held: Collection[str]) -> None:
     """Remove the deletions of some files from a plan, with their folders and conflict copies."""
     kept = local.folders_above(held).union(held)
     plan.local_deletes = [step for step in plan.local_deletes if step.path not in kept]
-    plan.drop = [drop for drop in plan.drop if drop.path not in kept]
+    plan.remote_deletes = [drop for drop in plan.remote_deletes if drop.path not in kept]
     plan.copy_edits = [
         one for one in plan.copy_edits if one.change.fingerprint or one.path not in kept
     ]
@@ -673,7 +673,7 @@ def _restrict_to_deletions(plan: Plan, files: Collection[str]) -> None:
     paths = local.folders_above(files).union(files)
     plan.downloads, plan.uploads, plan.state_updates = [], [], {}
     plan.local_deletes = [step for step in plan.local_deletes if step.path in paths]
-    plan.drop = [drop for drop in plan.drop if drop.path in paths]
+    plan.remote_deletes = [drop for drop in plan.remote_deletes if drop.path in paths]
     plan.copy_edits = [
         one for one in plan.copy_edits if not one.change.fingerprint and one.path in files
     ]

@@ -16,9 +16,9 @@ def report_plan(work: PassContext, plan: Plan) -> None:
         work.report(Planned(give.path, act, give.fingerprint.size))
     for step in plan.local_deletes:
         work.report(Planned(step.path, PlannedAction.DELETE_LOCAL))
-    for drop in plan.drop:
+    for drop in plan.remote_deletes:
         work.report(Planned(drop.path, PlannedAction.DELETE_REMOTE))
     stats.downloaded += len(plan.downloads)
     stats.uploaded += len(plan.uploads)
     stats.deleted_local += len(plan.local_deletes)
-    stats.deleted_remote += len(plan.drop)
+    stats.deleted_remote += len(plan.remote_deletes)

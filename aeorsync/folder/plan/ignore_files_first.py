@@ -69,7 +69,7 @@ def put_first(plan: Plan, ledger: Ledger) -> bool:
     plan.downloads = [step for step in plan.downloads if not waits(step.path)]
     plan.uploads = [step for step in plan.uploads if not waits(step.path)]
     plan.local_deletes = [step for step in plan.local_deletes if not waits(step.path)]
-    plan.drop = [step for step in plan.drop if not waits(step.path)]
+    plan.remote_deletes = [step for step in plan.remote_deletes if not waits(step.path)]
     plan.copy_edits = [step for step in plan.copy_edits if not waits(step.path)]
     # Recording such a path as equal would drop the server's change before its copies are updated.
     postponed = set(filter(waits, plan.conflict_updates))

@@ -220,7 +220,7 @@ class Planner:
             case Verb.DELETE_LOCAL:
                 plan.local_deletes.append(DeleteLocal(path, facts.here))
             case Verb.DELETE_REMOTE:
-                plan.drop.append(facts.drop(path, decision))
+                plan.remote_deletes.append(facts.drop(path, decision))
             case Verb.KEEP:
                 assert decision.reason is not None, "what is kept has a reason"  # noqa: S101
                 plan.problems.append(Problem(path, *_TEXTS[decision.reason]))
@@ -346,7 +346,7 @@ def _keep_needed_folders(plan: Plan) -> None:
     """Keep a folder that one side deleted while the other side has changes inside of it."""
     needed_here = folders_above([take.path for take in plan.downloads])
     needed_there = folders_above([give.path for give in plan.uploads])
-    for drop in plan.drop:
+    for drop in plan.remote_deletes:
         if drop.path in needed_here and drop.kind is Kind.DIRECTORY:
             plan.downloads.append(Download(drop.path, RemoteState(Kind.DIRECTORY), None, None))
     for remove in plan.local_deletes:
@@ -354,7 +354,7 @@ def _keep_needed_folders(plan: Plan) -> None:
             plan.uploads.append(Upload(remove.path, remove.fingerprint, None, "", "", None))
     taken = {take.path for take in plan.downloads}
     given = {give.path for give in plan.uploads}
-    plan.drop = [drop for drop in plan.drop if drop.path not in taken]
+    plan.remote_deletes = [drop for drop in plan.remote_deletes if drop.path not in taken]
     plan.local_deletes = [remove for remove in plan.local_deletes if remove.path not in given]
     plan.downloads.sort(key=_path)
     plan.uploads.sort(key=_path)

@@ -98,8 +98,8 @@ def keep_unseen(work: PassContext, plan: Plan, unseen: Container[str]) -> None:
 def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
     plan.uploads = [step for step in plan.uploads if _needs(restore, step.path)]
     files = {step.path for step in plan.uploads if step.fingerprint.kind is not Kind.DIRECTORY}
-    plan.drop = [
-        step for step in plan.drop if not files.isdisjoint(local.path_and_ancestors(step.path))
+    plan.remote_deletes = [
+        step for step in plan.remote_deletes if not files.isdisjoint(local.path_and_ancestors(step.path))
     ]
     plan.copy_edits = [
         one for one in plan.copy_edits if one.change.fingerprint and _covers(restore, one.path)
@@ -113,7 +113,7 @@ def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
 
 
 def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
-    plan.uploads, plan.drop, plan.copy_edits = [], [], []
+    plan.uploads, plan.remote_deletes, plan.copy_edits = [], [], []
     plan.downloads = [step for step in plan.downloads if _needs(restore, step.path)]
     if restore.step is RestoreStep.REFILL:
         plan.downloads, plan.local_deletes = [step for step in plan.downloads if step.fingerprint is None], []

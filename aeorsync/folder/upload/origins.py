@@ -102,7 +102,7 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
 
 def _moved_files(root: SafeRoot, plan: Plan, files: list[Upload]) -> dict[str, Source]:
     """Return where files and symlinks were moved from, by their new paths."""
-    left = {source.was.fingerprint.inode: source for source in _left(plan.drop, files)}
+    left = {source.was.fingerprint.inode: source for source in _left(plan.remote_deletes, files)}
     moved: dict[str, Source] = {}
     if not left:
         return moved
@@ -157,7 +157,7 @@ def _directories(
     root: SafeRoot, ledger: Ledger, plan: Plan, renamed: Collection[str]
 ) -> tuple[dict[str, Source | None], dict[str, int]]:
     """Return the origins of directories, and the ids of those that have replaced agreed ones."""
-    dropped = {drop.path for drop in plan.drop}
+    dropped = {drop.path for drop in plan.remote_deletes}
     above = local.folders_above([*dropped, *(give.path for give in plan.uploads)]) - dropped
     rows = ((path, ledger.agreed(path)) for path in above)
     agreed = {path: was for path, was in rows if was is not None and was.kind is Kind.DIRECTORY}
@@ -169,7 +169,7 @@ def _directories(
         if _is_replaced(id_of(was), now.get(path, UNKNOWN), is_refilled=path in refilled)
     }
     sources: dict[str, Source | None] = dict.fromkeys(replaced)
-    left = [Source(drop.path, drop.synced) for drop in plan.drop if drop.kind is Kind.DIRECTORY]
+    left = [Source(drop.path, drop.synced) for drop in plan.remote_deletes if drop.kind is Kind.DIRECTORY]
     left += [Source(path, agreed[path]) for path in replaced]
     if by_id := _by_id(left):
         new = (give.path for give in plan.uploads if give.fingerprint.kind is Kind.DIRECTORY)

@@ -163,8 +163,8 @@ class _Push:
         self._refused = 0
         self._denied: set[str] = set()  # what cannot be deleted from here
         self._needed: set[str] = set()
-        total = len(plan.uploads) + len(plan.drop)
-        self._paths = {give.path for give in plan.uploads} | {drop.path for drop in plan.drop}
+        total = len(plan.uploads) + len(plan.remote_deletes)
+        self._paths = {give.path for give in plan.uploads} | {drop.path for drop in plan.remote_deletes}
         self._moves = plan.moves()
         self._sources = plan.move_sources(self._moves)
         self._progress = ProgressCount(
@@ -550,7 +550,7 @@ def _changes(
 
 def _drops(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]]:
     """Return the deletions, deepest first: those that are in the way, and all of them."""
-    drops, turned = list(plan.drop), set[str]()
+    drops, turned = list(plan.remote_deletes), set[str]()
     for give in plan.uploads:
         was = give.synced
         if was and (was.kind is Kind.DIRECTORY) != (give.fingerprint.kind is Kind.DIRECTORY):

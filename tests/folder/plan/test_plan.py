@@ -28,7 +28,7 @@ def test_only_what_the_disk_was_asked_for_by_its_name_is_deleted(*, was_asked_fo
     gone = LocalChange("plan", None, AGREED, was_looked_up=was_asked_for)
     planner.add("plan", AGREED, gone, UNTOLD)
     plan = planner.finish()
-    assert [drop.path for drop in plan.drop] == ["plan"] * was_asked_for
+    assert [drop.path for drop in plan.remote_deletes] == ["plan"] * was_asked_for
     assert [one.why for one in plan.problems] == [ProblemReason.DISK] * (not was_asked_for)
 
 
@@ -37,7 +37,7 @@ def test_another_version_of_the_same_bytes_is_not_deleted() -> None:
     gone = LocalChange("plan", None, AGREED, was_looked_up=True)
     planner.add("plan", AGREED, gone, RemoteState(Kind.FILE, b"old", 3, mtime_ns=1, version="v9"))
     plan = planner.finish()
-    assert plan.drop == []
+    assert plan.remote_deletes == []
     assert [take.path for take in plan.downloads] == ["plan"]
 
 
@@ -48,5 +48,5 @@ def test_an_equal_file_that_came_meanwhile_is_not_among_what_was_deleted() -> No
         Kind.FILE, b"old", 3, mtime_ns=1, version=AGREED.version, base="and another one"
     )
     planner.add("plan", AGREED, gone, wider)
-    [drop] = planner.finish().drop
+    [drop] = planner.finish().remote_deletes
     assert drop.base == AGREED.base != wider.base
