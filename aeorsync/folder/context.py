@@ -36,7 +36,7 @@ class Urgency(msgspec.Struct):
     is_set: bool = False
     touched: set[str] = msgspec.field(default_factory=set)
 
-    def begin(self) -> None:
+    def reset(self) -> None:
         """Reset the state for the next pass."""
         self.is_set = False
         self.touched.clear()

@@ -198,7 +198,7 @@ class Reasons:
             is_retry, self._is_full = True, self._is_late
             self._add(self._refused)
         self._has_failed = False
-        self.urgency.begin()
+        self.urgency.reset()
         if self._is_full:
             self._is_full = False
             # `_paths` stay: only a pass that is told them reads files whose dates did not change.
