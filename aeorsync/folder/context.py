@@ -197,7 +197,7 @@ class PassContext(msgspec.Struct):
             self.stats.problems[path] = problem
             self.report(problem)
 
-    def troubles(self, problems: Iterable[Problem]) -> None:
+    def report_problems(self, problems: Iterable[Problem]) -> None:
         """Report several problems."""
         for problem in problems:
             self.report_problem(problem.path, problem.why, problem.message)

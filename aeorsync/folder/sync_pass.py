@@ -329,13 +329,13 @@ class SyncPass:
     async def _report_problems(self) -> None:
         """Report the skipped paths, unless a full pass follows that will report them."""
         if not self._context.remaining.needs_full_pass:
-            self._context.troubles(self._problems)
+            self._context.report_problems(self._problems)
         if self._scan_scope.paths is None:
             rules = self._rules.without(())
             here = await bridge.run(
                 places.problems, self._pair.root, self._excluded_subtrees, rules
             )
-            self._context.troubles(here + places.problems_there(self._remote_excluded_subtrees))
+            self._context.report_problems(here + places.problems_there(self._remote_excluded_subtrees))
 
     def _plan_deleted_directories(self, plan: Plan) -> None:
         """Add steps for the ignored files in deleted directories."""
@@ -357,7 +357,7 @@ class SyncPass:
     async def _execute_plan(self, plan: Plan) -> None:
         # Most passes find nothing to do.
         context = self._context
-        context.troubles(plan.problems)
+        context.report_problems(plan.problems)
         context.conflict_updates.update(plan.conflict_updates)
         await bridge.run(self._record_equal, plan)
         first, last = deleted_directories.split_at_conflicts(plan)

@@ -8,7 +8,7 @@ from aeorsync.folder.model.steps import Plan
 def report_plan(work: PassContext, plan: Plan) -> None:
     """Report and count the steps of a plan, for a dry run."""
     stats = work.stats
-    work.troubles(plan.problems)
+    work.report_problems(plan.problems)
     for take in plan.downloads:
         work.report(Planned(take.path, PlannedAction.DOWNLOAD, take.remote.size))
     for give in plan.uploads:

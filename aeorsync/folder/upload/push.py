@@ -271,7 +271,7 @@ class _Push:
             async with turn:
                 fresh, keys = await bridge.run(self._read, unread)
             self._modes |= fresh.modes
-            self._work.troubles(keys)
+            self._work.report_problems(keys)
             batch = batch.without(*(key.path for key in keys))
             batch = self._without(batch, fresh.spoiled).having(fresh.contents)
         files = [give for give in batch.gives if give.content is not None]
