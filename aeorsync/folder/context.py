@@ -202,7 +202,7 @@ class PassContext(msgspec.Struct):
         for problem in problems:
             self.report_problem(problem.path, problem.why, problem.message)
 
-    def seen(self, synced: SyncedState) -> SyncedState:
+    def mark_if_racy(self, synced: SyncedState) -> SyncedState:
         """Return the synced state, marked racy if the file changed just before the scan.
 
         The next scan reads a racy file again.
@@ -213,7 +213,7 @@ class PassContext(msgspec.Struct):
 
     def record_scanned(self, states: Mapping[str, SyncedState | None]) -> None:
         """Record paths at which the scan found both sides equal. Blocking."""
-        self.record_synced({path: one and self.seen(one) for path, one in states.items()})
+        self.record_synced({path: one and self.mark_if_racy(one) for path, one in states.items()})
 
     def record_commit(
         self,

@@ -118,7 +118,7 @@ def find_placed(work: PassContext) -> dict[str, SyncedState]:
         content, state = contents.get(path), states[path]
         is_link = look is not None and look.kind is Kind.SYMLINK
         if look is not None and (is_link or (content and content.hash == state.content)):
-            found[path] = work.seen(state.to_synced_state(look, content))
+            found[path] = work.mark_if_racy(state.to_synced_state(look, content))
     return found
 
 

@@ -422,7 +422,7 @@ class _Push:
     async def _record(
         self, batch: Batch, op: str, rows: list[SentChange], reply: CommitReply, since: str | None
     ) -> None:
-        # `PassContext.seen` still marks as racy what was saved just before the pass.
+        # `PassContext.mark_if_racy` still marks as racy what was saved just before the pass.
         await bridge.run(self._work.record_commit, op, rows, reply, since, is_racy=False)
         self._tell(batch)
 
