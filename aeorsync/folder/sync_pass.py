@@ -93,7 +93,7 @@ class ScanScope(msgspec.Struct, frozen=True):
     reason: str = "start"
     paths: frozenset[str] | None = None
     remote: bool = True
-    waiting: bool = False
+    all_pending: bool = False
 
 
 class SyncPair(msgspec.Struct):
@@ -268,7 +268,7 @@ class SyncPass:
         if self._scan_scope.paths is None:
             await look_at_hidden(self._context)
         if (
-            self._scan_scope.waiting or not self._pair.temps_cleaned
+            self._scan_scope.all_pending or not self._pair.temps_cleaned
         ) and not self._options.dry_run:
             self._context.placed = await bridge.run(interrupted.find_placed, self._context)
         # The scan forgets newly ignored paths; only then does a listing store them as pending.
@@ -335,7 +335,9 @@ class SyncPass:
             here = await bridge.run(
                 places.problems, self._pair.root, self._excluded_subtrees, rules
             )
-            self._context.report_problems(here + places.problems_there(self._remote_excluded_subtrees))
+            self._context.report_problems(
+                here + places.problems_there(self._remote_excluded_subtrees)
+            )
 
     def _plan_deleted_directories(self, plan: Plan) -> None:
         """Add steps for the ignored files in deleted directories."""
@@ -543,7 +545,7 @@ class SyncPass:
         planner = Planner(policy, self._conflicted, notes.keys() | growing)
         selection = Selection(self._pair.root, self._rules)
         elsewhere = stand_ins.StandIns(self._pair.root)
-        is_all = self._scan_scope.paths is None or self._scan_scope.waiting
+        is_all = self._scan_scope.paths is None or self._scan_scope.all_pending
         self._remote_excluded_subtrees = places.own_there(
             self._ledger, dict(remote_changes), is_all=is_all
         )
@@ -580,7 +582,9 @@ class SyncPass:
                 continue
             found = local_changes.pop(path, None)
             found = None if path in self._context.recreated else found
-            synced = None if is_new else self._ledger.agreed(path) if found is None else found.synced
+            synced = (
+                None if is_new else self._ledger.agreed(path) if found is None else found.synced
+            )
             synced = synced or response.ended.get(path)
             state = remote.decode(row)
             is_selected = selection.takes(path, is_folder=remote.is_folder(state or synced))
@@ -663,7 +667,7 @@ class SyncPass:
     def _pending(
         self, local_changes: dict[str, LocalChange], new_remote_paths: set[str]
     ) -> list[tuple[str, bytes]]:
-        if self._scan_scope.paths is None or self._scan_scope.waiting:
+        if self._scan_scope.paths is None or self._scan_scope.all_pending:
             return self._ledger.pending()
         scanned = self._scan_scope.paths
         # A remote directory deletion may have been waiting for its last local entry to go.
@@ -706,11 +710,18 @@ def read_moved(root: SafeRoot, plan: Plan) -> None:
     In a folder that was renamed each file looks as before, and is not read again: a program that
     had written to it would have changed its ctime.
     """
-    gone = {drop.synced.fingerprint: drop.synced for drop in plan.remote_deletes if drop.kind is Kind.FILE}
+    gone = {
+        drop.synced.fingerprint: drop.synced
+        for drop in plan.remote_deletes
+        if drop.kind is Kind.FILE
+    }
     known = {
         upload.path: Content(was.content, upload.fingerprint.size, was.chunks)
         for upload in plan.uploads
-        if upload.is_unread and (was := gone.get(upload.fingerprint)) and was.chunks and not was.is_racy
+        if upload.is_unread
+        and (was := gone.get(upload.fingerprint))
+        and was.chunks
+        and not was.is_racy
     }
     sizes = {scan_scope.size for scan_scope in gone}
     some = {

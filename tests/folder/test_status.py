@@ -128,7 +128,7 @@ def test_missing_content_is_requested_again_every_few_seconds() -> None:
         assert due is not None
         assert due - now <= 10
         now, look = due, reasons.next(due)
-        assert (look.paths, look.waiting) == ({"x"}, True)
+        assert (look.paths, look.all_pending) == ({"x"}, True)
 
 
 def _leave_partial_download(who: Person, path: str) -> str:

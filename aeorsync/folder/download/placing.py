@@ -191,7 +191,9 @@ class Placer:
                 folder.remove(name, take.fingerprint)
             folder.make_folder(name, take.remote.closed)
             return {
-                take.path: SyncedState(local.FOLDER, permissions=take.remote.permissions(take.synced))
+                take.path: SyncedState(
+                    local.FOLDER, permissions=take.remote.permissions(take.synced)
+                )
             }
 
         return self._each(takes, make)
@@ -497,7 +499,11 @@ def respell_folders(work: PassContext, plan: Plan) -> bool:
     everything: what the server has under neither name goes as ever. After a crash in between, the
     next scan finds the folder under its new name, with equal contents.
     """
-    gone = {step.path.casefold(): step.path for step in plan.local_deletes if is_folder(step.fingerprint)}
+    gone = {
+        step.path.casefold(): step.path
+        for step in plan.local_deletes
+        if is_folder(step.fingerprint)
+    }
     done = False
     for take in plan.downloads if gone else ():
         old, new = gone.get(take.path.casefold()), take.path

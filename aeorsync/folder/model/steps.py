@@ -94,7 +94,9 @@ class Upload(NamedTuple):
             return self
         synced = source or self.synced
         before = (
-            synced.permissions if synced is not None and synced.kind is self.fingerprint.kind else None
+            synced.permissions
+            if synced is not None and synced.kind is self.fingerprint.kind
+            else None
         )
         after = after_upload(before, mode)
         if is_replaced and self.synced is not None and self.synced.permissions is not None:
@@ -231,7 +233,9 @@ class Plan(msgspec.Struct):
                 gone.setdefault(delete.synced.content, []).append(delete)
         found: dict[str, DeleteRemote] = {}
         for upload in self.uploads if gone else ():
-            sources = None if upload.synced or not upload.content else gone.get(upload.content.hash)
+            sources = (
+                None if upload.synced or not upload.content else gone.get(upload.content.hash)
+            )
             if sources:
                 found[upload.path] = sources.pop()
         return found

@@ -283,7 +283,9 @@ def withhold_at_signs(work: PassContext, plan: Plan) -> None:
         way for give in plan.uploads for way in local.path_and_ancestors(give.path)
     )
     met |= signs & clashes
-    plan.uploads = [give for give in plan.uploads if met.isdisjoint(local.path_and_ancestors(give.path))]
+    plan.uploads = [
+        give for give in plan.uploads if met.isdisjoint(local.path_and_ancestors(give.path))
+    ]
     plan.problems = [problem for problem in plan.problems if problem.path not in met]
     for path in sorted(met):
         work.report_problem(path, ProblemReason.CLASH, _NOW_PRIVATE)

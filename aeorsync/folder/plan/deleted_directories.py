@@ -102,7 +102,9 @@ def plan_remote(ledger: Ledger, selection: Selection, plan: Plan) -> None:
 
 def plan_local(root: SafeRoot, ledger: Ledger, selection: Selection, plan: Plan) -> None:
     """Also delete the system files that alone would keep a deleted directory here. Blocking."""
-    directories = [step.path for step in plan.local_deletes if step.fingerprint.kind is Kind.DIRECTORY]
+    directories = [
+        step.path for step in plan.local_deletes if step.fingerprint.kind is Kind.DIRECTORY
+    ]
     deleted = {step.path for step in plan.local_deletes}
     if directories and plan.conflict_updates:
         deleted.update(at for at, copy in ledger.copies().items() if copy.path in deleted)

@@ -26,9 +26,13 @@ def delete_git_records(plan: Plan, kept: Collection[str]) -> None:
             DeleteLocal(give.path, give.fingerprint) for give in plan.uploads if give.path in gone
         ]
         plan.local_deletes.sort(key=lambda step: step.path)
-        plan.uploads = [give for give in plan.uploads if not (give.path in gone or give.path in skipped)]
+        plan.uploads = [
+            give for give in plan.uploads if not (give.path in gone or give.path in skipped)
+        ]
     if gone := _only_records(plan.downloads, (step.path for step in plan.remote_deletes)):
-        plan.remote_deletes += [_remote_deletion(take) for take in plan.downloads if take.path in gone]
+        plan.remote_deletes += [
+            _remote_deletion(take) for take in plan.downloads if take.path in gone
+        ]
         plan.remote_deletes.sort(key=lambda step: step.path)
         plan.downloads = [take for take in plan.downloads if take.path not in gone]
 

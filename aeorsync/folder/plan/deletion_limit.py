@@ -395,20 +395,27 @@ class DeletionGuard:
             drops = (drop for drop in self._plan.remote_deletes if drop.kind is not Kind.DIRECTORY)
             return {drop.path: drop.synced.content for drop in drops}
         paths = (
-            step.path for step in self._plan.local_deletes if step.fingerprint.kind is not Kind.DIRECTORY
+            step.path
+            for step in self._plan.local_deletes
+            if step.fingerprint.kind is not Kind.DIRECTORY
         )
         return {path: was.content if (was := self._ledger.agreed(path)) else b"" for path in paths}
 
     def _written(self, side: Side) -> list[str]:
         """Return the paths that the plan writes on a side."""
-        return [step.path for step in (self._plan.downloads if side is Side.LOCAL else self._plan.uploads)]
+        return [
+            step.path
+            for step in (self._plan.downloads if side is Side.LOCAL else self._plan.uploads)
+        ]
 
     def _added(self, side: Side) -> list[str]:
         """Return the new files that the plan writes on a side, and the packs that it replaces."""
         if side is Side.LOCAL:
             steps = [(take.path, take.synced, take.remote.kind) for take in self._plan.downloads]
         else:
-            steps = [(give.path, give.synced, give.fingerprint.kind) for give in self._plan.uploads]
+            steps = [
+                (give.path, give.synced, give.fingerprint.kind) for give in self._plan.uploads
+            ]
         return [
             path
             for path, was, kind in steps

@@ -181,7 +181,9 @@ class Planner:
 
     def _choose_notes(self) -> None:
         """Choose one version of each git record: ours if HEAD moved here, else the server's."""
-        given = {give.path for give in self._plan.uploads} | self._notes.keys() if self._notes else ()
+        given = (
+            {give.path for give in self._plan.uploads} | self._notes.keys() if self._notes else ()
+        )
         for path, facts in self._notes.items():
             ours = (
                 program_files.head_log(path) in given or self._policy.direction is Direction.PUSH
@@ -331,7 +333,9 @@ class _Facts(NamedTuple):
 def _report_replaced_folders(plan: Plan) -> None:
     """Report a clash where the server has replaced a folder that has changes inside of it here."""
     replaced = {
-        take.path for take in plan.downloads if is_folder(take.fingerprint) and not is_folder(take.remote)
+        take.path
+        for take in plan.downloads
+        if is_folder(take.fingerprint) and not is_folder(take.remote)
     }
     clashes = replaced and replaced & folders_above(give.path for give in plan.uploads)
     if clashes:

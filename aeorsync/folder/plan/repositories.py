@@ -141,7 +141,9 @@ class _Meeting:
         self._new = {
             path.removeprefix(head)
             for path, found in founds.items()
-            if path.startswith(head) and (found.synced is None or path in rows) and found.copy is None
+            if path.startswith(head)
+            and (found.synced is None or path in rows)
+            and found.copy is None
             if found.fingerprint is not None and found.fingerprint.kind is Kind.FILE
         }
 

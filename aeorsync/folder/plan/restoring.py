@@ -80,7 +80,9 @@ def keep_unseen(work: PassContext, plan: Plan, unseen: Container[str]) -> None:
     """
     if not work.ledger.journal.doubt:
         return
-    replaced = [take.path for take in plan.downloads if take.fingerprint and not take.has_same_content]
+    replaced = [
+        take.path for take in plan.downloads if take.fingerprint and not take.has_same_content
+    ]
     kept = {
         path for path in (*replaced, *(one.path for one in plan.local_deletes)) if path in unseen
     }
@@ -99,7 +101,9 @@ def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
     plan.uploads = [step for step in plan.uploads if _needs(restore, step.path)]
     files = {step.path for step in plan.uploads if step.fingerprint.kind is not Kind.DIRECTORY}
     plan.remote_deletes = [
-        step for step in plan.remote_deletes if not files.isdisjoint(local.path_and_ancestors(step.path))
+        step
+        for step in plan.remote_deletes
+        if not files.isdisjoint(local.path_and_ancestors(step.path))
     ]
     plan.copy_edits = [
         one for one in plan.copy_edits if one.change.fingerprint and _covers(restore, one.path)
@@ -116,7 +120,10 @@ def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
     plan.uploads, plan.remote_deletes, plan.copy_edits = [], [], []
     plan.downloads = [step for step in plan.downloads if _needs(restore, step.path)]
     if restore.step is RestoreStep.REFILL:
-        plan.downloads, plan.local_deletes = [step for step in plan.downloads if step.fingerprint is None], []
+        plan.downloads, plan.local_deletes = (
+            [step for step in plan.downloads if step.fingerprint is None],
+            [],
+        )
     above_spared = local.folders_above(restore.spared)
     plan.local_deletes = [
         step

@@ -112,7 +112,10 @@ def _moved_files(root: SafeRoot, plan: Plan, files: list[Upload]) -> dict[str, S
             if source is not None and _is_same_file(top.handle, give, source.was.fingerprint):
                 moved[give.path] = left.pop(give.fingerprint.inode)
     # Some file systems give a renamed file another inode number.
-    used, looks = {source.path for source in moved.values()}, {g.path: g.fingerprint for g in files}
+    used, looks = (
+        {source.path for source in moved.values()},
+        {g.path: g.fingerprint for g in files},
+    )
     for path, drop in plan.moves().items():
         if drop.path not in used and _is_unchanged(looks[path], drop.synced.fingerprint):
             moved.setdefault(path, Source(drop.path, drop.synced, drop.base))
@@ -126,7 +129,11 @@ def _left(drops: Iterable[DeleteRemote], files: Iterable[Upload]) -> Iterator[So
             yield Source(drop.path, drop.synced, drop.base)
     for give in files:
         was = give.synced
-        if was and was.kind is not Kind.DIRECTORY and was.fingerprint.inode != give.fingerprint.inode:
+        if (
+            was
+            and was.kind is not Kind.DIRECTORY
+            and was.fingerprint.inode != give.fingerprint.inode
+        ):
             yield Source(give.path, was, give.base)
 
 
@@ -169,7 +176,11 @@ def _directories(
         if _is_replaced(id_of(was), now.get(path, UNKNOWN), is_refilled=path in refilled)
     }
     sources: dict[str, Source | None] = dict.fromkeys(replaced)
-    left = [Source(drop.path, drop.synced) for drop in plan.remote_deletes if drop.kind is Kind.DIRECTORY]
+    left = [
+        Source(drop.path, drop.synced)
+        for drop in plan.remote_deletes
+        if drop.kind is Kind.DIRECTORY
+    ]
     left += [Source(path, agreed[path]) for path in replaced]
     if by_id := _by_id(left):
         new = (give.path for give in plan.uploads if give.fingerprint.kind is Kind.DIRECTORY)
@@ -187,7 +198,9 @@ def _refilled(ledger: Ledger, plan: Plan, gone: Collection[str]) -> set[str]:
 
     Where the disk cannot tell directories apart, these count as new.
     """
-    both = {local.parent(path) for path in gone} & {local.parent(give.path) for give in plan.uploads}
+    both = {local.parent(path) for path in gone} & {
+        local.parent(give.path) for give in plan.uploads
+    }
     return {
         directory
         for directory in both

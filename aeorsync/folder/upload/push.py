@@ -164,7 +164,9 @@ class _Push:
         self._denied: set[str] = set()  # what cannot be deleted from here
         self._needed: set[str] = set()
         total = len(plan.uploads) + len(plan.remote_deletes)
-        self._paths = {give.path for give in plan.uploads} | {drop.path for drop in plan.remote_deletes}
+        self._paths = {give.path for give in plan.uploads} | {
+            drop.path for drop in plan.remote_deletes
+        }
         self._moves = plan.moves()
         self._sources = plan.move_sources(self._moves)
         self._progress = ProgressCount(
@@ -416,7 +418,8 @@ class _Push:
         return {
             give.path
             for give in gives
-            if give.synced and self._work.root.is_replaced(give.path, give.synced.fingerprint, give.fingerprint)
+            if give.synced
+            and self._work.root.is_replaced(give.path, give.synced.fingerprint, give.fingerprint)
         }
 
     async def _record(
@@ -648,7 +651,11 @@ def _print_closed(closed: int) -> str:
 
 def _may_be_key(give: Upload, batch: Batch) -> bool:
     """Whether a file of which only the hashes are known has to be looked into before it goes."""
-    return give.content is not None and give.fingerprint.size <= _SMALL and give.path not in batch.moves
+    return (
+        give.content is not None
+        and give.fingerprint.size <= _SMALL
+        and give.path not in batch.moves
+    )
 
 
 def _is_refusal(error: AeorError) -> bool:

@@ -208,7 +208,7 @@ class Reasons:
         paths = frozenset(self._paths.popitem()[0] for _ in range(min(len(self._paths), SLICE)))
         if is_retry or has_news or (paths and not is_early):
             reason = "retry" if is_retry else "local" if paths else "remote"
-            return ScanScope(reason, paths, remote=self._read_news(), waiting=is_retry)
+            return ScanScope(reason, paths, remote=self._read_news(), all_pending=is_retry)
         if paths:
             self._echo_at = min(now + _ECHO_S, self._echo_end)
         else:

@@ -179,7 +179,7 @@ def test_what_nobody_heard_the_answer_of_is_heard_before_we_stand_after_what_cam
 ) -> None:
     share(a, b, "other")
     a.sync()
-    again = ScanScope("retry", frozenset({"x"}), remote=False, waiting=True)
+    again = ScanScope("retry", frozenset({"x"}), remote=False, all_pending=True)
     a.make("x")
     with nullcontext() if came else patch.object(SyncCalls, "commit"):
         lose_answer(a, again)

@@ -40,7 +40,10 @@ def test_an_edit_is_found_though_size_and_mtime_stay(world: World) -> None:
     (world.path / "one").write_text("two")
     os.utime(world.path / "one", ns=(before.st_atime_ns, before.st_mtime_ns))
     found = world.scan()["one"]
-    assert (found.content.hash, found.synced.content) == (content_hash(b"two"), content_hash(b"one"))
+    assert (found.content.hash, found.synced.content) == (
+        content_hash(b"two"),
+        content_hash(b"one"),
+    )
 
 
 def test_what_is_gone_is_told_with_all_that_was_in_it(world: World) -> None:

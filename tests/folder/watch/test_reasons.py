@@ -112,7 +112,7 @@ def test_what_changed_here_is_named_to_a_pass_also_after_one_over_everything() -
 def test_after_a_failure_the_same_is_tried_again_and_the_server_is_asked_what_it_got() -> None:
     reasons = Reasons()
     reasons.failed(ScanScope("local", SOME, remote=False))
-    assert reasons.next(0) == ScanScope("retry", SOME, remote=True, waiting=True)
+    assert reasons.next(0) == ScanScope("retry", SOME, remote=True, all_pending=True)
     reasons.failed(ScanScope())
     assert reasons.next(0) == ScanScope("retry", None)
     assert reasons.next(0) is None
@@ -138,7 +138,7 @@ def test_what_the_disk_refused_is_tried_again_after_longer_and_longer_pauses() -
         pauses.append(at - now)
         now = at
         again = reasons.next(now)
-        assert again == ScanScope("retry", SOME, remote=False, waiting=True)
+        assert again == ScanScope("retry", SOME, remote=False, all_pending=True)
         look = again
     assert pauses == [5, 10, 20, 40, 80, 160, 300, 300]
     reasons.refused(look, [], now)
