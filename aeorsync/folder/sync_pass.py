@@ -705,10 +705,10 @@ def read_files_changed_remotely(
 
 
 def read_moved(root: SafeRoot, plan: Plan) -> None:
-    """Read new files that may be deleted ones at another path: a move is no deletion. Blocking.
+    """Read new files that may be moved ones, so a move is not counted as a deletion.
 
-    In a folder that was renamed each file looks as before, and is not read again: a program that
-    had written to it would have changed its ctime.
+    Blocking. Files in a renamed directory keep their fingerprints and are not read again, because
+    any write would have changed their ctime.
     """
     gone = {
         drop.synced.fingerprint: drop.synced

@@ -1,13 +1,13 @@
-"""Moves large files beside the passes, in pieces, so that small files need not wait for them.
+"""Transfers large files in the background, in pieces, so that small files need not wait.
 
-A pass hands a large file over and goes on without it. Once all of it has travelled (its chunks are
-on the server, or the complete file lies in the folder under a temporary name), the next pass looks
-at its path and finishes it like any other file: it commits the file, or puts it in its place. So
-only passes change what users see, and an interrupted transfer costs nothing but time.
+A pass starts the transfer of a large file and continues without it. The transfer is complete when
+its chunks are on the server, or when the whole file is in the folder under a temporary name. The
+next pass then finishes the path like any other: it commits the file, or renames it into place.
+Only passes change what users see, so an interrupted transfer costs only time.
 
-    Line       finds out how many bytes one request carries, so that the next never waits long
-    Lane       the large files of one direction; the one with the fewest bytes left goes first
-    Traffic    both lanes, and which files have arrived
+    RequestSizer       adapts the request size, so that the next request never waits long
+    TransferQueue      the large files of one direction, fewest remaining bytes first
+    TransferManager    both queues, and the paths whose transfers have finished
 """
 
 import asyncio
@@ -25,21 +25,21 @@ from aeorsync.runtime.concurrency.task_group import end
 from aeorsync.wire.limits import KIB, MIB
 
 IN_FLIGHT: Final = 3
-"""Pieces of one direction that travel at the same time."""
+"""Number of pieces that are transferred concurrently in each direction."""
 AIM_S: Final = 0.5
-"""About how long one request should take."""
+"""Target duration of one request."""
 LEAST: Final = 256 * KIB
 MOST: Final = 8 * MIB
 FIRST: Final = MIB
 _GIVE_WAY_S: Final = 1.0
-"""How long a piece waits at most for a pass that carries small files."""
+"""Maximum time that a piece waits for a pass that is transferring small files."""
 
 
 class Line:
-    """Finds out how many bytes a request can carry in `AIM_S`.
+    """Estimates how many bytes one request can transfer in `TARGET_REQUEST_S`.
 
     Attributes:
-        portion: Bytes for one request. A larger file is a large file, and travels in pieces.
+        request_bytes: The current request size. Larger files are transferred in pieces.
     """
 
     def __init__(self, clock: WallClock) -> None:
@@ -47,11 +47,11 @@ class Line:
         self.portion = FIRST
 
     def began(self) -> float:
-        """Return the time, for `took`."""
+        """Return the start time to pass to `record_request`."""
         return self._clock.monotonic()
 
     def took(self, size: int, began: float) -> None:
-        """Learn from a request that carried ``size`` bytes."""
+        """Adjust the request size after a request that transferred ``size`` bytes."""
         if size < self.portion // 2:
             return
         wanted = int(size * AIM_S / max(self._clock.monotonic() - began, 0.001))
@@ -64,36 +64,36 @@ class Transfer(Protocol):
 
     @property
     def path(self) -> str:
-        """Its path."""
+        """The path of the file."""
 
     @property
     def size(self) -> int:
-        """Its size in bytes."""
+        """The size of the file in bytes."""
 
     @property
     def done(self) -> int:
-        """Bytes that have travelled, or need not."""
+        """Bytes that were transferred or need no transfer."""
 
     async def piece(self) -> bool:
-        """Move the next piece; return False when none is left. Several calls may run at a time."""
+        """Transfer the next piece, or return False if none is left. Calls may overlap."""
 
     async def finish(self) -> None:
-        """Check that the whole file has arrived, once every piece has travelled."""
+        """Verify that the whole file has arrived, after the last piece."""
 
     async def close(self) -> None:
-        """Close the files it holds; what has travelled is kept."""
+        """Close the open files, keeping the data transferred so far."""
 
 
 T = TypeVar("T", bound=Transfer)
 
 
 class _Slot(msgspec.Struct, Generic[T], eq=False):
-    """A transfer in a lane.
+    """A transfer in a queue.
 
     Attributes:
-        flying: Tasks that move a piece of it now.
-        is_empty: Whether every piece was begun.
-        has_ended: Whether the transfer is over and waits to be claimed.
+        in_flight: Number of tasks that are transferring a piece.
+        is_exhausted: Whether every piece was started.
+        has_ended: Whether the transfer has ended and is waiting to be claimed.
     """
 
     transfer: T
@@ -104,13 +104,13 @@ class _Slot(msgspec.Struct, Generic[T], eq=False):
 
 
 class Lane(Generic[T]):
-    """The large files of one direction. Belongs to one event loop."""
+    """The large transfers of one direction. Use it from a single event loop."""
 
     def __init__(self, clear: asyncio.Event, on_end: Callable[[str], None]) -> None:
-        """Begin empty.
+        """Create an empty queue.
 
-        ``clear`` is set while no pass carries small files. ``on_end`` gets the path of a transfer
-        that is complete, or has failed.
+        ``clear`` is set while no pass is transferring small files. ``on_end`` is called with the
+        path of each transfer that completes or fails.
         """
         self._clear = clear
         self._on_end = on_end
@@ -125,16 +125,16 @@ class Lane(Generic[T]):
         return iter([slot.transfer for slot in self._slots.values()])
 
     def __contains__(self, path: str) -> bool:
-        """Return whether a transfer at a path is under way, or waits to be claimed."""
+        """Return whether a transfer for a path is running or waiting to be claimed."""
         return path in self._slots
 
     def claim(self, path: str) -> T | None:
-        """Take over a complete transfer; the caller closes it.
+        """Remove a completed transfer from the queue and return it. The caller closes it.
 
-        Returns None if there is none at this path, or it is still under way.
+        Returns None if the path has no transfer, or the transfer is still running.
 
         Raises:
-            AeorError: The transfer failed. A new one goes on where it stopped.
+            AeorError: The transfer failed. A new transfer resumes where it stopped.
         """
         slot = self._slots.get(path)
         if slot is None or not slot.has_ended:
@@ -150,10 +150,10 @@ class Lane(Generic[T]):
         self._on_end(transfer.path)
 
     def send(self, path: str, is_right: Callable[[T], bool], make: Callable[[], T]) -> None:
-        """Begin a transfer, unless one is under way at its path and ``is_right`` accepts that.
+        """Start a transfer, unless the path has a running one that ``can_reuse`` accepts.
 
-        A transfer that is not accepted is dropped. The new one begins when the old one is closed,
-        for both may write to the same file.
+        A transfer that is not accepted is cancelled. The new one starts after the old one is
+        closed, because both may write to the same file.
         """
         slot = self._slots.get(path)
         if slot is None or not is_right(slot.transfer):
@@ -162,7 +162,7 @@ class Lane(Generic[T]):
             self._go_on()
 
     def drop(self, path: str) -> None:
-        """Give up the transfer at a path."""
+        """Cancel the transfer for a path."""
         slot = self._slots.pop(path, None)
         if slot is not None:
             slot.is_empty = True
@@ -171,16 +171,16 @@ class Lane(Generic[T]):
                 self._start(self._let_go(slot))
 
     def keep(self, wanted: AbstractSet[str], seen: AbstractSet[str] | None = None) -> None:
-        """Give up the transfers that are not ``wanted``.
+        """Cancel the transfers that are not ``wanted``.
 
-        If ``seen`` is given, only at and below these paths.
+        If ``seen`` is given, only transfers at or below those paths are cancelled.
         """
         for path in self._slots.keys() - wanted:
             if seen is None or not seen.isdisjoint(path_and_ancestors(path)):
                 self.drop(path)
 
     def forget(self, path: str) -> None:
-        """Give up a complete transfer that no pass has claimed."""
+        """Discard a completed transfer that no pass has claimed."""
         if path in self._slots and self._slots[path].has_ended:
             self.drop(path)
 
@@ -218,7 +218,7 @@ class Lane(Generic[T]):
             task.result()
 
     async def _carry(self, slot: _Slot[T]) -> None:
-        """Move one piece; end the transfer after the last one."""
+        """Transfer one piece, and end the transfer after the last piece."""
         with suppress(TimeoutError):
             async with asyncio.timeout(_GIVE_WAY_S):
                 await self._clear.wait()
@@ -234,7 +234,7 @@ class Lane(Generic[T]):
             slot.flying -= 1
 
     async def _end(self, slot: _Slot[T]) -> None:
-        """End a transfer when no piece is left; `claim` raises what went wrong."""
+        """End a transfer that has no pieces left. Errors are raised later by `claim`."""
         try:
             if slot.error is None and slot not in self._leaving:
                 await slot.transfer.finish()
@@ -250,7 +250,7 @@ class Lane(Generic[T]):
             self._on_end(slot.transfer.path)
 
     async def _let_go(self, slot: _Slot[T]) -> None:
-        """Close a dropped transfer; then another one may begin at its path."""
+        """Close a cancelled transfer, so that another one can start for its path."""
         try:
             await slot.transfer.close()
         finally:
@@ -258,10 +258,10 @@ class Lane(Generic[T]):
 
 
 class Traffic:
-    """The large files that travel to and from one folder. Belongs to one event loop.
+    """The large uploads and downloads of one folder. Use it from a single event loop.
 
     Attributes:
-        rung: Set whenever a transfer has ended.
+        wakeup: Set whenever a transfer ends.
     """
 
     def __init__(self, clock: WallClock) -> None:
@@ -290,7 +290,7 @@ class Traffic:
 
     @property
     def has_arrived(self) -> bool:
-        """Whether there are paths to `queue_acknowledgement`."""
+        """Whether `pop_finished` would return any paths."""
         return bool(self._ready)
 
     async def arrived(self) -> None:
@@ -305,17 +305,17 @@ class Traffic:
         return ready
 
     def put_back(self, paths: Iterable[str]) -> None:
-        """Have `queue_acknowledgement` return some paths again."""
+        """Make `pop_finished` return these paths again."""
         self._ready.update(paths)
 
     def forget(self, paths: Iterable[str]) -> None:
-        """Give up the complete transfers at some paths that no pass has claimed."""
+        """Discard the completed, unclaimed transfers for the given paths."""
         for path in paths:
             self.uploads.forget(path)
             self.downloads.forget(path)
 
     async def close(self) -> None:
-        """Stop all transfers; what has travelled is kept."""
+        """Stop all transfers, keeping the data transferred so far."""
         await self.uploads.close()
         await self.downloads.close()
 

@@ -1,1 +1,1 @@
-"""Finds out what changed on the server, and what of it is certain."""
+"""Reads and verifies remote changes, and detects local paths that need special handling."""

@@ -1,34 +1,33 @@
-"""Reads the server's changes since the cursor, and stores them in the ledger.
+"""Reads the remote changes since the cursor and stores them in the ledger.
 
-    page by page    changes that differ from the agreed state are stored, in one transaction
+    each page       changes that differ from the synced state are stored in one transaction
                     (`Ledger.pending`)
-    a difference    its cursor is stored after each page
-    a listing       its cursor is stored at the end, when all paths that the listing lacks are
-                    known to be gone
+    a diff          the cursor is stored after each page
+    a full listing  the cursor is stored at the end, when all unlisted paths are known to be gone
 
-A difference does not mention a path that did not exist at the cursor and does not exist now. So
-the journal has what this folder has committed since then (`Journal.made`). What is noted and not
-mentioned
+A diff omits a path that existed neither at the cursor nor now. The journal therefore records the
+changes that this folder has committed since the cursor. If the diff omits such a change:
 
-    was created     another client deleted it again, or the server forgot it: `unseen` finds out
-    was edited      the server may have forgotten the edit: `unseen` finds out
-    was deleted     the server forgot the deletion, so it has to list everything
+    a creation      another client deleted the path, or the server lost it: `unseen` checks
+    an edit         the server may have lost the edit: `unseen` checks
+    a deletion      the server lost the deletion, so it must list everything
 
-Each page names its cluster, and the ledger stores the name. So it is recognised at any address:
+Each page names its cluster and the ledger stores that name, so the cluster is recognized at any
+address:
 
-    stored     the server says                         so
-    ------     ---------------                         --
-    nothing    a name                                  it is stored; see `Journal.doubt`
-    a name     the same                                it is the cluster agreed with
-    a name     another, and that it had ours before    the same cluster, with a new signing key
-    a name     another                                 nothing is changed: the user decides
-    a name     nothing: it is an old server            it is known by its address alone
+    stored     the server reports                      result
+    ------     ------------------                      ------
+    nothing    a name                                  the name is stored
+    a name     the same name                           the same cluster
+    a name     another, with ours as a former name     the same cluster, with a new signing key
+    a name     another name                            nothing is changed, and the user decides
+    a name     nothing (an old server)                 it is identified by its address alone
 
-A server that lists everything may be another node, or one restored from an older copy, or the key
-may see less by now. So a path that it does not list need not have been deleted: `unseen` asks. If
-the server does not prove that it belongs to the cluster agreed with, it may be another server
-altogether. That is noted (`Journal.doubt`), and if it has never seen our versions, the user
-decides (`plan.deletion_limit`).
+A server that lists everything may be another node or a restore of an older backup, or the key may
+now have less access. An unlisted path was therefore not necessarily deleted, and `unseen` checks
+it. A server that does not prove that it belongs to the known cluster may be a different server
+altogether. The journal records that doubt, and if the server has never seen the synced versions,
+the user decides (`plan.deletion_limit`).
 """
 
 from contextlib import suppress
@@ -69,7 +68,7 @@ class Observer:
     """
 
     def __init__(self, work: PassContext, conflicted: set[str], *, sends: bool) -> None:
-        """With ``sends`` the folder can send again what a server forgot; else the user decides."""
+        """With ``sends``, versions that the server lost are re-uploaded. Else the user decides."""
         self._sends = sends
         self._work = work
         self._ledger = work.ledger
@@ -88,7 +87,7 @@ class Observer:
         if self._has_lost_deletions:
             newly |= await self._read_changes(None, doubts=False)
         if self._work.sent:
-            # All changes were read: what was not recognised in them never arrived.
+            # All changes were read, so commits that were not recognized in them never arrived.
             await bridge.run(self._journal.sent.clear)
             self._work.sent.clear()
         return newly
@@ -109,7 +108,7 @@ class Observer:
             if await self._needs_listing(page, cursor):
                 return await self._read_changes(None)
             if page.full and (listed is None or page.begins):
-                # A listing also begins anew if the server was replaced in the middle of it.
+                # A listing also restarts if the server was replaced in the middle of it.
                 listed, newly = set(), set()
                 self.has_listed, self._has_top = True, False
                 is_doubtful = doubts and not (is_new or self._is_sure)
@@ -126,13 +125,16 @@ class Observer:
         return newly
 
     async def _needs_listing(self, page: DiffReply, cursor: str | None) -> bool:
-        """Whether everything has to be listed: another cluster answers, or other policies hold."""
+        """Whether a full listing is needed, because the cluster or its policies changed."""
         if page.cluster != self._answers and await self._begins_anew(page.cluster, cursor):
             return True
         return await bridge.run(self._has_new_policies, page.policies) and cursor is not None
 
     def _has_new_policies(self, policies: str) -> bool:
-        """Note the server's policies; return whether other paths may be in conflict by them."""
+        """Record the server's policies.
+
+        Return whether they changed, which can affect conflicts.
+        """
         if (self._journal.policies or "") == policies:
             return False
         with self._ledger.transaction():
@@ -142,9 +144,9 @@ class Observer:
         return True
 
     async def _begins_anew(self, cluster: str, cursor: str | None) -> bool:
-        """Find out which cluster answers; return whether the changes read so far are of no use.
+        """Identify the cluster. Return whether the changes read so far must be discarded.
 
-        ``cluster`` is empty from an old server.
+        ``cluster`` is empty for an old server.
         """
         known = await bridge.run(self._known_cluster, cluster) if cluster else None
         is_renamed = known not in {None, cluster}
@@ -157,12 +159,12 @@ class Observer:
         self._is_sure = self._sends and known is not None
         if self._is_sure and await bridge.run(lambda: bool(self._journal.doubt)):
             await bridge.run(setattr, self._journal, "doubt", None)
-            # The changes that wait may come from another server.
+            # The pending changes may have come from another server.
             return cursor is not None
         return is_renamed
 
     def _known_cluster(self, name: str) -> str | None:
-        """Return the cluster agreed with; if there is none, this one is it from now on."""
+        """Return the recorded cluster name. If there is none, record ``name`` and return None."""
         known = self._journal.cluster
         if known is None:
             self._journal.cluster = name
@@ -179,17 +181,18 @@ class Observer:
     def _note_page(
         self, page: DiffReply, *, is_new: bool, is_doubtful: bool, resumes: bool
     ) -> tuple[list[str], list[str]]:
-        """Store what a page reports; return all its paths, and those that are not as agreed.
+        """Store the changes of a page. Return all its paths, and those that have changed.
 
-        ``is_new``: nothing was agreed yet. ``is_doubtful``: another server than before may have
-        listed it. ``resumes``: a pass that breaks off can go on after it.
+        ``is_new`` means that nothing was synced yet. ``is_doubtful`` means that the page may come
+        from a different server. ``resumes`` means that an interrupted pass can resume after this
+        page.
         """
         found = remote.read_page(page, self._work.scope)
         news: dict[str, bytes] = {}
         settled: list[str] = []
-        # If a power cut undoes this, the page is read again, for it undoes the cursor as well.
+        # A power failure that undoes this also undoes the cursor, so the page is read again.
         with self._ledger.transaction(lasts=False):
-            # Only a deletion that waits can be taken back (`_is_reborn`).
+            # Only a pending deletion can be reverted (`_is_recreated`).
             waits = self._ledger.has_pending()
             self._journal.made.remove(found)
             self._note_top(page)
@@ -198,7 +201,7 @@ class Observer:
                 interrupted.recognise_sent(self._work, path, state)
                 agreed = None if is_new else self._ledger.agreed(path)
                 if state is None and agreed is None:
-                    agreed = self._work.placed.get(path)  # it is here, and has to go
+                    agreed = self._work.placed.get(path)  # it was downloaded, and must be deleted
                 if agreed and state and waits and self._is_reborn(path, agreed, state):
                     self._ledger.forget([path])
                     self._work.recreated.add(path)
@@ -209,7 +212,7 @@ class Observer:
                 else:
                     news[path] = remote.encode(state)
             if waits:
-                # The problem of a change that waited ends with it.
+                # When a pending change is cleared, so is its problem.
                 ended = [path for path in settled if self._ledger.change_of(path) is not None]
                 self._work.stats.synced_paths.update(ended)
                 self._ledger.clear_pending(ended)
@@ -221,7 +224,7 @@ class Observer:
         return list(found), list(news)
 
     def _note_top(self, page: DiffReply) -> None:
-        """Note whether a page reports the synced path itself as present, or as deleted."""
+        """Record whether a page reports the synced path itself as present or as deleted."""
         top, changes = self._work.scope.prefix, page.changes
         self._has_top |= not top or any(one.path == top for one in changes.directories_added)
         if any(one.path == top for one in changes.directories_deleted):
@@ -236,19 +239,19 @@ class Observer:
             self._ledger.add_permissions(path, self._work.root.confirm_permissions(path, known))
 
     def _is_reborn(self, path: str, agreed: SyncedState, state: RemoteState) -> bool:
-        """Whether a path exists again on the server after both sides had lost it.
+        """Whether a path exists again on the server after it was deleted on both sides.
 
-        An earlier run may have deleted the file here, and been killed before it recorded that. The
-        user did not delete it, so the new file must not be deleted for it, even if it looks just
-        like the old one. The agreed version itself is not a new file: the server had not heard of
-        it yet, or had forgotten it.
+        An earlier run may have deleted the local file and been killed before recording that. The
+        user did not delete it, so the new remote file must not be deleted, even if it is equal to
+        the old one. The synced version itself is not a new file: the server had not received it
+        yet, or had lost it.
         """
         if state.version and state.version == agreed.version:
             return False
         return self._ledger.change_of(path) == b"" and self._work.root.look(path) is None
 
     def _is_known(self, path: str, agreed: SyncedState | None, state: RemoteState | None) -> bool:
-        """Whether nothing has changed: often the server reports our own commits."""
+        """Whether the remote state is the synced one, as when the server reports our commits."""
         if path in self._conflicted:
             return False
         if agreed is None or state is None:
@@ -267,10 +270,10 @@ class Observer:
         return gone
 
     def _note_unreported(self) -> list[str]:
-        """Find out which of our changes since the cursor the server does not report.
+        """Find the commits since the cursor that the server does not report.
 
-        A new file counts as deleted. An edit stays noted until the server has said whether it has
-        ever seen it. A deletion that is not reported makes the server list everything.
+        A new file counts as deleted. An edit stays recorded until the server has confirmed whether
+        it has ever seen it. An unreported deletion forces a full listing.
         """
         gone = []
         made = self._journal.made.all()
@@ -301,15 +304,15 @@ class Observer:
 
 
 class OtherClusterError(ConflictError):
-    """Another cluster answers than the one that the folder was synced with."""
+    """The server belongs to a different cluster than the one the folder was synced with."""
 
     code = "OTHER_CLUSTER"
 
 
 async def is_known_by(server: Server, scope: RemoteScope, ledger: Path, name: str) -> bool:
-    """Whether a server can read the ETags of a ledger that has no cluster; if so, store its name.
+    """Whether a server accepts the ETags of a ledger. If so, store the cluster's name.
 
-    So a ledger from before clusters had names is recognised, also at another address.
+    This identifies the cluster of a ledger that predates cluster names, even at another address.
     """
     held = await bridge.run(_some_held, ledger)
     if not held:

@@ -1,17 +1,18 @@
-"""Notices what a node did to a private folder without its key, before that costs a file here.
+"""Detects changes made to a private folder without its key, before they affect local files.
 
-Of each change that waits, the marks of its versions tell their histories (`core.private.seals`).
+Each version of a pending change carries an authenticated history (`core.private.seals`).
 
-    the node shows                                          so
-    --------------                                          --
-    a version whose seal does not hold                      forged
-    less than a version that is here: no version and no     forged: dropped, or an older one
-      note of a deletion was made from it                     was put back
-    deleted versions, in no conflict with a deletion        forged: brought back
-    less than is here, and says it has never seen that      ours is sent again (`observe.unseen`)
+    the node reports                                        result
+    ----------------                                        ------
+    a version that fails authentication                     forged
+    no version or deletion record that descends from the    forged: the version was dropped or
+      local version                                           rolled back
+    deleted versions that do not conflict with a deletion   forged: they were brought back
+    an older state, and has never seen the local version    uploaded again (`observe.unseen`)
 
-A forged path stays as it is here, and all others go on. It is told only if a second pass finds the
-same: a node may get a deletion from its peers a moment before its note, or the reverse.
+A forged path is left unchanged locally, and all other paths continue to sync. It is reported only
+if a second pass confirms it, because a node may receive a deletion from its peers shortly before
+or after the deletion record.
 """
 
 import asyncio
@@ -34,9 +35,9 @@ from aeorsync.runtime import bridge
 from aeorsync.wire.sync import FileAdded, LinkAdded
 
 PAUSE_S: Final = 0.5
-"""Between the first look and the second."""
+"""Delay between the first check and the second."""
 _UNLIKE_ALL: Final = b"\0"
-"""The content of no file and no symlink."""
+"""A content value that matches no file or symlink."""
 _DROPPED: Final = "it is gone on the node, and nobody with the key deleted it"
 _OLDER: Final = "the node has dropped a version of it that nobody with the key replaced"
 _ADVICE: Final = "Nothing was changed here. To put back what is here: {}"
@@ -50,9 +51,9 @@ async def set_aside(
     *,
     sends: bool,
 ) -> SeenAnswer:
-    """Return the node's answer with the forged paths among those that have to wait.
+    """Return the node's response with the forged paths added to those that must wait.
 
-    ``sends`` says whether this pass may write on the node.
+    ``sends`` says whether this pass may write to the node.
     """
     for text in await server.remarks(mends=sends):
         work.report(Noted("", text))
@@ -80,7 +81,7 @@ async def set_aside(
     if first:
         work.remaining.has_remote_changes = True
         await asyncio.sleep(PAUSE_S)
-    # A folder that is gone, or a file now, would take along what has to stay in it.
+    # Deleting or replacing a parent directory would also remove the files that must stay.
     above = {path for path in local.folders_above(forged) if not is_folder(shown.get(path))}
     return replace(answer, late=answer.late | forged.keys() | above)
 
@@ -88,7 +89,7 @@ async def set_aside(
 def _excused(
     work: PassContext, shown: Mapping[str, RemoteState | None], answer: SeenAnswer
 ) -> frozenset[str]:
-    """Return the paths at which, by the node's own answer, nothing here will change. Blocking."""
+    """Return the paths that will not change locally, according to the response. Blocking."""
 
     def is_sent_again(path: str) -> bool:
         state, ended = shown.get(path), answer.ended.get(path)
@@ -106,7 +107,7 @@ def _judge(
     deleted: Mapping[str, History],
     excused: frozenset[str],
 ) -> dict[str, str]:
-    """Return what is wrong, by path. Blocking."""
+    """Return the reason for each forged path. Blocking."""
     forged = {}
     copies: dict[str, list[str]] = {}
     for copy in ledger.copies().values():
@@ -141,7 +142,7 @@ async def _look_closer(
     shown: Mapping[str, RemoteState | None],
     deleted: Mapping[str, History],
 ) -> None:
-    """Ask again for seals that were missing, and for files that lost against a folder."""
+    """Request missing authentication data again, and files that lost to a directory."""
     absolute = work.scope.absolute
     paths = [path for path, why in forged.items() if why == NO_SEAL or is_folder(shown[path])]
     there = await server.look_up(map(absolute, paths))
@@ -165,7 +166,7 @@ async def _look_closer(
 def _note(
     ledger: Ledger, forged: Iterable[str], shown: Iterable[str], released: set[str]
 ) -> set[str]:
-    """Note which paths are forged; return those that were not before. Blocking."""
+    """Record which paths are forged, and return the newly recorded ones. Blocking."""
     notes = ledger.journal.forged
     with ledger.transaction(lasts=False):
         ledger.hear_others()
@@ -183,11 +184,11 @@ def _take_releases(
     *,
     sends: bool,
 ) -> set[str]:
-    """Have what is here replace what the node shows, where the user has said so. Blocking.
+    """Make the local state replace the remote state at released paths. Blocking.
 
-    What the node shows counts as agreed, with both histories. So the next pass finds the path
-    edited or deleted here, and seals that. A folder that only receives forgets what it knew
-    instead, and takes what the node has.
+    The remote state is recorded as synced, with both histories. The next pass then finds a local
+    edit or deletion and uploads it with a valid history. A download-only folder instead forgets
+    its version and accepts the remote one.
     """
     ledger = work.ledger
     released = {path for path in forged if ledger.journal.forged.get(path)}

@@ -1,31 +1,31 @@
-"""Finds out what became of commits and downloads that were begun and never recorded.
+"""Recovers commits and downloads that were started but whose result was never recorded.
 
-Both are noted durably before they begin, and the note is removed when their result is recorded. So
-a note that a pass finds at its start was left by a process that died, or by a failure.
+Both are durably logged in the journal before they start, and the entry is removed when the result
+is recorded. An entry that exists at the start of a pass was left by a crash or an error.
 
-A *commit* is noted with the state that is agreed once it is done. If it has no answer:
+A *commit* is logged with the synced state that results from it. If no response was received:
 
-    the cluster remembers the commit       its answer is taken as if it came now
-    it does not, but shows that version    the same: no other client writes it with the same time
-    neither                                the commit never arrived; the change is sent as before
+    the cluster remembers the commit       its response is processed as if it had just arrived
+    it does not, but has that version      the same: no other client writes it with the same time
+    neither                                the commit never arrived, so the change is sent again
 
-If the server reports nothing about a path that we deleted, the deletion never arrived. If it does,
-and the path exists here again, nothing is agreed about it any more: a file that the user created
-again is not deleted because of our own deletion.
+If the server reports nothing about a path that this client deleted, the deletion never arrived. If
+it reports something and the path exists locally again, the synced state is dropped. A file that
+the user recreated is therefore not deleted because of this client's own deletion.
 
-So what other clients made of our versions is later than ours, not in conflict with them, and what
-they deleted does not come back.
+As a result, other clients' edits of these versions are treated as newer rather than conflicting,
+and their deletions are not undone.
 
-A *download* is noted if it replaces an agreed version. `find_placed` finds the files that were put
-in their place and not recorded: these are agreed. Of the others:
+A *download* is logged if it replaces a synced version. `find_unrecorded_downloads` finds the files
+that were installed but not recorded, and these become synced. For the other files:
 
-    the file looks as agreed    it was not replaced, and all is as before
-    anything else               nothing is agreed about it any more: it is not known which version
-                                the user has edited since
+    the fingerprint is unchanged    the file was not replaced, so nothing changes
+    anything else                   the synced state is dropped, because it is unknown which
+                                    version the user has edited since
 
-A file about which nothing is agreed is compared by content. If it is new, it is in conflict with
-all versions of the server. Otherwise an edit of the server's version would pass for an edit of the
-version that had been replaced, and would overwrite the server's.
+A file without synced state is compared by content. If the content is new, it conflicts with all
+remote versions. Without this rule, an edit of the downloaded version could not be distinguished
+from an edit of the replaced version, and could overwrite the remote one.
 """
 
 from collections.abc import Iterable, Iterator
@@ -47,9 +47,9 @@ from aeorsync.runtime import bridge, randomness
 
 
 def note_commit(work: PassContext, sent: list[SentChange]) -> str:
-    """Note what is about to be sent, durably, and return the name of the commit. Blocking.
+    """Durably log the changes about to be sent, and return the commit's ID. Blocking.
 
-    The names sort in the order of the commits: the later one of a path counts.
+    IDs sort in commit order, and the latest commit of a path takes precedence.
     """
     work.stats.commits += 1
     op = f"{work.began_ns:016x}{work.stats.commits:06x}{randomness.token_hex(8)}"
@@ -58,7 +58,7 @@ def note_commit(work: PassContext, sent: list[SentChange]) -> str:
 
 
 async def ask_about_commits(work: PassContext) -> None:
-    """Ask what became of commits without an answer; `PassContext.sent` keeps the unknown ones."""
+    """Query commits that got no response. Unknown ones are kept in `PassContext.sent`."""
     for op, rows in (await bridge.run(work.ledger.journal.sent.all)).items():
         try:
             reply = await work.server.committed(op)
@@ -70,10 +70,10 @@ async def ask_about_commits(work: PassContext) -> None:
 
 
 def recognise_sent(work: PassContext, path: str, told: RemoteState | None) -> None:
-    """Agree on a version that the server shows, if we sent it without an answer. Blocking.
+    """Record a remote version as synced if it matches a commit without response. Blocking.
 
-    If we deleted the path, the server shows something else or nothing there, and the path exists
-    here again, nothing is agreed about it any more.
+    The synced state is dropped if this client deleted the path, the server has another version or
+    none, and the path exists locally again.
     """
     rows = work.sent.get(path)
     if rows is None:
@@ -97,17 +97,17 @@ def recognise_sent(work: PassContext, path: str, told: RemoteState | None) -> No
 
 
 def note_placing(ledger: Ledger, takes: Iterable[Download]) -> None:
-    """Note the paths whose agreed versions are about to be replaced. Blocking."""
+    """Log the paths whose synced versions are about to be replaced. Blocking."""
     paths = [take.path for take in takes if take.synced is not None and not take.has_same_content]
     ledger.journal.placing.update(dict.fromkeys(paths, True))
 
 
 def find_placed(work: PassContext) -> dict[str, SyncedState]:
-    """Return the state of files that an earlier run downloaded and did not record. Blocking.
+    """Return the states of files that an earlier run downloaded but did not record. Blocking.
 
-    These are paths where a change of the server waits, and the disk has exactly that. They are to
-    be agreed before newer changes replace the one that waits, which would be in conflict with
-    them. The change goes on waiting, since its conflict copies may be missing.
+    These are paths whose local entry exactly matches a pending remote change. They must be
+    recorded before a newer change replaces the pending one, or they would conflict with it. The
+    change stays pending, since its conflict copies may be missing.
     """
     states = dict(_untaken(work.ledger))
     looks = {path: _placed(work.root, path, state) for path, state in states.items()}
@@ -125,7 +125,7 @@ def find_placed(work: PassContext) -> dict[str, SyncedState]:
 def _untaken(ledger: Ledger) -> Iterator[tuple[str, RemoteState]]:
     for path, row in ledger.pending():
         state, was = remote.decode(row), ledger.agreed(path)
-        # Without an agreed folder, the disk may have taken another folder for it.
+        # Unless the parent is synced, the file system may have matched another directory.
         is_there = not local.parent(path) or ledger.agreed(local.parent(path)) is not None
         if state is None or state.kind == Kind.DIRECTORY or not is_there:
             continue
@@ -134,7 +134,7 @@ def _untaken(ledger: Ledger) -> Iterator[tuple[str, RemoteState]]:
 
 
 def _is_chmod(was: SyncedState, state: RemoteState) -> bool:
-    """Whether a version has the agreed content, with permissions that the disk may lack."""
+    """Whether a version has the synced content but different permissions."""
     before, after = was.permissions, state.permissions(was)
     return bool(
         was.content == state.content and before and after and before.shared != after.shared
@@ -142,7 +142,7 @@ def _is_chmod(was: SyncedState, state: RemoteState) -> bool:
 
 
 def _placed(root: SafeRoot, path: str, state: RemoteState) -> Fingerprint | None:
-    """Return how an entry looks, if a download may have put it there."""
+    """Return the fingerprint of an entry if a download may have created it."""
     if names.flaw(path) is not None:
         return None
     with suppress(AeorError), root.at(path) as (folder, name):
@@ -156,9 +156,9 @@ def _placed(root: SafeRoot, path: str, state: RemoteState) -> Fingerprint | None
 
 
 def forget_replaced(ledger: Ledger, root: SafeRoot) -> bool:
-    """Forget the agreed state where another version may have been placed. Blocking.
+    """Drop the synced state of paths that a download may have replaced. Blocking.
 
-    Returns whether there is such a path.
+    Returns whether there was such a path.
     """
     paths = ledger.journal.placing.all()
     if not paths:

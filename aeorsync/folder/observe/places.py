@@ -1,18 +1,18 @@
-"""Places in the folder that are not, or not always, its own. They take no part, and stay noted.
+"""Tracks paths inside the synced folder that are excluded from sync automatically.
 
-    place                                    found by                      while it lasts
-    -----                                    --------                      --------------
-    a mount point, also a bind mount         the system's list of mounts   until the folder is
-    another file system                      the scan                      forgotten
-    a folder that is a link to outside here  the scan                      until a folder is there
-    a private folder                         the scan (`private_folders`)  while it is private
-    data and records of aeorsync             the scan (`core.own_files`)   until the folder is
-                                                                           forgotten
-    a file that holds a key                  the scan, or the upload       while it holds the key
+    excluded path                            detected by                   excluded until
+    -------------                            -----------                   --------------
+    a mount point, including a bind mount    the system's mount table      the folder is forgotten
+    another file system                      the scan                      the folder is forgotten
+    a directory replaced by an outside link  the scan                      it is a directory again
+    a private folder                         the scan (`private_folders`)  it is no longer private
+    aeorsync's own data and state            the scan (`core.own_files`)   the folder is forgotten
+    a file that contains a key               the scan, or the upload       the key is removed
 
-A disk may be away tomorrow: then an empty folder of our own disk is there, and nobody has deleted
-anything. So the place is noted, and what was agreed at and below it is forgotten. From then on it
-is ignored (`ignore.Ignore.without`): nothing there is read, written, sent or deleted.
+A disk may be unmounted later. Its mount point is then an empty directory, although nobody deleted
+anything. The exclusion is therefore recorded, and the synced state at and below the path is
+dropped. From then on the path is ignored (`ignore.Ignore.without`), and nothing in it is read,
+written, uploaded or deleted.
 """
 
 import shlex
@@ -43,10 +43,10 @@ from aeorsync.runtime import bridge, private_marker
 from aeorsync.runtime.command_lines import forget_command
 
 LINK: Final = "link"
-"""What a place is that leads out of the folder; the others are `DISK`, `PRIVATE` and `Own`."""
+"""The exclusion kind of a link that leaves the folder. See also `DISK`, `PRIVATE` and `Own`."""
 _KEY_FILES: Final = frozenset({Own.IDENTITY.value, Own.LOGIN.value, Own.CACHE.value})
 RECHECKED: Final = _KEY_FILES | {LINK, PRIVATE}
-"""The kinds of places that each pass checks again."""
+"""The kinds of exclusions that each pass checks again."""
 _PRIVATE: Final = "is a private folder, so this sync skips it. To sync it here too: {}"
 _OLD_TEXT: Final = " is on another file system; sync that on its own"
 _KEYS: Final = (
@@ -76,13 +76,13 @@ _NOW_PRIVATE: Final = (
 def look(
     root: SafeRoot, ledger: Ledger, is_private: Callable[[int], bool] = private_marker.is_marked
 ) -> dict[str, str]:
-    """Note new mount points, drop places that have ended, and return all places. Blocking."""
+    """Record new mount points, remove ended exclusions and return all exclusions. Blocking."""
     journal = ledger.journal
     known = journal.places.all()
-    # No ledger can hold other names, and they are left out for that anyway.
+    # The ledger cannot store other names, and the scan skips them anyway.
     found = dict.fromkeys(filter(names.is_text, root.mounted()), DISK)
     if not journal.knows_places:
-        # The other file systems that an older version met may be away by now.
+        # File systems that an older release reported may be unmounted by now.
         told = journal.problems or []
         found |= {path: DISK for path, _, text in told if text == path + _OLD_TEXT}
     note(ledger, {path: what for path, what in found.items() if path not in known})
@@ -98,7 +98,7 @@ def look(
 
 
 def _has_ended(root: SafeRoot, path: str, what: str, is_private: Callable[[int], bool]) -> bool:
-    """Whether the reason for leaving out a place is gone; False if that cannot be checked."""
+    """Whether the reason for an exclusion is gone. False if that cannot be checked."""
     try:
         if what == PRIVATE:
             with root.folder(path) as folder:
@@ -129,7 +129,7 @@ def _key_in(data: bytes) -> Own | None:
 
 
 def note(ledger: Ledger, found: Mapping[str, str]) -> None:
-    """Note places, and forget what was agreed there: it never seems deleted. Blocking."""
+    """Record exclusions and drop their synced state, so they never look deleted. Blocking."""
     if not found:
         return
     with ledger.transaction():
@@ -139,7 +139,7 @@ def note(ledger: Ledger, found: Mapping[str, str]) -> None:
 
 
 def recognise(root: SafeRoot, ledger: Ledger, founds: Iterable[LocalChange]) -> dict[str, str]:
-    """Return which of the changes that a scan found are such places after all. Blocking."""
+    """Return the links that replace a synced directory and lead out of the folder. Blocking."""
     links = [one for one in founds if one.fingerprint and one.fingerprint.kind is Kind.SYMLINK]
     return {
         link.path: LINK
@@ -149,7 +149,7 @@ def recognise(root: SafeRoot, ledger: Ledger, founds: Iterable[LocalChange]) -> 
 
 
 def keep_above(ledger: Ledger, places: Iterable[str], founds: dict[str, LocalChange]) -> None:
-    """Keep folders that are gone here for the places in them, which others have. Blocking."""
+    """Do not sync the deletion of directories that contain excluded paths. Blocking."""
     gone = {path for path, found in founds.items() if found.fingerprint is None}
     kept = gone & local.folders_above(places) if gone else gone
     for path in kept:
@@ -159,7 +159,7 @@ def keep_above(ledger: Ledger, places: Iterable[str], founds: dict[str, LocalCha
 
 
 def keep_back(ledger: Ledger, read: Mapping[str, bytes]) -> list[Problem]:
-    """Note which files that are about to be sent hold a key, whatever their names. Blocking."""
+    """Exclude files about to be uploaded that contain a key, whatever their name. Blocking."""
     found = {path: _key_in(data) for path, data in read.items()}
     places = {path: own.value for path, own in found.items() if own is not None}
     note(ledger, places)
@@ -167,15 +167,15 @@ def keep_back(ledger: Ledger, read: Mapping[str, bytes]) -> list[Problem]:
 
 
 def own_there(ledger: Ledger, news: Mapping[str, bytes], *, is_all: bool) -> dict[str, str]:
-    """Return which folders on the server belong to aeorsync, as names and sizes tell. Blocking.
+    """Return the remote directories with aeorsync's own data, by names and sizes. Blocking.
 
-    Older clients have sent such folders. They are not fetched, since they hold keys.
+    Older clients uploaded such directories. They contain keys, so they are not downloaded and
+    their changes stay pending.
 
-    ``news`` are some of the changes that wait in the ledger, or with ``is_all`` all of them. What
-    is not fetched stays there.
+    ``pending`` are some of the pending remote changes, or all of them with ``is_all``.
     """
     found: dict[str, str] = {}
-    within: set[str] = set()  # these, and the folders in them
+    within: set[str] = set()  # the directories found, and their subdirectories
     for folder in sorted(local.folders_above(news)):
         if local.parent(folder) in within:
             within.add(folder)
@@ -191,13 +191,13 @@ def own_there(ledger: Ledger, news: Mapping[str, bytes], *, is_all: bool) -> dic
 
 
 def _beginning(rows: Mapping[str, bytes], name: str) -> bytes:
-    """Return how a file on the server begins if it is the database that its name says."""
+    """Return the presumed header of a remote file that is named like a database."""
     state = remote.decode(rows[name])
     return own_files.SQLITE if state is not None and state.size >= own_files.HEAD else b""
 
 
 def problems_there(found: Mapping[str, str]) -> list[Problem]:
-    """Say of each folder of `own_there` why it is not fetched."""
+    """Return a problem for each directory from `find_remote_own_data`."""
     return [
         _problem(path, ProblemReason.REMOTE_CHANGE, _KEYS.format(what))
         for path, what in found.items()
@@ -205,7 +205,7 @@ def problems_there(found: Mapping[str, str]) -> list[Problem]:
 
 
 def problems(root: SafeRoot, places: Mapping[str, str], rules: Ignore) -> list[Problem]:
-    """Say of each place what it is and what to do, unless the user's rules ignore it. Blocking."""
+    """Return a problem for each exclusion that the user's rules do not ignore. Blocking."""
     mounted = root.mounted() if places else frozenset()
     selection = Selection(root, rules)
     told = []
@@ -232,7 +232,7 @@ def problems(root: SafeRoot, places: Mapping[str, str], rules: Ignore) -> list[P
 
 
 def _is_folder_for_others(ledger: Ledger, link: LocalChange) -> bool:
-    """Whether others have a folder where a symlink is here."""
+    """Whether a local symlink is a directory in the synced or the remote state."""
     return is_folder(link.synced or remote.decode(ledger.change_of(link.path) or b""))
 
 
@@ -250,9 +250,9 @@ def _problem(path: str, why: ProblemReason, text: str) -> Problem:
 
 
 async def require_not_converted(work: PassContext) -> None:
-    """Stop an unencrypted sync whose path is gone because a folder above it became private.
+    """Stop an unencrypted sync whose path is gone because a parent folder became private.
 
-    The server would refuse its files, but only after it has got their names and bytes.
+    The server would reject the files, but only after receiving their names and contents.
     """
     if not work.scope.prefix or not await bridge.run(lambda: work.ledger.journal.remote_gone):
         return
@@ -265,9 +265,9 @@ async def require_not_converted(work: PassContext) -> None:
 
 
 def withhold_at_signs(work: PassContext, plan: Plan) -> None:
-    """Take out of a plan what would go, in plain, where the server has a private folder. Blocking.
+    """Remove unencrypted uploads into remote private folders from a plan. Blocking.
 
-    The server would refuse most of it, but only after it has got the names and the bytes.
+    The server would reject most of them, but only after receiving the names and contents.
     """
     ledger = work.ledger
     signs = {path for path, _ in ledger.by_content(_SIGN)}

@@ -26,7 +26,7 @@ _OPEN: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 
 
 class PrivateFolderError(OtherFolderError):
-    """A directory that is private, or is inside a private one, was to be synced unencrypted."""
+    """An unencrypted sync was requested for a private folder or a directory inside one."""
 
     def __init__(self, folder: Path, private: Path) -> None:
         is_itself = Path(os.path.realpath(folder)) == private

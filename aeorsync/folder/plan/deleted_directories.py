@@ -1,22 +1,22 @@
-"""Decides what happens to a deleted directory that still contains ignored files on the other side.
+"""Decides what happens to a deleted directory that contains ignored files on the other side.
 
-    deleted    the other side still has        result
-    -------    ------------------------        ------
-    here       only system files               they are deleted with the directory
-    here       other ignored files             the server keeps the directory; it stays absent here
-    there      only system files               they are deleted with the directory
-    there      other ignored files             the directory stays here (`Why.NOT_EMPTY`)
+    deleted     the other side still has    result
+    -------     ------------------------    ------
+    locally     only system files           they are deleted with the directory
+    locally     other ignored files         the server keeps the directory, the folder does not
+    remotely    only system files           they are deleted with the directory
+    remotely    other ignored files         the local directory stays (`ProblemReason.NOT_EMPTY`)
 
 System files (`program_files.is_system_file`) describe the directory or its files, so they are
 useless without it. They are on the server only if an older client uploaded them. A local one has
 no other copy, so its content must show that it holds no user data. On the server, where deleted
 files go to the trash, the name and size decide.
 
-The store of a private folder appears here as a directory with one ignore file, which ignores
-itself. That file counts as a system file here, so a store that was moved leaves nothing behind.
+The store of a private folder appears locally as a directory with one ignore file, which ignores
+itself. That file counts as a system file, so a store that was moved leaves nothing behind.
 
-A directory that the server keeps stays agreed. Each full pass therefore finds it deleted again,
-and deletes it on the server once the ignored files are gone.
+A directory that the server keeps also keeps its synced state. Each full pass therefore finds it
+deleted again, and deletes it on the server once the ignored files are gone.
 """
 
 import struct

@@ -1,9 +1,9 @@
-"""Deletes git's own records together with their repository.
+"""Deletes git's bookkeeping files together with their repository.
 
-An edit normally outlasts a deletion. But ``git status`` alone rewrites ``.git/index``, and a
-repository must not return as that one file. So if one side has deleted ``HEAD``, and the other one
-has changed nothing in the repository but git's records (`program_files.is_note`), these go too.
-Staging or committing new content adds other files, and then the records stay.
+An edit normally wins over a deletion. But ``git status`` alone rewrites ``.git/index``, and a
+repository must not come back as that one file. If one side has deleted ``HEAD`` and the other side
+has changed only bookkeeping files (see `program_files`), those files are deleted too. Staging or
+committing new content adds other files, and the bookkeeping files are then kept.
 """
 
 from collections.abc import Collection, Iterable
@@ -15,9 +15,9 @@ from aeorsync.folder.scan.program_files import GIT, is_note
 
 
 def delete_git_records(plan: Plan, kept: Collection[str]) -> None:
-    """Turn the transfers of records in deleted repositories into deletions.
+    """Replace transfers of bookkeeping files in deleted repositories with deletions.
 
-    ``kept`` are the paths that were deleted on the server, and stay here because of the options.
+    ``kept`` are paths that were deleted on the server but stay locally because of the options.
     """
     gone = _only_records(plan.uploads, (step.path for step in plan.local_deletes))
     skipped = _only_records(plan.uploads, kept)
@@ -38,7 +38,7 @@ def delete_git_records(plan: Plan, kept: Collection[str]) -> None:
 
 
 def _only_records(transfers: Iterable[Upload | Download], deleted: Iterable[str]) -> set[str]:
-    """Return the transferred paths in deleted repositories in which only records have changed."""
+    """Return the transferred paths in deleted repositories with only bookkeeping changes."""
     heads = (path for path in deleted if f"/{path}".endswith(f"/{GIT}/HEAD"))
     changed: dict[str, list[Upload | Download]] = {local.parent(path): [] for path in heads}
     for step in transfers if changed else ():

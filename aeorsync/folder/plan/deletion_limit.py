@@ -1,29 +1,29 @@
-"""The mass-deletion guard: holds the deletions beyond a limit until a person decides.
+"""The mass-deletion guard: holds the deletions beyond a limit until the user decides.
 
-Each side is judged on its own, by the first row that applies:
+Each side is checked separately, using the first row that applies:
 
     deletion                                                    result
     --------                                                    ------
-    part of everyday work (`routine_deletions`)                 carried out, not counted
-    released here, or made by git (`git_checkouts`)             carried out as confirmed
-    confirmed on another machine, and the limit is not strict   carried out, not counted
-    agreed to at the terminal                                   carried out as confirmed
-    on a side that holds others already                         held
+    part of everyday work (`routine_deletions`)                 applied, not counted
+    released locally, or made by git (`git_checkouts`)          applied as confirmed
+    confirmed on another machine, and the limit is not strict   applied, not counted
+    confirmed at the terminal                                   applied as confirmed
+    on a side that already has held deletions                   held
     over the limit                                              held
-    over the limit of the previous run, in a single run         carried out as confirmed
-    any other                                                   carried out, and counted
+    over the limit of the previous run, in a single run         applied as confirmed
+    any other                                                   applied and counted
 
 The limit applies to the files that the folder had at any moment of the last day, so neither new
 files nor a slow pace hide a mass deletion (`_Count`). Young files count only for a few minutes,
 because an inbox or a set of rotating backups loses most of them every day. The server stores which
-deletions are confirmed, and tells the other machines.
+deletions are confirmed and reports that to the other machines.
 
-A hold stops a single run, which then carries out only released deletions. A watching client leaves
-out the held deletions and goes on. A path stays in the journal (`holds`) until it is back or
+A hold stops a single run, which then applies only released deletions. A watching client skips the
+held deletions and continues. A path stays in the journal (`holds`) until it is restored or
 deleted, so a release survives a crash.
 
 Two cases stop every client, even for one file: the synced path is gone from the server, or the
-server may be another one and has never seen a version that it would delete or replace here.
+server may be a different one and has never seen a local version that it would delete or replace.
 """
 
 import posixpath
@@ -66,11 +66,11 @@ _DEFAULT_LIMIT: Final = DeleteLimit()
 
 
 class MassDeletionError(ConflictError):
-    """A pass would delete more than it may. It made only deletions that were released.
+    """A pass would delete more than the limit allows. Only released deletions were applied.
 
     Attributes:
-        paths: The files that the question is about; see `Options.confirmed_paths`.
-        question: What to ask at a terminal. It is about one side only.
+        paths: The files that need confirmation. See `Options.confirmed_paths`.
+        question: The prompt to show at a terminal. It covers one side only.
     """
 
     code = "MASS_DELETION"
@@ -89,10 +89,11 @@ class _Count:
     planned: list[Deletion]
 
     def exceeded_since(self, limit: DeleteLimit, burst_ms: int) -> int | None:
-        """Return the latest moment of whose files too many are deleted; None if there is none.
+        """Return the latest time since which too many of the then existing files were deleted.
 
-        Moments that are not within ``burst_ms`` count only if the default limit is exceeded too:
-        a limit of ten files does not mean ten files a day.
+        Returns None if there is no such time. Times that are not within ``burst_ms`` count only if
+        the default limit is exceeded too, because a limit of ten files does not mean ten files a
+        day.
         """
         if not self.planned:
             return None
@@ -122,16 +123,16 @@ def _burst_since(deletions: list[Deletion], moment: int) -> list[Deletion]:
 
 @dataclass(slots=True)
 class _Decision:
-    """What happens to the deletions of one side.
+    """The decision about the deletions of one side.
 
     Attributes:
-        total: How many files the folder has.
-        held: Paths that wait for the user, also those that this pass has not looked at.
+        total: Number of files in the folder.
+        held: Paths that wait for the user, including those that this pass has not scanned.
         confirmed: Paths that are deleted with this machine's confirmation.
-        counted: Deletions that are carried out without a confirmation.
-        forgotten: Earlier deletions that no longer count, because a person has seen them.
+        counted: Deletions that are applied without a confirmation.
+        forgotten: Earlier deletions that no longer count, because a user has reviewed them.
         burst: Earlier deletions that led to the hold.
-        births: When the renamed files were born, by their new paths.
+        births: Creation times of renamed files, by new path.
     """
 
     side: Side
@@ -157,7 +158,7 @@ class DeletionGuard:
         scanned: Container[str] | None,
         is_watching: bool,
     ) -> None:
-        """``scanned`` are the local paths that the pass has looked at; None for all."""
+        """``scanned`` are the local paths that the pass has scanned, or None for all."""
         self._work = work
         self._ledger = work.ledger
         self._journal = work.ledger.journal
@@ -188,7 +189,7 @@ class DeletionGuard:
         if decisions is None:
             return False
         summaries = [await self._summarize(one) for one in decisions if one.held]
-        # A plan that was put off, as for a new ignore file, leaves the decision to the next pass.
+        # If the plan was deferred, as for a new ignore file, the next pass decides.
         is_put_off = (
             not self._is_watching
             and self._work.remaining.needs_full_pass
@@ -233,7 +234,7 @@ class DeletionGuard:
         self._error = MassDeletionError(message, first.held, question)
 
     def _leave_out_held(self, decisions: list[_Decision], summaries: list[Hold]) -> None:
-        """Let a watching client go on without the held deletions, and report them."""
+        """Remove the held deletions from a watching client's plan, and report them."""
         held = {path for one in decisions for path in one.held}
         _keep_files(self._plan, held)
         if self._scanned is not None and self._stored.keys().isdisjoint(held):
@@ -324,7 +325,7 @@ class DeletionGuard:
         return decision
 
     def _exempt_routine(self, decision: _Decision, deleted: dict[str, bytes]) -> set[str]:
-        """Return the moved and the regenerable files; set the decision's births and total."""
+        """Return the moved and regenerable files. Set ``births`` and ``total`` of the decision."""
         side = decision.side
         moves = self._moves(side, deleted)
         decision.births = {new: self._ledger.recent.born_ms(old) for old, new in moves.items()}
@@ -438,13 +439,13 @@ class DeletionGuard:
         return {step.path for steps in lists for step in steps}
 
     def _total(self) -> int:
-        """Return how many files both sides have, with those that this pass first finds equal."""
+        """Return the number of synced files, including those that this pass first finds equal."""
         settled = self._plan.state_updates.items()
         equal = (path for path, now in settled if now and now.kind is not Kind.DIRECTORY)
         return self._ledger.count() + sum(self._ledger.agreed(path) is None for path in equal)
 
     def _unchecked(self, paths: set[str]) -> set[str]:
-        """Return those of some paths without a planned deletion that may still be missing."""
+        """Return the given paths that this pass has not checked, so they may still be missing."""
         paths = paths - {""} - self._plan.state_updates.keys()
         if (
             self._work.remaining.needs_full_pass or not paths
@@ -565,7 +566,7 @@ class DeletionGuard:
             self._journal.doubt = None
 
     def _hold_everything(self, paths: Iterable[str]) -> None:
-        """Store paths whose release lets the client go on; an earlier release is not enough."""
+        """Hold paths until they are released. An earlier release does not apply to them."""
         with self._ledger.transaction():
             self._journal.held.update(dict.fromkeys(paths, False))
             self._journal.released = None
@@ -584,7 +585,7 @@ class DeletionGuard:
         limit = str(self._options.max_delete)
         hold = self._summaries.get(decision.side)
         if hold is None or decision.held.isdisjoint(self._held[decision.side]):
-            # The server knows best when files were deleted there, and by which clock.
+            # For deletions on the server, use the server's own timestamps.
             asked = paths if decision.side is Side.LOCAL else paths[len(decision.held) :]
             on_server = await self._work.server.deletions(await self._versions(asked))
             times = [self._now_ms, *on_server.values(), *(x.deleted_ms for x in decision.burst)]
@@ -648,7 +649,7 @@ class DeletionGuard:
             )
 
     async def _share_confirmation(self, decision: _Decision) -> None:
-        """Tell the server of this machine's confirmation, so that no other machine asks."""
+        """Send this machine's confirmation to the server, so other machines do not ask again."""
         options, confirmed = self._options, decision.confirmed
         if not confirmed or options.dry_run or options.direction is Direction.PULL:
             return

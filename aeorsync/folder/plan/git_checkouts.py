@@ -34,7 +34,7 @@ _NAME_LENGTH: Final = 0xFFF
 
 
 def changed_indexes(plan: Plan) -> dict[str, SyncedState]:
-    """Return the agreed state of each git index that a plan uploads."""
+    """Return the synced state of each git index that a plan uploads."""
     edits = (give for give in plan.uploads if f"/{give.path}".endswith(f"/{_INDEX}"))
     return {give.path: give.synced for give in edits if give.synced is not None}
 

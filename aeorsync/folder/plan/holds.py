@@ -50,7 +50,7 @@ def open_holds(ledger: Ledger) -> list[Hold]:
 
 
 def agreed_versions(ledger: Ledger, scope: RemoteScope, paths: Iterable[str]) -> dict[str, Held]:
-    """Return the last agreed version of some files, by their paths on the server."""
+    """Return the last synced version of the given files, by server path."""
     agreed = ((x, ledger.agreed(x) or ledger.journal.tombstones.get(x)) for x in paths)
     return {
         scope.absolute(x): Held(was.version, was.base) for x, was in agreed if was and was.base

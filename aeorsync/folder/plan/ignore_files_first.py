@@ -1,11 +1,10 @@
-"""Applies changed ignore files before anything else travels by the old patterns.
+"""Applies changed ignore files before anything is synced with the old patterns.
 
-changed here         everything is compared anew (`has_new_rules`): neither the server's
-                     changes since the cursor nor a scan of some paths shows which paths take
-                     part from now on
-changed there        ignore files are downloaded before anything else happens in their folder
-                     (`put_first`): a machine that joins must not send what they ignore
-in conflict          what any of the versions ignores takes no part (`Ignore.copies`)
+changed locally     Everything is compared again (`has_new_rules`). Neither the remote changes
+                    since the cursor nor a partial scan shows which paths are now included.
+changed remotely    Ignore files are downloaded before any other step in their directory
+                    (`prioritize`), so a new machine does not upload the ignored files.
+in conflict         A path is ignored if any version ignores it (`Ignore.copies`).
 """
 
 from collections.abc import Mapping
@@ -22,11 +21,11 @@ from aeorsync.folder.scan.ignore import FILE_NAME
 def has_new_rules(
     ledger: Ledger, files: Mapping[str, str], paths: AbstractSet[str] | None, *, is_anew: bool
 ) -> bool:
-    """Whether ignore files changed, so that everything has to be compared anew first.
+    """Whether ignore files changed, so that everything must first be compared again.
 
-    Then the cursor is removed. ``files`` are the ignore files that a scan of ``paths`` has met
-    (`Ignore.files`); None for all paths. With ``is_anew`` the server lists everything in this
-    pass, so this is that comparison.
+    If so, the cursor is cleared. ``files`` are the ignore files (`Ignore.files`) found by a scan
+    of ``paths``, where None means all paths. With ``needs_listing`` the server lists everything in
+    this pass, so this pass already is that comparison.
     """
     journal = ledger.journal
     known = journal.ignore_files or {}
@@ -51,7 +50,7 @@ def has_new_rules(
 
 
 def put_first(plan: Plan, ledger: Ledger) -> bool:
-    """Leave out what has to wait for ignore files; return whether any are written or deleted."""
+    """Remove the steps that must wait for ignore files. Return whether any of those change."""
     coming = [take.path for take in plan.downloads]
     coming += [give.path for give in plan.uploads if give.is_conflict]
     coming += [

@@ -1,7 +1,7 @@
-"""Decides about a file that differs in nothing but its read permissions.
+"""Plans the sync of a file that differs only in its read permissions.
 
-Permissions cause no conflict, and do not bring back a deleted file. So `core.reconcile` does not
-compare them, and they count only where it finds both sides equal.
+Permissions never cause a conflict or bring back a deleted file. `core.reconcile` therefore does
+not compare them, and they are considered only where it finds both sides equal.
 """
 
 from msgspec.structs import replace
@@ -20,9 +20,9 @@ def decide_mode(
     reported: RemoteState | None,
     direction: Direction,
 ) -> Decision | None:
-    """Return how the permissions of an equal file are synced; None if there is nothing to do.
+    """Return how to sync the permissions of an otherwise equal file, or None if they match.
 
-    If both sides have changed them, the download comes first and leaves what was closed here.
+    If both sides changed them, the download comes first and keeps the local restrictions.
     """
     if agreed is None or agreed.permissions is None or agreed.kind is not Kind.FILE:
         return None
@@ -37,9 +37,9 @@ def decide_mode(
 def keep_mode(
     settled: SyncedState | None, was: SyncedState | None, found: LocalChange | None
 ) -> SyncedState | None:
-    """Return the state to record for equal sides, with the permissions that were agreed before.
+    """Return the state to record for equal sides, keeping the synced permissions.
 
-    A local change that may not be uploaded is accepted as the way this copy is.
+    A local change that may not be uploaded is accepted as the normal mode of this copy.
     """
     if settled is None or was is None or was.permissions is None or was.kind is not settled.kind:
         return settled

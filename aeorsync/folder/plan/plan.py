@@ -1,7 +1,7 @@
-"""Plans what a pass does: asks `core.reconcile` about every path that is not as agreed.
+"""Builds the plan of a pass by calling `core.reconcile` for every changed path.
 
-Nothing here touches disk, server or ledger. Lists are in the order of paths, so a folder comes
-before what is in it.
+This module does not access the disk, the server or the ledger. Steps are sorted by path, so a
+directory comes before its contents.
 """
 
 from collections.abc import Container
@@ -48,7 +48,7 @@ from aeorsync.folder.scan import program_files
 
 
 class _Untold:
-    """The server reported no change: it has what was agreed."""
+    """The server reported no change, so it still has the synced version."""
 
 
 UNTOLD: Final = _Untold()
@@ -100,11 +100,11 @@ class Planner:
         *,
         is_unseen: bool = False,
     ) -> None:
-        """Plan what to do at a path.
+        """Plan the steps for one path.
 
-        ``found`` is None if the disk is as agreed. ``reported`` is what the server has now: None
-        for nothing, `UNTOLD` for what was agreed. With ``is_unseen`` it has never seen what was
-        agreed.
+        ``change`` is None if the local entry is unchanged. ``reported`` is the current remote
+        state: None if the path does not exist, or `UNCHANGED` for the synced state. ``is_unseen``
+        means that the server has never seen the synced version.
         """
         if isinstance(reported, RemoteState) and reported.losers and program_files.is_note(path):
             reported = self._without_losers(path, reported)
@@ -122,7 +122,7 @@ class Planner:
             decision = taken_back(there if known else None, self._policy)
         is_deleted = decision.verb is Verb.DOWNLOAD and self._is_deleted(path, known)
         if is_deleted:
-            # This version was deleted here, as a copy, and the other one there: nothing is left.
+            # The copy of this version was deleted locally, and the other version remotely.
             known, decision = None, reconcile(before, here, None, self._policy)
         if decision.reason is Reason.REMOTE_CHANGE and there is None:
             self._kept.add(path)
@@ -133,7 +133,7 @@ class Planner:
         if decision.verb is Verb.DOWNLOAD and known is not None:
             known = self._without_deleted(path, agreed, found, known)
         is_shown = path in self._conflicted or (known is not None and bool(known.losers))
-        # After an upload the server has more to report; a change that is kept out waits.
+        # After an upload the server has more to report. A skipped change stays pending.
         is_done = is_shown and decision.verb not in {Verb.UPLOAD, Verb.KEEP}
         if is_done and not (is_deleted or reported is UNTOLD):
             self._plan.conflict_updates[path] = known
@@ -151,9 +151,9 @@ class Planner:
         found: LocalChange | None,
         reported: RemoteState,
     ) -> RemoteState:
-        """Return the server's state without the version deleted here, and give that one up.
+        """Discard the locally deleted version, and return the remote state without it.
 
-        Another client has edited the same earlier version, so the deleted one is in conflict with
+        Another client has edited the same earlier version, so the deleted version conflicts with
         that edit.
         """
         if agreed is None or found is None or found.fingerprint is not None:
@@ -165,9 +165,9 @@ class Planner:
         return replace(reported, losers=kept)
 
     def _without_losers(self, path: str, reported: RemoteState) -> RemoteState:
-        """Return the server's state without versions in conflict, and give these up.
+        """Discard all losing versions, and return the remote state without them.
 
-        For files that are never in conflict (`program_files.is_note`).
+        This applies to git's bookkeeping files, which never get conflict copies.
         """
         if self._policy.direction is not Direction.PULL:
             for loser in reported.losers:
@@ -199,7 +199,7 @@ class Planner:
             self._deleted.add((copy.path, copy.version))
 
     def finish(self) -> Plan:
-        """Return the plan; folders stay that are needed for what is in them."""
+        """Return the plan, keeping the directories whose contents still need them."""
         self._choose_notes()
         delete_git_records(self._plan, self._kept)
         _report_replaced_folders(self._plan)
@@ -231,7 +231,7 @@ class Planner:
 def _was_deleted(
     agreed: SyncedState | None, found: LocalChange | None, reported: RemoteState | None
 ) -> bool:
-    """Whether the user has deleted just what the server has."""
+    """Whether the user deleted exactly the version that the server has."""
     versions = {one.version for one in (agreed, reported) if one and one.version}
     was_asked_for = found is not None and found.was_looked_up
     # Without its ETag, the version cannot be told from equal ones (`observe.former_etags`).
@@ -241,7 +241,7 @@ def _was_deleted(
 
 
 class _Facts(NamedTuple):
-    """What is known about a path; see `Planner.add`. ``reported`` is also None if untold."""
+    """The known states of a path. See `Planner.add`. ``reported`` is None if unchanged."""
 
     agreed: SyncedState | None
     found: LocalChange | None
@@ -260,9 +260,9 @@ class _Facts(NamedTuple):
         return fingerprint
 
     def settled(self) -> SyncedState | None:
-        """Return what both sides have, given that both are equal.
+        """Return the new synced state of a path that is equal on both sides.
 
-        The agreed state stays as it is when the server reported nothing.
+        The synced state is unchanged if the server reported nothing.
         """
         fingerprint, reported, agreed = self.fingerprint, self.reported, self.agreed
         if fingerprint is None:
@@ -289,7 +289,7 @@ class _Facts(NamedTuple):
         target = "" if found is None else found.target
         unread = found is not None and found.is_unread
         was, both, reported = self.agreed, decision.is_conflict, self.reported
-        # Where nothing was agreed, the newer one is in sight, not the one that came last.
+        # For a path that was never synced, the newer version is visible, not the last uploaded.
         is_older = reported is not None and self.here.mtime_ns < reported.mtime_ns
         shown = reported if both and was is None and is_older else None
         give = Upload(
@@ -300,7 +300,7 @@ class _Facts(NamedTuple):
     def drop(self, path: str, decision: Decision) -> DeleteRemote:
         agreed = self.agreed
         assert agreed is not None, "the plan wants to delete what was never agreed on"  # noqa: S101
-        # What else the server has there by now, if only an equal file, nobody here has deleted.
+        # Delete only the synced version. The user has not deleted any other, even an equal one.
         is_seen = decision.base is Base.AGREED and bool(agreed.base)
         return DeleteRemote(path, agreed, agreed.base if is_seen else self._base(decision.base))
 
@@ -319,7 +319,7 @@ class _Facts(NamedTuple):
             return ""
         if reported is None:
             return agreed.base
-        # The agreed version may have been committed again meanwhile, and have another ETag.
+        # The synced version may have been committed again, and have a different ETag now.
         if is_same(reported.state, agreed.state):
             return reported.base
         again = {
@@ -331,7 +331,7 @@ class _Facts(NamedTuple):
 
 
 def _report_replaced_folders(plan: Plan) -> None:
-    """Report a clash where the server has replaced a folder that has changes inside of it here."""
+    """Report a clash where the server replaced a directory that contains local changes."""
     replaced = {
         take.path
         for take in plan.downloads

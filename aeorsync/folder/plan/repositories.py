@@ -1,23 +1,23 @@
-"""Merges two copies of a git repository about which nothing is agreed; no branch goes back.
+"""Merges two copies of a git repository without synced state, so that no branch is rewound.
 
-File by file that fails. Git keeps a branch in a file of its own or as a line of ``packed-refs``,
-and the file hides the line: an old copy would bring back files that ``git gc`` has removed, and
-with them the branches as they once were. Dates tell nothing either, since copying makes new ones.
-But git logs where each branch has been:
+Merging file by file would fail. Git stores a branch either in its own file or as a line of
+``packed-refs``, and the file overrides the line. An old copy would bring back files that ``git
+gc`` removed, and with them old branch tips. Timestamps do not help, since copying resets them. But
+git's reflog records where each branch has been:
 
-    the branch here                                so
-    ---------------                                --
-    is not on the server, or is the same there     it stays
-    was once where the server's is, not reversely  it is the newer one, and stays
-    is where the server's once was                 it gives way
-    is anywhere else                               it gives way, and stays as NAME-rescued-HASH
+    the local branch                                    result
+    ----------------                                    ------
+    is not on the server, or is the same there          kept
+    was once at the remote tip, and not the reverse     kept, because it is newer
+    is at an earlier tip of the remote branch           replaced
+    is anywhere else                                    replaced, and kept as NAME-rescued-HASH
 
-The same goes for two that have both changed ``packed-refs``: to show one version of it would take
-back the branches of the other.
+The same applies if both sides changed ``packed-refs``, because choosing one version of that file
+would rewind the branches of the other.
 
-Git's own records (`program_files.is_note`) go with the side that has the newer work. Nothing is
-deleted here: what gives way is recorded as agreed, so that the pass takes the server's state. What
-has to stay gets a file of its own before that, so a crash in between loses nothing.
+Git's bookkeeping files (see `program_files`) come from the side with the newer work. This module
+deletes nothing. A file to be replaced is recorded as synced, so that the pass downloads the remote
+state. A branch to be kept first gets its own file, so a crash in between loses nothing.
 """
 
 import os
@@ -49,7 +49,7 @@ _LINE: Final = re.compile(rf"^({_HASH}) (refs(?:/[^/.\s][^/\s]*)+)$", re.MULTILI
 _TIP: Final = re.compile(rf"({_HASH})\s*")
 _PART: Final = re.compile(r"/(?=refs/|(?:packed-refs|logs/HEAD|index)\Z)")
 _MOST: Final = 64 * MIB
-"""Bytes that are read of the files of one repository at a time."""
+"""Maximum number of bytes read at once from the files of one repository."""
 
 
 async def meet(
@@ -60,11 +60,11 @@ async def meet(
     is_behind: bool,
     writes: bool,
 ) -> list[tuple[str, bytes]]:
-    """Let what is older give way, in each repository whose files cannot be merged one by one.
+    """Merge the git repositories whose files cannot be reconciled one by one.
 
-    Returns the changes of the server that this pass takes up. What gives way is taken out of
-    ``founds``. ``is_behind`` says that the folder or its records were put back; a dry run
-    ``writes`` nothing.
+    Returns the remote changes for this pass. Outdated files are removed from ``local_changes``.
+    ``is_rolled_back`` means that the folder or its ledger was restored to an older state.
+    ``writes`` is False in a dry run.
     """
     if not (founds and waiting):
         return waiting
@@ -96,7 +96,7 @@ def _find(
     *,
     is_behind: bool,
 ) -> list[str]:
-    """Return with what the paths in each such repository begin. Blocking."""
+    """Return the path prefix of each repository that needs a merge. Blocking."""
     if is_behind:
         heads = {path[: at.start()] for path in founds for at in _PART.finditer(f"/{path}")}
     else:
@@ -125,7 +125,7 @@ def _is_changed_twice(found: LocalChange, row: bytes) -> bool:
 
 
 class _Meeting:
-    """One repository on both sides. Names are paths inside of it, as ``refs/heads/main``."""
+    """Merges one repository. Names are relative to it, such as ``refs/heads/main``."""
 
     def __init__(
         self,
@@ -148,7 +148,7 @@ class _Meeting:
         }
 
     async def decide(self, *, writes: bool) -> set[str]:
-        """Give files to the branches that need one, and return the paths that give way."""
+        """Write files for the branches that need one, and return the paths to replace."""
         ours = await bridge.run(self._our_branches)
         files = await self._theirs([_PACKED, *ours])
         hidden = await bridge.run(self._as_agreed_there, ours)
@@ -165,7 +165,7 @@ class _Meeting:
             for name in behind - past
             if not name.startswith("refs/remotes/")
         }
-        # Their lines go with our `packed-refs`, or would be hidden by the server's files.
+        # These lines would be lost with the local `packed-refs`, or overridden by remote files.
         stay = ahead | (ours.keys() - theirs.keys() if _PACKED in files else set())
         if writes:
             tips = {name: ours[name] for name in stay - self._new}
@@ -182,16 +182,16 @@ class _Meeting:
         return {self._head + name for name in older & self._new}
 
     def _notes(self, *, is_on_branch: bool) -> set[str]:
-        """Return the records of git that give way to the server's, or to its having none."""
+        """Return the local bookkeeping files that the remote state replaces or deletes."""
         if self._shown("logs/HEAD") is None:
             return set()
         notes = {name for name in self._new if is_note(self._head + name)}
         notes = {name for name in notes if self._shown(name) or name.endswith("_HEAD")}
-        # Commits that are on no branch are known by HEAD alone.
+        # Only HEAD refers to commits that are on no branch.
         return notes | ({"HEAD"} if is_on_branch and self._shown("HEAD") else set())
 
     def _follow(self, names: Iterable[str]) -> None:
-        """Make files here edits of the server's, which they are known to follow. Blocking."""
+        """Record local files as edits of the remote versions that they descend from. Blocking."""
         for name in names:
             path, shown = self._head + name, self._shown(name)
             if shown is not None and path in self._founds:
@@ -205,12 +205,12 @@ class _Meeting:
         return state if state is not None and state.kind == Kind.FILE else None
 
     def _as_agreed_there(self, names: Iterable[str]) -> set[str]:
-        """Return the branches whose files the server still has as agreed. Blocking."""
+        """Return the branches whose remote files are unchanged since the last sync. Blocking."""
         untold = (name for name in names if self._head + name not in self._rows)
         return {name for name in untold if self._work.ledger.agreed(self._head + name)}
 
     def _our_branches(self) -> dict[str, str]:
-        """Return where those branches and tags are that are in question. Blocking."""
+        """Return the tips of the local branches and tags that need merging. Blocking."""
         names = [name for name in self._new if name == _PACKED or name.startswith("refs/")]
         return {
             name: tip
@@ -219,7 +219,7 @@ class _Meeting:
         }
 
     def _ours(self, names: Iterable[str]) -> dict[str, str]:
-        """Return the texts of files here; empty for those that do not exist. Blocking."""
+        """Return the contents of local files, with empty text for missing ones. Blocking."""
         texts = dict.fromkeys(names, "")
         for name in texts:
             path = self._head + name
@@ -232,7 +232,7 @@ class _Meeting:
         return texts
 
     async def _theirs(self, names: Iterable[str]) -> dict[str, str]:
-        """Return the texts of those files that the server shows; all, or `DamagedError`."""
+        """Return the contents of all listed remote files, or raise `DamagedError`."""
         shown = {name: state for name in names if (state := self._shown(name))}
         if sum(state.size for state in shown.values()) > _MOST:
             raise DamagedError("its lists of branches are too large")
@@ -249,13 +249,13 @@ class _Meeting:
         )
 
     async def _once_there(self, tips: Mapping[str, str]) -> set[str]:
-        """Return the branches that the server once had like this; bare repositories log none."""
+        """Return the branches that once had these tips on the server, for lack of a reflog."""
         names = {self._work.scope.absolute(self._head + name): name for name in tips}
         asked = {at: content_hash(f"{tips[name]}\n".encode()) for at, name in names.items()}
         return {names[at] for at in names.keys() & await self._work.server.older(asked)}
 
     def _write(self, tips: Mapping[str, str]) -> None:
-        """Give branches files of their own, durably. Blocking."""
+        """Durably write a separate file for each branch. Blocking."""
         root = self._work.root
         for name, tip in tips.items():
             path = self._head + name

@@ -133,7 +133,7 @@ def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
 
 
 def _shows(restore: RestorePass, path: str) -> bool:
-    """Whether the conflict copies of a path are brought up to date."""
+    """Whether this restore step updates the conflict copies of a path."""
     return (_has_rules if restore.step is RestoreStep.SAVE else _covers)(restore, path)
 
 

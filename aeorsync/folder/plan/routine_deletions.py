@@ -29,7 +29,7 @@ _PACK: Final = re.compile(r"(.*\.git/(?:modules/.+/)?)(?:(objects)/pack/[^/]+\.p
 _PACKING_MS: Final = 600_000
 """How long after a pack has arrived the files that it replaces may be deleted."""
 _MAX_COPIES: Final = 8
-"""Files of equal content among which a renamed one is looked for."""
+"""Maximum number of files with equal content that are searched for a renamed file."""
 
 
 def find_moves(
@@ -44,7 +44,7 @@ def find_moves(
         ledger: The folder's ledger.
         deleted: The content of each deleted file, by path.
         arriving: The paths that this pass writes on the same side, by content.
-        changing: Paths that may not keep their agreed content.
+        changing: Paths that may not keep their synced content.
     """
 
     @cache
@@ -60,7 +60,7 @@ def find_moves(
 def find_regenerable(
     work: PassContext, side: Side, deleted: Collection[str], written: Iterable[str]
 ) -> set[str]:
-    """Return the deleted files that git has packed, or that a program makes again. Blocking.
+    """Return the deleted files that git has packed or that a program regenerates. Blocking.
 
     ``written`` are the paths that this pass writes on the ``side`` on which it deletes.
     """

@@ -52,9 +52,9 @@ class Settling:
         *,
         is_watching: bool,
     ) -> set[str]:
-        """Return the new paths that wait, and put their directories in `Rest.settling`. Blocking.
+        """Return the postponed paths, and add their directories to `RemainingWork.settling`.
 
-        ``looked`` are the paths that were scanned; None for all.
+        ``scanned`` are the paths that were scanned, or None for all. Blocking.
         """
 
         def is_whole(top: str) -> bool:

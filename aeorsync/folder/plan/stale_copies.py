@@ -1,29 +1,30 @@
 """Finds local files that were deleted on the server while this client had no record of them.
 
-A new file is normally uploaded. But after a *fresh start* (a new ledger, other patterns, other
-deletion options) a file may be new only to the ledger. So the first full pass asks the server
-about the paths that only the folder has:
+A new file is normally uploaded. But after a *fresh start* (a new ledger, different patterns or
+different deletion options) a file may be new only to the ledger. The first full pass therefore
+asks the server about the paths that exist only locally:
 
     the server                                              the local entry
     ----------                                              ---------------
     has a deleted version with this content at this path,   is a *stale copy*, and is deleted
       and can restore it
-    has a deleted directory there, and only stale copies    is a stale copy
-      are in it here
+    has a deleted directory there, and the local one        is a stale copy
+      contains only stale copies
     has purged the path                                     is uploaded, with a notice
     has anything else, or is too old to tell                is uploaded
 
-A file is no stale copy if the ledger shows that the user put it there: both sides had deleted the
-path, or the file was written after the last full pass. Nor is a file that an ignore file protects.
+A file is not a stale copy if the ledger shows that the user put it there: both sides had deleted
+the path, or the file was written after the last full pass. Nor is a file that an ignore file
+protects.
 
-A stale copy is recorded as agreed, without a version, together with a pending deletion. From then
-on it is planned and limited like any deletion. While that waits, each full pass has the server
-confirm the version again. A crash before the record repeats the search, since the same transaction
-ends the fresh start.
+A stale copy is recorded as synced, without a version, together with a pending deletion. From then
+on it is planned and limited like any deletion. While the deletion is pending, each full pass has
+the server confirm the version again. A crash before the record repeats the search, since the same
+transaction ends the fresh start.
 
-If the stale copies are more than `Options.max_delete` allows, or the server has none of the
-folder's files, the folder may be a backup that is meant to refill the server. Nothing is recorded
-then: the user decides, and ``--direction push`` uploads the files.
+If there are more stale copies than `Options.max_delete` allows, or the server has none of the
+folder's files, the folder may be a backup that is meant to refill the server. In that case nothing
+is recorded. The user decides, and ``--direction push`` uploads the files.
 """
 
 import shlex
@@ -53,7 +54,7 @@ Kept = tuple[str, str]
 """Where the server keeps the content of a stale copy: the path there, and the version's id."""
 
 _NO_VERSION: Final[Kept] = "", ""
-"""For a directory, and for git's own records in a deleted repository."""
+"""Used for directories, and for git's bookkeeping files in a deleted repository."""
 _TOO_MANY: Final = (
     "{count} of {known} files in this folder were deleted or moved on the server. Nothing was"
     " changed. To upload them again, as from a backup, sync once with --direction push. To delete"
@@ -81,7 +82,7 @@ class StaleCopies:
     def __init__(
         self, work: PassContext, options: Options, founds: dict[str, LocalChange], waiting: Waiting
     ) -> None:
-        """Take the local and the pending changes; stale copies are taken out of ``founds``."""
+        """Prepare the search, which removes stale copies from ``local_changes``."""
         self._work = work
         self._journal = work.ledger.journal
         self._options = options
@@ -155,7 +156,7 @@ class StaleCopies:
         ]
 
     def _postpone_git_records(self) -> None:
-        """Leave the records of a repository whose deletion waits to the pass that plans it."""
+        """Defer the bookkeeping files of a repository with a pending deletion to a later pass."""
         for path in list(filter(program_files.is_note, self._founds)):
             head = program_files.head_log(path).removesuffix("logs/HEAD") + "HEAD"
             if head not in self._rows and self._work.ledger.change_of(head) == b"":
@@ -196,7 +197,7 @@ class StaleCopies:
         return stale | dict.fromkeys(directories - local.folders_above(staying), _NO_VERSION)
 
     async def _confirm_again(self, earlier: Mapping[str, Kept]) -> None:
-        """Have stale copies uploaded after all whose versions the server has lost meanwhile."""
+        """Upload the stale copies whose versions the server can no longer restore."""
         waiting = {
             path: kept
             for path, kept in earlier.items()
@@ -255,10 +256,10 @@ class StaleCopies:
         }
 
     def _keep_repositories_whole(self, stale: dict[str, Kept]) -> set[str]:
-        """Change ``stale`` so that no repository is left broken; return the paths that must stay.
+        """Adjust ``stale`` so that no repository is left broken. Return the paths to keep.
 
-        A repository goes as a whole, with git's own records, or it keeps its objects: commits that
-        exist only here may need them.
+        A repository is either deleted as a whole, including its bookkeeping files, or keeps its
+        objects. Commits that exist only locally may need them.
         """
         inside: dict[str, list[str]] = {one: [] for one in self._repositories(stale)}
         for path, found in self._founds.items() if inside else ():
@@ -343,7 +344,7 @@ class StaleCopies:
 
 
 def report_removed(work: PassContext) -> None:
-    """Tell the user which stale copies this pass has deleted, and drop their notes. Blocking."""
+    """Report the stale copies that this pass deleted, and remove their records. Blocking."""
     ledger = work.ledger
     stale = ledger.journal.stale.all() if ledger.journal.stale else {}
     ended = {path: kept for path, kept in stale.items() if ledger.change_of(path) != b""}

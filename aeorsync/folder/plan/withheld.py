@@ -1,19 +1,20 @@
 """Withholds local files that were ignored until their rule went away without the user's consent.
 
 The journal keeps the text of every ignore file as of the last full pass: the *accepted* rules. A
-new file that they ignore is withheld, unless the user has edited the ignore file here.
+new file that they ignore is withheld, unless the user has edited the ignore file locally.
 
-    the rule went away because                                    the files that it ignored
-    --------------------------                                    -------------------------
-    the ignore file was edited here                               are uploaded
-    it was edited, deleted or moved on the server                 are withheld
-    it was deleted here, as the first step of ``rm -r``           are withheld
-    its directory was moved away here, and another took the name  moved away with it
+    the rule went away because                                  the files that it ignored
+    --------------------------                                  -------------------------
+    the ignore file was edited locally                          are uploaded
+    it was edited, deleted or moved on the server               are withheld
+    it was deleted locally, as the first step of ``rm -r``      are withheld
+    its directory was moved locally, and another took the name  moved away with it
 
-The outermost ignored path is noted, in the transaction that accepts the new rules. The note covers
-everything at and below that path that was never synced. It follows a rename of the directory that
-contains it, and outlasts a deletion of the path itself, which may be half of a save or a rebuild.
-It ends when the user releases it, when a rule ignores the path again, or with that directory.
+The outermost ignored path is recorded in the transaction that accepts the new rules. The record
+covers everything at and below that path that was never synced. It follows a rename of the parent
+directory. It also outlasts a deletion of the path itself, which may be half of a save or a
+rebuild. It is removed when the user releases it, when a rule ignores the path again, or when the
+parent directory is deleted.
 """
 
 import shlex
@@ -104,7 +105,7 @@ class Withholding:
         }
 
     def find(self, *, is_full: bool) -> dict[str, str]:
-        """Return the paths that must not be uploaded, each with the note that covers it.
+        """Return the paths that must not be uploaded, each with the withheld path that covers it.
 
         A full pass also accepts the rules that are on the disk now.
         """
@@ -192,7 +193,7 @@ class Withholding:
         self._journal.accepted_rules.update(self._current)
 
     def _ended(self, notes: Iterable[str], in_use: AbstractSet[str]) -> list[str]:
-        """Return the notes that protect nothing any more."""
+        """Return the recorded paths that no longer protect anything."""
         work, rules = self._work, _StoredRules(self._current)
         above_unread = local.folders_above(self._unread)
         ended = []
