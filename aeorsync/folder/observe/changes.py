@@ -54,9 +54,9 @@ from aeorsync.wire.sync import DiffReply, Held
 
 _SOME: Final = 200
 _OTHER: Final = (
-    "another cluster answers there than the one this folder was synced with. Nothing was changed."
-    " If it took that one's place for good, run `{}`. Then sync again; both"
-    " sides are joined then, and nothing is lost"
+    "this address now belongs to another cluster than the one this folder was synced with. "
+    "Nothing was changed. If the old cluster was replaced permanently, run `{}`. Then sync "
+    "again; both sides will be merged, and nothing is lost"
 )
 
 

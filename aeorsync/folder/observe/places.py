@@ -50,20 +50,21 @@ RECHECKED: Final = _KEY_FILES | {LINK, PRIVATE}
 _PRIVATE: Final = "is a private folder, so this sync skips it. To sync it here too: {}"
 _OLD_TEXT: Final = " is on another file system; sync that on its own"
 _KEYS: Final = (
-    "on the server belongs to aeorsync itself ({}), with keys in it, and is not fetched; remove it"
-    " there, or move it out of this path"
+    "on the server belongs to aeorsync itself ({}) and contains keys, so it is not "
+    "downloaded; delete it on the server, or move it out of this path"
 )
 _OUT: Final = (
-    "is a link to a place outside here, and a folder for others. The link stays here, and others"
-    " keep their files. Sync the other place on its own, or put a folder there"
+    "is a link to a location outside this folder, but a folder on other machines. The link "
+    "stays here, and the other machines keep their files. Sync the link's target separately, "
+    "or replace the link with a folder"
 )
 _MOUNTED: Final = (
     "is on another file system, or mounted there; sync that on its own. Nothing there is read,"
     " written or deleted from here"
 )
 _AWAY: Final = (
-    "had a disk of its own, which is away. Nothing is read, written or deleted there. If it is to"
-    " be a plain folder from now on: {}, then sync again; nothing is lost"
+    "was on a separate disk that is not mounted now. Nothing is read, written or deleted "
+    "there. To sync it as a plain folder from now on: {}, then sync again; nothing is lost"
 )
 _SIGN: Final = content_hash(SIGN)
 _NOW_PRIVATE: Final = (
@@ -238,8 +239,8 @@ def _is_folder_for_others(ledger: Ledger, link: LocalChange) -> bool:
 
 def _own(path: str, what: str) -> Problem:
     text = (
-        f"belongs to aeorsync itself ({what}), so it stays here and never travels. If you need it,"
-        " keep a copy elsewhere"
+        f"belongs to aeorsync itself ({what}), so it stays here and is never uploaded. If you "
+        "need it, keep a copy elsewhere"
     )
     return _problem(path, ProblemReason.LOCAL_CHANGE, text)
 

@@ -78,7 +78,7 @@ class MassDeletionError(ConflictError):
     def __init__(self, message: str, paths: Iterable[str] = (), question: str = "") -> None:
         super().__init__(message)
         self.paths = frozenset(paths)
-        self.question = question or f"{message}\nDelete them all the same?"
+        self.question = question or f"{message}\nDelete them anyway?"
 
 
 @dataclass(frozen=True, slots=True)

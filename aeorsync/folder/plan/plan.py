@@ -55,19 +55,25 @@ UNTOLD: Final = _Untold()
 _TEXTS: Final = {
     Reason.NOT_SEEN: (
         ProblemReason.DISK,
-        "it is not seen here, and nobody is known to have deleted it; the server keeps it",
+        "it is missing locally, but no deletion was detected; the server keeps it",
     ),
     Reason.LOCAL_CHANGE: (
         ProblemReason.LOCAL_CHANGE,
-        "it was changed here, and changes here do not travel; both sides stay as they are",
+        (
+            "it was changed locally, but local changes are not uploaded; both sides stay as they "
+            "are"
+        ),
     ),
     Reason.REMOTE_CHANGE: (
         ProblemReason.REMOTE_CHANGE,
-        "it was changed on the server, and what changes there is not taken; both stay as they are",
+        (
+            "it was changed on the server, but remote changes are not downloaded; both sides "
+            "stay as they are"
+        ),
     ),
     Reason.CLASH: (
         ProblemReason.CLASH,
-        "it is a folder on one side and no folder on the other; both stay. Rename one of them",
+        "it is a folder on one side but not on the other; both were kept. Rename one of them",
     ),
 }
 
@@ -224,7 +230,7 @@ class Planner:
             case Verb.DELETE_REMOTE:
                 plan.remote_deletes.append(facts.drop(path, decision))
             case Verb.KEEP:
-                assert decision.reason is not None, "what is kept has a reason"  # noqa: S101
+                assert decision.reason is not None, "a KEEP decision must have a reason"  # noqa: S101
                 plan.problems.append(Problem(path, *_TEXTS[decision.reason]))
 
 
@@ -256,7 +262,7 @@ class _Facts(NamedTuple):
     @property
     def here(self) -> Fingerprint:
         fingerprint = self.fingerprint
-        assert fingerprint is not None, "the plan wants to read what is not there"  # noqa: S101
+        assert fingerprint is not None, "the plan reads a local entry that does not exist"  # noqa: S101
         return fingerprint
 
     def settled(self) -> SyncedState | None:
@@ -277,7 +283,7 @@ class _Facts(NamedTuple):
 
     def queue_acknowledgement(self, path: str) -> Download:
         reported = self.reported
-        assert reported is not None, "the plan wants to fetch what is not there"  # noqa: S101
+        assert reported is not None, "the plan downloads a remote entry that does not exist"  # noqa: S101
         held = (
             self.found.content if self.found else self.agreed.file_content if self.agreed else None
         )
@@ -299,7 +305,7 @@ class _Facts(NamedTuple):
 
     def drop(self, path: str, decision: Decision) -> DeleteRemote:
         agreed = self.agreed
-        assert agreed is not None, "the plan wants to delete what was never agreed on"  # noqa: S101
+        assert agreed is not None, "the plan deletes a path that was never synced"  # noqa: S101
         # Delete only the synced version. The user has not deleted any other, even an equal one.
         is_seen = decision.base is Base.AGREED and bool(agreed.base)
         return DeleteRemote(path, agreed, agreed.base if is_seen else self._base(decision.base))
