@@ -294,37 +294,37 @@ class SyncPass:
         Returns:
             The updated local changes, the pending remote changes and the server's response.
         """
-        waiting, pair = (
+        remote_changes, pair = (
             await bridge.run(self._pending, local_changes, new_remote_paths),
             self._pair,
         )
-        await bridge.run(adopt_conflict_copies, self._context, local_changes, waiting)
+        await bridge.run(adopt_conflict_copies, self._context, local_changes, remote_changes)
         if pair.is_rolled_back or self._options.direction is not Direction.PUSH:
             gone = await renewal.recall(
-                self._context, local_changes, waiting, is_behind=pair.is_rolled_back
+                self._context, local_changes, remote_changes, is_behind=pair.is_rolled_back
             )
-            waiting = sorted([*waiting, *gone.items()])
-        stale = stale_copies.StaleCopies(self._context, self._options, local_changes, waiting)
-        waiting = await stale.find(is_full=self._scan_scope.paths is None)
+            remote_changes = sorted([*remote_changes, *gone.items()])
+        stale = stale_copies.StaleCopies(self._context, self._options, local_changes, remote_changes)
+        remote_changes = await stale.find(is_full=self._scan_scope.paths is None)
         if self._options.direction is Direction.BOTH:
             writes = not self._options.dry_run
-            waiting = await repositories.meet(
-                self._context, local_changes, waiting, is_behind=pair.is_rolled_back, writes=writes
+            remote_changes = await repositories.meet(
+                self._context, local_changes, remote_changes, is_behind=pair.is_rolled_back, writes=writes
             )
         if pair.is_rolled_back:
             pair.is_rolled_back = pair.is_generation_current = False
-        response = await judge(self._context, waiting)
+        response = await judge(self._context, remote_changes)
         if response.hidden:  # these paths no longer have a synced state
             local_changes = await bridge.run(self._scan)
-            await bridge.run(adopt_conflict_copies, self._context, local_changes, waiting)
+            await bridge.run(adopt_conflict_copies, self._context, local_changes, remote_changes)
         if pair.private is not None:
             from aeorsync.folder.observe import forgeries  # noqa: PLC0415  # loads the ciphers
 
             sends = self._sends and not self._options.dry_run
             response = await forgeries.set_aside(
-                self._context, pair.private, waiting, response, sends=sends
+                self._context, pair.private, remote_changes, response, sends=sends
             )
-        return local_changes, waiting, response
+        return local_changes, remote_changes, response
 
     async def _report_problems(self) -> None:
         """Report the skipped paths, unless a full pass follows that will report them."""
