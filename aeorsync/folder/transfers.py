@@ -149,14 +149,14 @@ class Lane(Generic[T]):
         self._slots[transfer.path] = _Slot(transfer, is_empty=True, has_ended=True)
         self._on_end(transfer.path)
 
-    def send(self, path: str, is_right: Callable[[T], bool], make: Callable[[], T]) -> None:
+    def send(self, path: str, can_reuse: Callable[[T], bool], make: Callable[[], T]) -> None:
         """Start a transfer, unless the path has a running one that ``can_reuse`` accepts.
 
         A transfer that is not accepted is cancelled. The new one starts after the old one is
         closed, because both may write to the same file.
         """
         slot = self._slots.get(path)
-        if slot is None or not is_right(slot.transfer):
+        if slot is None or not can_reuse(slot.transfer):
             self.drop(path)
             self._slots[path] = _Slot(make())
             self._go_on()
@@ -206,8 +206,8 @@ class Lane(Generic[T]):
             slot.flying += 1
             self._start(self._carry(slot))
 
-    def _start(self, some: Coroutine[None, None, None]) -> None:
-        task = asyncio.create_task(some)
+    def _start(self, coroutine: Coroutine[None, None, None]) -> None:
+        task = asyncio.create_task(coroutine)
         self._tasks.add(task)
         task.add_done_callback(self._landed)
 
