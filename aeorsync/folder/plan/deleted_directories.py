@@ -49,7 +49,7 @@ _EXPLORER_SECTIONS: Final = (b"[.shellclassinfo", b"[viewstate]", b"[localizedfi
 _MARKER_HASH: Final = content_hash(layout.SIGN)
 
 
-def in_moved_stores(founds: Mapping[str, LocalChange], pending: Iterable[str]) -> set[str]:
+def in_moved_stores(local_changes: Mapping[str, LocalChange], pending: Iterable[str]) -> set[str]:
     """Return the pending paths in the stores of private folders that were moved here.
 
     Their ignore file has moved away, but they must not be downloaded: the server moves the store
@@ -57,17 +57,17 @@ def in_moved_stores(founds: Mapping[str, LocalChange], pending: Iterable[str]) -
     """
     markers = {
         path + layout.SUFFIX: found.synced.fingerprint
-        for path, found in founds.items()
+        for path, found in local_changes.items()
         if found.fingerprint is None and found.synced and found.synced.content == _MARKER_HASH
     }
     if not markers:
         return set()
-    new = [one.fingerprint for one in founds.values() if one.fingerprint and one.synced is None]
+    new = [one.fingerprint for one in local_changes.values() if one.fingerprint and one.synced is None]
     moved = {
         store
         for store, marker in markers.items()
-        if store in founds
-        and founds[store].fingerprint is None
+        if store in local_changes
+        and local_changes[store].fingerprint is None
         and any(map(marker.equals_ignoring_ctime, new))
     }
     return {
@@ -79,25 +79,25 @@ def in_moved_stores(founds: Mapping[str, LocalChange], pending: Iterable[str]) -
 
 def plan_remote(ledger: Ledger, selection: Selection, plan: Plan) -> None:
     """Adjust the directory deletions on the server to the ignored files in them. Blocking."""
-    directories = {drop.path for drop in plan.remote_deletes if drop.kind is Kind.DIRECTORY}
+    directories = {delete.path for delete in plan.remote_deletes if delete.kind is Kind.DIRECTORY}
     if not (directories and ledger.has_pending()):
         return
     outermost = (path for path in directories if local.parent(path) not in directories)
-    dropped = {drop.path for drop in plan.remote_deletes}
+    dropped = {delete.path for delete in plan.remote_deletes}
     system_files, others = list[DeleteRemote](), list[str]()
     for path in sorted(set[str]().union(*map(ledger.waiting_inside, outermost))):
         state = remote.decode(ledger.change_of(path) or b"")
         if state is None or selection.takes(path, is_folder=remote.is_folder(state)):
             continue
         if state.kind == Kind.FILE and _is_remote_system_file(path, state.size, dropped):
-            was = state.to_synced_state(local.UNKNOWN_FINGERPRINT, None)
-            system_files.append(DeleteRemote(path, was, state.etag or state.base))
+            synced = state.to_synced_state(local.UNKNOWN_FINGERPRINT, None)
+            system_files.append(DeleteRemote(path, synced, state.etag or state.base))
         else:
             others.append(path)
     kept = local.folders_above(others)
-    plan.remote_deletes = [drop for drop in plan.remote_deletes if drop.path not in kept]
+    plan.remote_deletes = [delete for delete in plan.remote_deletes if delete.path not in kept]
     deleted = directories - kept
-    plan.remote_deletes += [drop for drop in system_files if local.parent(drop.path) in deleted]
+    plan.remote_deletes += [delete for delete in system_files if local.parent(delete.path) in deleted]
 
 
 def plan_local(root: SafeRoot, ledger: Ledger, selection: Selection, plan: Plan) -> None:
@@ -135,9 +135,9 @@ def split_at_conflicts(plan: Plan) -> tuple[Plan, Plan]:
     first, last = Plan(), Plan()
     for step in plan.local_deletes:
         (last if step.path in above else first).local_deletes.append(step)
-    for take in plan.downloads:
-        is_replaced = take.path in above and not remote.is_folder(take.remote)
-        (last if is_replaced else first).downloads.append(take)
+    for download in plan.downloads:
+        is_replaced = download.path in above and not remote.is_folder(download.remote)
+        (last if is_replaced else first).downloads.append(download)
     return first, last
 
 
@@ -153,12 +153,12 @@ def _system_file_deletion(folder: Directory, path: str) -> DeleteLocal | None:
     """Return the step that deletes a system file; None if the path is something else."""
     name = local.name(path)
     is_in_store = path.endswith(f"{layout.SUFFIX}/{layout.IGNORE_FILE}")
-    here = folder.look(name) if is_in_store or program_files.is_system_file(name) else None
-    if here is None or here.kind is not Kind.FILE:
+    fingerprint = folder.look(name) if is_in_store or program_files.is_system_file(name) else None
+    if fingerprint is None or fingerprint.kind is not Kind.FILE:
         return None
     head = folder.head(name, _USUAL_SIZE)
     is_useless = head == b"*\n" if is_in_store else _has_system_content(name, head)
-    return DeleteLocal(path, here) if is_useless else None
+    return DeleteLocal(path, fingerprint) if is_useless else None
 
 
 def _has_system_content(name: str, head: bytes) -> bool:
