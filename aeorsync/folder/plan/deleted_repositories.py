@@ -23,18 +23,18 @@ def delete_git_records(plan: Plan, kept: Collection[str]) -> None:
     skipped = _only_records(plan.uploads, kept)
     if gone or skipped:
         plan.local_deletes += [
-            DeleteLocal(give.path, give.fingerprint) for give in plan.uploads if give.path in gone
+            DeleteLocal(upload.path, upload.fingerprint) for upload in plan.uploads if upload.path in gone
         ]
         plan.local_deletes.sort(key=lambda step: step.path)
         plan.uploads = [
-            give for give in plan.uploads if not (give.path in gone or give.path in skipped)
+            upload for upload in plan.uploads if not (upload.path in gone or upload.path in skipped)
         ]
     if gone := _only_records(plan.downloads, (step.path for step in plan.remote_deletes)):
         plan.remote_deletes += [
-            _remote_deletion(take) for take in plan.downloads if take.path in gone
+            _remote_deletion(download) for download in plan.downloads if download.path in gone
         ]
         plan.remote_deletes.sort(key=lambda step: step.path)
-        plan.downloads = [take for take in plan.downloads if take.path not in gone]
+        plan.downloads = [download for download in plan.downloads if download.path not in gone]
 
 
 def _only_records(transfers: Iterable[Upload | Download], deleted: Iterable[str]) -> set[str]:
@@ -56,7 +56,7 @@ def _kind(step: Upload | Download) -> int:
     return step.fingerprint.kind if isinstance(step, Upload) else step.remote.kind
 
 
-def _remote_deletion(take: Download) -> DeleteRemote:
-    there = take.remote
-    look = local.Fingerprint(Kind(there.kind), there.size)
-    return DeleteRemote(take.path, there.to_synced_state(look, None), there.etag or there.base)
+def _remote_deletion(download: Download) -> DeleteRemote:
+    remote_state = download.remote
+    fingerprint = local.Fingerprint(Kind(remote_state.kind), remote_state.size)
+    return DeleteRemote(download.path, remote_state.to_synced_state(fingerprint, None), remote_state.etag or remote_state.base)
