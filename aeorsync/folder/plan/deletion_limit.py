@@ -150,24 +150,24 @@ class DeletionGuard:
 
     def __init__(
         self,
-        work: PassContext,
+        context: PassContext,
         options: Options,
         plan: Plan,
-        answer: SeenAnswer,
+        response: SeenAnswer,
         *,
         scanned: Container[str] | None,
         is_watching: bool,
     ) -> None:
         """``scanned`` are the local paths that the pass has scanned, or None for all."""
-        self._work = work
-        self._ledger = work.ledger
-        self._journal = work.ledger.journal
+        self._work = context
+        self._ledger = context.ledger
+        self._journal = context.ledger.journal
         self._options = options
         self._plan = plan
-        self._answer = answer
+        self._answer = response
         self._scanned = scanned
         self._is_watching = is_watching
-        self._now_ms = work.began_ns // 1_000_000
+        self._now_ms = context.began_ns // 1_000_000
         self._stored: dict[str, bool] = {}  # `Journal.held` as the pass found it
         self._held: dict[Side, dict[str, bool]] = {}  # the same by side, as it applies now
         self._summaries: dict[Side, Hold] = {}
@@ -190,17 +190,17 @@ class DeletionGuard:
             return False
         summaries = [await self._summarize(one) for one in decisions if one.held]
         # If the plan was deferred, as for a new ignore file, the next pass decides.
-        is_put_off = (
+        is_deferred = (
             not self._is_watching
             and self._work.remaining.needs_full_pass
             and all(one.held.isdisjoint(self._deleted(one.side)) for one in decisions)
         )
-        stops = bool(summaries) and not (self._is_watching or is_put_off)
+        stops = bool(summaries) and not (self._is_watching or is_deferred)
         if not self._options.dry_run:
             await bridge.run(self._record, decisions, summaries, stops=stops)
         if stops:
             self._stop_single_run(decisions, summaries)
-        elif summaries and not is_put_off:
+        elif summaries and not is_deferred:
             self._leave_out_held(decisions, summaries)
         for decision in decisions:
             await self._share_confirmation(decision)
@@ -256,12 +256,12 @@ class DeletionGuard:
             return
         # The second half of a rename, or the pack of ``git gc``, may come after the deletions.
         for path in (*self._added(Side.LOCAL), *self._added(Side.REMOTE)):
-            agreed = self._ledger.agreed(path)
-            if agreed is not None and agreed.fingerprint.size:
+            synced = self._ledger.agreed(path)
+            if synced is not None and synced.fingerprint.size:
                 copies = (
                     copy
                     for copy, _ in self._ledger.by_content(
-                        agreed.content, ALWAYS_ALLOWED_DELETIONS
+                        synced.content, ALWAYS_ALLOWED_DELETIONS
                     )
                 )
                 if routine_deletions.is_pack(path) or not held.keys().isdisjoint(copies):
@@ -302,20 +302,20 @@ class DeletionGuard:
 
     def _decide(self, side: Side) -> _Decision:
         """Apply the table at the top of this module to one side."""
-        deleted, notes = self._deleted(side), self._held[side]
-        unchecked = self._unchecked(notes.keys() - deleted.keys())
-        decision = _Decision(side, held={path for path in unchecked if not notes[path]})
+        deleted, held_flags = self._deleted(side), self._held[side]
+        unchecked = self._unchecked(held_flags.keys() - deleted.keys())
+        decision = _Decision(side, held={path for path in unchecked if not held_flags[path]})
         if not deleted:
             return decision
         routine = self._exempt_routine(decision, deleted)
         paths = deleted.keys() - routine
-        decision.confirmed = {path for path in paths if notes.get(path)}
+        decision.confirmed = {path for path in paths if held_flags.get(path)}
         paths -= decision.confirmed
         elsewhere = self._confirmed_elsewhere(side, paths)
         paths -= elsewhere
         # If held files have turned out not to count, the limit alone decides about the others.
-        is_recounted = not notes.keys().isdisjoint(routine | elsewhere)
-        was_held = bool(decision.held) or not (is_recounted or paths.isdisjoint(notes))
+        is_recounted = not held_flags.keys().isdisjoint(routine | elsewhere)
+        was_held = bool(decision.held) or not (is_recounted or paths.isdisjoint(held_flags))
         planned = self._planned_deletions(paths, deleted, decision.total)
         count = _Count(self._earlier_deletions(side, deleted), planned)
         self._apply_limit(decision, count, was_held=was_held)
@@ -367,8 +367,8 @@ class DeletionGuard:
 
     def _deletion(self, path: str, content: bytes, total: int) -> Deletion:
         """Return the record of a planned deletion."""
-        born_ms, agreed = self._ledger.recent.born_ms(path), self._ledger.agreed(path)
-        modified_ms = 0 if agreed is None else agreed.mtime_ns // 1_000_000
+        born_ms, synced = self._ledger.recent.born_ms(path), self._ledger.agreed(path)
+        modified_ms = 0 if synced is None else synced.mtime_ns // 1_000_000
         is_young = bool(born_ms) or abs(self._now_ms - modified_ms) < _YOUNG_MS
         return Deletion(path, content, born_ms, self._now_ms, total, is_young)
 
@@ -393,14 +393,14 @@ class DeletionGuard:
     def _deleted(self, side: Side) -> dict[str, bytes]:
         """Return the content of each file or symlink that the plan deletes on a side, by path."""
         if side is Side.REMOTE:
-            drops = (drop for drop in self._plan.remote_deletes if drop.kind is not Kind.DIRECTORY)
-            return {drop.path: drop.synced.content for drop in drops}
+            deletes = (delete for delete in self._plan.remote_deletes if delete.kind is not Kind.DIRECTORY)
+            return {delete.path: delete.synced.content for delete in deletes}
         paths = (
             step.path
             for step in self._plan.local_deletes
             if step.fingerprint.kind is not Kind.DIRECTORY
         )
-        return {path: was.content if (was := self._ledger.agreed(path)) else b"" for path in paths}
+        return {path: synced.content if (synced := self._ledger.agreed(path)) else b"" for path in paths}
 
     def _written(self, side: Side) -> list[str]:
         """Return the paths that the plan writes on a side."""
@@ -412,24 +412,24 @@ class DeletionGuard:
     def _added(self, side: Side) -> list[str]:
         """Return the new files that the plan writes on a side, and the packs that it replaces."""
         if side is Side.LOCAL:
-            steps = [(take.path, take.synced, take.remote.kind) for take in self._plan.downloads]
+            steps = [(download.path, download.synced, download.remote.kind) for download in self._plan.downloads]
         else:
             steps = [
-                (give.path, give.synced, give.fingerprint.kind) for give in self._plan.uploads
+                (upload.path, upload.synced, upload.fingerprint.kind) for upload in self._plan.uploads
             ]
         return [
             path
-            for path, was, kind in steps
-            if kind != Kind.DIRECTORY and (was is None or routine_deletions.is_pack(path))
+            for path, synced, kind in steps
+            if kind != Kind.DIRECTORY and (synced is None or routine_deletions.is_pack(path))
         ]
 
     def _moves(self, side: Side, deleted: dict[str, bytes]) -> dict[str, str]:
         """Return the new path of each deleted file that was only moved."""
         plan = self._plan
         if side is Side.LOCAL:
-            arriving = {take.remote.content: take.path for take in plan.downloads}
+            arriving = {download.remote.content: download.path for download in plan.downloads}
         else:
-            arriving = {give.content.hash: give.path for give in plan.uploads if give.content}
+            arriving = {upload.content.hash: upload.path for upload in plan.uploads if upload.content}
         changing = self._planned_paths().union(*self._held.values())
         return routine_deletions.find_moves(self._ledger, deleted, arriving, changing)
 
@@ -457,7 +457,7 @@ class DeletionGuard:
         return {
             x
             for x in paths
-            if not any(way in self._scanned for way in local.path_and_ancestors(x))
+            if not any(ancestor in self._scanned for ancestor in local.path_and_ancestors(x))
         }
 
     def _is_restored(self) -> bool:
@@ -496,8 +496,8 @@ class DeletionGuard:
             )
 
         deleted, found = await bridge.run(deleted_here), set[str]()
-        for index, was in indexes.items() if len(deleted) > ALWAYS_ALLOWED_DELETIONS else ():
-            found |= await git_checkouts.removed_by_git(self._work, index, was, deleted)
+        for index, synced in indexes.items() if len(deleted) > ALWAYS_ALLOWED_DELETIONS else ():
+            found |= await git_checkouts.removed_by_git(self._work, index, synced, deleted)
         return found
 
     # The two cases that stop every client
@@ -507,10 +507,10 @@ class DeletionGuard:
 
         A key for just that path cannot tell a rename from a deletion, so the user decides.
         """
-        options, deleted, notes = self._options, self._deleted(Side.LOCAL), self._held[Side.LOCAL]
+        options, deleted, held_flags = self._options, self._deleted(Side.LOCAL), self._held[Side.LOCAL]
         files = deleted.keys() - self._moves(Side.LOCAL, deleted).keys()
         if options.max_delete.is_unlimited or all(
-            x in options.confirmed_paths or notes.get(x) for x in files
+            x in options.confirmed_paths or held_flags.get(x) for x in files
         ):
             if not options.dry_run:
                 self._journal.remote_gone = None
@@ -524,7 +524,7 @@ class DeletionGuard:
             f" `{holds.release_command(root, Side.LOCAL)}`"
         )
         if not options.dry_run:
-            self._hold_everything(files - notes.keys())
+            self._hold_everything(files - held_flags.keys())
         if self._is_watching:
             self._work.report_problem("", ProblemReason.HELD, message)
         else:
@@ -536,17 +536,17 @@ class DeletionGuard:
         options, unseen = self._options, self._answer.unseen
         is_trusted = options.max_delete.is_unlimited or bool(self._held[Side.LOCAL].get(""))
         if not is_trusted:
-            arriving = {take.remote.content for take in self._plan.downloads}
+            arriving = {download.remote.content for download in self._plan.downloads}
             deleted = self._deleted(Side.LOCAL).items()
             gone = [
                 path for path, content in deleted if path in unseen and content not in arriving
             ]
-            takes = [
-                take
-                for take in self._plan.downloads
-                if take.path in unseen and not take.has_same_content
+            downloads = [
+                download
+                for download in self._plan.downloads
+                if download.path in unseen and not download.has_same_content
             ]
-            replaced = [take.path for take in takes if take.fingerprint is not None]
+            replaced = [download.path for download in downloads if download.fingerprint is not None]
             paths = {*gone, *replaced}
             if not paths <= options.confirmed_paths:
                 if not options.dry_run:
@@ -628,16 +628,16 @@ class DeletionGuard:
         journal, stored = self._journal, self._stored
         self._ledger.hear_others()
         released_since = {x for x, now in journal.held.all().items() if now and not stored.get(x)}
-        notes: dict[str, bool | None] = dict.fromkeys(stored)
+        held_flags: dict[str, bool | None] = dict.fromkeys(stored)
         for decision in decisions:
             released = {
                 path for path, is_released in self._held[decision.side].items() if is_released
             }
             pending = self._unchecked(released & stored.keys()) | (released & decision.confirmed)
-            notes |= dict.fromkeys(pending if stops else pending | decision.confirmed, True)
-            notes |= {path: path in released_since for path in decision.held}
+            held_flags |= dict.fromkeys(pending if stops else pending | decision.confirmed, True)
+            held_flags |= {path: path in released_since for path in decision.held}
             self._ledger.recent.forget_deletions(released)
-        journal.held.update(notes)
+        journal.held.update(held_flags)
         self._has_notes = bool(journal.held)
         if self._scanned is None and not released_since:
             journal.released = None
@@ -670,7 +670,7 @@ def _keep_files(plan: Plan, held: Collection[str]) -> None:
     """Remove the deletions of some files from a plan, with their folders and conflict copies."""
     kept = local.folders_above(held).union(held)
     plan.local_deletes = [step for step in plan.local_deletes if step.path not in kept]
-    plan.remote_deletes = [drop for drop in plan.remote_deletes if drop.path not in kept]
+    plan.remote_deletes = [delete for delete in plan.remote_deletes if delete.path not in kept]
     plan.copy_edits = [
         one for one in plan.copy_edits if one.change.fingerprint or one.path not in kept
     ]
@@ -681,7 +681,7 @@ def _restrict_to_deletions(plan: Plan, files: Collection[str]) -> None:
     paths = local.folders_above(files).union(files)
     plan.downloads, plan.uploads, plan.state_updates = [], [], {}
     plan.local_deletes = [step for step in plan.local_deletes if step.path in paths]
-    plan.remote_deletes = [drop for drop in plan.remote_deletes if drop.path in paths]
+    plan.remote_deletes = [delete for delete in plan.remote_deletes if delete.path in paths]
     plan.copy_edits = [
         one for one in plan.copy_edits if not one.change.fingerprint and one.path in files
     ]
