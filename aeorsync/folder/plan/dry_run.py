@@ -5,19 +5,19 @@ from aeorsync.folder.model.events import Planned, PlannedAction
 from aeorsync.folder.model.steps import Plan
 
 
-def report_plan(work: PassContext, plan: Plan) -> None:
+def report_plan(context: PassContext, plan: Plan) -> None:
     """Report and count the steps of a plan, for a dry run."""
-    stats = work.stats
-    work.report_problems(plan.problems)
-    for take in plan.downloads:
-        work.report(Planned(take.path, PlannedAction.DOWNLOAD, take.remote.size))
-    for give in plan.uploads:
-        act = PlannedAction.CONFLICT if give.is_conflict else PlannedAction.UPLOAD
-        work.report(Planned(give.path, act, give.fingerprint.size))
+    stats = context.stats
+    context.report_problems(plan.problems)
+    for download in plan.downloads:
+        context.report(Planned(download.path, PlannedAction.DOWNLOAD, download.remote.size))
+    for upload in plan.uploads:
+        action = PlannedAction.CONFLICT if upload.is_conflict else PlannedAction.UPLOAD
+        context.report(Planned(upload.path, action, upload.fingerprint.size))
     for step in plan.local_deletes:
-        work.report(Planned(step.path, PlannedAction.DELETE_LOCAL))
-    for drop in plan.remote_deletes:
-        work.report(Planned(drop.path, PlannedAction.DELETE_REMOTE))
+        context.report(Planned(step.path, PlannedAction.DELETE_LOCAL))
+    for delete in plan.remote_deletes:
+        context.report(Planned(delete.path, PlannedAction.DELETE_REMOTE))
     stats.downloaded += len(plan.downloads)
     stats.uploaded += len(plan.uploads)
     stats.deleted_local += len(plan.local_deletes)
