@@ -35,27 +35,27 @@ _NAME_LENGTH: Final = 0xFFF
 
 def changed_indexes(plan: Plan) -> dict[str, SyncedState]:
     """Return the synced state of each git index that a plan uploads."""
-    edits = (give for give in plan.uploads if f"/{give.path}".endswith(f"/{_INDEX}"))
-    return {give.path: give.synced for give in edits if give.synced is not None}
+    edits = (upload for upload in plan.uploads if f"/{upload.path}".endswith(f"/{_INDEX}"))
+    return {upload.path: upload.synced for upload in edits if upload.synced is not None}
 
 
 async def removed_by_git(
-    work: PassContext, index: str, was: SyncedState, deleted: Collection[str]
+    context: PassContext, index: str, synced: SyncedState, deleted: Collection[str]
 ) -> set[str]:
     """Return those of the locally deleted files that git has dropped from an index."""
     top = index.removesuffix(_INDEX)
     # A repository that loses objects may not hold the files' contents any more.
-    if was.fingerprint.size > _MAX_SIZE or any(
+    if synced.fingerprint.size > _MAX_SIZE or any(
         path.startswith(f"{top}.git/objects/") for path in deleted
     ):
         return set()
-    ids = local.chunk_ids(was.chunks)
-    chunks = {chunk.id: chunk for chunk in await fetch(work, ids)}
+    ids = local.chunk_ids(synced.chunks)
+    chunks = {chunk.id: chunk for chunk in await fetch(context, ids)}
 
     def compare() -> set[str]:
         with suppress(KeyError, OSError, CorruptError, StaleError, DiskError):
-            old = b"".join(unpack(chunks[one], work.root.chunking) for one in ids)
-            with work.root.at(index) as (at, name), os.fdopen(at.open(name), "rb") as file:
+            old = b"".join(unpack(chunks[one], context.root.chunking) for one in ids)
+            with context.root.at(index) as (at, name), os.fdopen(at.open(name), "rb") as file:
                 before = parse_index(old, needs_tree=True)
                 after = parse_index(file.read(_MAX_SIZE))
             if before is not None and after is not None:
