@@ -31,9 +31,9 @@ def held_paths(ledger: Ledger) -> dict[Side, dict[str, bool]]:
     """Return for each side its held paths, and whether each is released."""
     found: dict[Side, dict[str, bool]] = {side: {} for side in Side}
     held = ledger.journal.held.all()
-    gone_there = ledger.pending_deletions() | {""} if held else set()
+    deleted_remotely = ledger.pending_deletions() | {""} if held else set()
     for path, is_released in held.items():
-        found[Side.LOCAL if path in gone_there else Side.REMOTE][path] = is_released
+        found[Side.LOCAL if path in deleted_remotely else Side.REMOTE][path] = is_released
     return found
 
 
@@ -51,9 +51,9 @@ def open_holds(ledger: Ledger) -> list[Hold]:
 
 def agreed_versions(ledger: Ledger, scope: RemoteScope, paths: Iterable[str]) -> dict[str, Held]:
     """Return the last synced version of the given files, by server path."""
-    agreed = ((x, ledger.agreed(x) or ledger.journal.tombstones.get(x)) for x in paths)
+    states = ((x, ledger.agreed(x) or ledger.journal.tombstones.get(x)) for x in paths)
     return {
-        scope.absolute(x): Held(was.version, was.base) for x, was in agreed if was and was.base
+        scope.absolute(x): Held(synced.version, synced.base) for x, synced in states if synced and synced.base
     }
 
 
@@ -72,7 +72,7 @@ def release_forged(ledger: Ledger) -> int:
     """Release the forged paths that are not released yet; return their number."""
     with ledger.transaction():
         ledger.hear_others()
-        paths = [path for path, is_free in ledger.journal.forged.all().items() if not is_free]
+        paths = [path for path, is_released in ledger.journal.forged.all().items() if not is_released]
         if paths:
             ledger.journal.forged.update(dict.fromkeys(paths, True))
             ledger.journal.released = True
