@@ -468,7 +468,7 @@ class SyncPass:
         if self._has_new_placeholders:
             self._ledger.journal.cursor = None
         files, paths, is_anew = self._rules.files, self._scan_scope.paths, self._needs_listing
-        if ignore_files_first.has_new_rules(self._ledger, files, paths, is_anew=is_anew):
+        if ignore_files_first.has_new_rules(self._ledger, files, paths, needs_listing=is_anew):
             return True
         # Paths that are synced again are listed again, and a partial scan may miss them.
         needs_all = is_anew or self._has_listed or bool(self._ledger.journal.remote_gone)

@@ -19,7 +19,7 @@ from aeorsync.folder.scan.ignore import FILE_NAME
 
 
 def has_new_rules(
-    ledger: Ledger, files: Mapping[str, str], paths: AbstractSet[str] | None, *, is_anew: bool
+    ledger: Ledger, files: Mapping[str, str], paths: AbstractSet[str] | None, *, needs_listing: bool
 ) -> bool:
     """Whether ignore files changed, so that everything must first be compared again.
 
@@ -34,9 +34,9 @@ def has_new_rules(
             return False
         with ledger.transaction():
             journal.ignore_files = dict(files)
-            if not is_anew:
+            if not needs_listing:
                 journal.cursor = None
-        return not is_anew
+        return not needs_listing
     named = {local.parent(path) for path in paths if local.name(path) == FILE_NAME}
     # An ignore file is also gone if its folder, or one above it, was moved or deleted.
     is_gone = any(
@@ -51,19 +51,19 @@ def has_new_rules(
 
 def put_first(plan: Plan, ledger: Ledger) -> bool:
     """Remove the steps that must wait for ignore files. Return whether any of those change."""
-    coming = [take.path for take in plan.downloads]
-    coming += [give.path for give in plan.uploads if give.is_conflict]
-    coming += [
-        path for path, told in plan.conflict_updates.items() if _lacks_copies(ledger, path, told)
+    incoming = [download.path for download in plan.downloads]
+    incoming += [upload.path for upload in plan.uploads if upload.is_conflict]
+    incoming += [
+        path for path, remote_state in plan.conflict_updates.items() if _lacks_copies(ledger, path, remote_state)
     ]
-    folders = {local.parent(path) for path in coming if _is_ignore_file(path)}
+    folders = {local.parent(path) for path in incoming if _is_ignore_file(path)}
     if not folders:
         return any(_is_ignore_file(step.path) for step in plan.local_deletes)
-    ways = {way for folder in folders for way in local.path_and_ancestors(folder)}
+    ancestors = {ancestor for folder in folders for ancestor in local.path_and_ancestors(folder)}
 
     def waits(path: str) -> bool:
         above = (*local.path_and_ancestors(local.parent(path)), "")
-        return not (_is_ignore_file(path) or path in ways or folders.isdisjoint(above))
+        return not (_is_ignore_file(path) or path in ancestors or folders.isdisjoint(above))
 
     plan.downloads = [step for step in plan.downloads if not waits(step.path)]
     plan.uploads = [step for step in plan.uploads if not waits(step.path)]
@@ -76,7 +76,7 @@ def put_first(plan: Plan, ledger: Ledger) -> bool:
         path: one for path, one in plan.state_updates.items() if path not in postponed
     }
     plan.conflict_updates = {
-        path: told for path, told in plan.conflict_updates.items() if path not in postponed
+        path: remote_state for path, remote_state in plan.conflict_updates.items() if path not in postponed
     }
     return True
 
