@@ -15,8 +15,8 @@ from aeorsync.folder.model.remote import RemoteState
 
 
 def decide_mode(
-    agreed: SyncedState | None,
-    found: LocalChange | None,
+    synced: SyncedState | None,
+    change: LocalChange | None,
     reported: RemoteState | None,
     direction: Direction,
 ) -> Decision | None:
@@ -24,26 +24,26 @@ def decide_mode(
 
     If both sides changed them, the download comes first and keeps the local restrictions.
     """
-    if agreed is None or agreed.permissions is None or agreed.kind is not Kind.FILE:
+    if synced is None or synced.permissions is None or synced.kind is not Kind.FILE:
         return None
-    there = reported and reported.permissions(agreed)
-    if there and there.shared != agreed.permissions.shared and direction is not Direction.PUSH:
+    remote_permissions = reported and reported.permissions(synced)
+    if remote_permissions and remote_permissions.shared != synced.permissions.shared and direction is not Direction.PUSH:
         return Decision(Verb.DOWNLOAD)
-    if found is not None and found.has_new_mode and direction is not Direction.PULL:
+    if change is not None and change.has_new_mode and direction is not Direction.PULL:
         return Decision(Verb.UPLOAD, Base.AGREED if reported is None else Base.REMOTE)
     return None
 
 
 def keep_mode(
-    settled: SyncedState | None, was: SyncedState | None, found: LocalChange | None
+    new_state: SyncedState | None, previous: SyncedState | None, change: LocalChange | None
 ) -> SyncedState | None:
     """Return the state to record for equal sides, keeping the synced permissions.
 
     A local change that may not be uploaded is accepted as the normal mode of this copy.
     """
-    if settled is None or was is None or was.permissions is None or was.kind is not settled.kind:
-        return settled
-    if found is None or found.fingerprint is None or not found.has_new_mode:
-        return replace(settled, permissions=was.permissions)
-    accepted = Permissions(was.permissions.shared, READ)  # recording reduces it to the disk's bits
-    return replace(settled, fingerprint=found.fingerprint, permissions=accepted, is_racy=False)
+    if new_state is None or previous is None or previous.permissions is None or previous.kind is not new_state.kind:
+        return new_state
+    if change is None or change.fingerprint is None or not change.has_new_mode:
+        return replace(new_state, permissions=previous.permissions)
+    accepted = Permissions(previous.permissions.shared, READ)  # recording reduces it to the disk's bits
+    return replace(new_state, fingerprint=change.fingerprint, permissions=accepted, is_racy=False)
