@@ -100,8 +100,8 @@ class Planner:
     def add(
         self,
         path: str,
-        agreed: SyncedState | None,
-        found: LocalChange | None,
+        synced: SyncedState | None,
+        change: LocalChange | None,
         reported: RemoteState | _Untold | None = UNTOLD,
         *,
         is_unseen: bool = False,
@@ -114,30 +114,30 @@ class Planner:
         """
         if isinstance(reported, RemoteState) and reported.losers and program_files.is_note(path):
             reported = self._without_losers(path, reported)
-        before = None if agreed is None else agreed.state
-        here = before if found is None else found.state
+        before = None if synced is None else synced.state
+        local_state = before if change is None else change.state
         known = None if isinstance(reported, _Untold) else reported
-        there = known.state if known else before if reported is UNTOLD else None
+        remote_state = known.state if known else before if reported is UNTOLD else None
         if is_unseen:
-            decision = restate(here, there, self._policy)
+            decision = restate(local_state, remote_state, self._policy)
         else:
-            decision = reconcile(before, here, there, self._policy)
-        if decision.verb in {Verb.NOTHING, Verb.RECORD} and here is not None:
-            decision = decide_mode(agreed, found, known, self._policy.direction) or decision
-        if decision.verb is Verb.DELETE_REMOTE and not _was_deleted(agreed, found, known):
-            decision = taken_back(there if known else None, self._policy)
+            decision = reconcile(before, local_state, remote_state, self._policy)
+        if decision.verb in {Verb.NOTHING, Verb.RECORD} and local_state is not None:
+            decision = decide_mode(synced, change, known, self._policy.direction) or decision
+        if decision.verb is Verb.DELETE_REMOTE and not _was_deleted(synced, change, known):
+            decision = taken_back(remote_state if known else None, self._policy)
         is_deleted = decision.verb is Verb.DOWNLOAD and self._is_deleted(path, known)
         if is_deleted:
             # The copy of this version was deleted locally, and the other version remotely.
-            known, decision = None, reconcile(before, here, None, self._policy)
-        if decision.reason is Reason.REMOTE_CHANGE and there is None:
+            known, decision = None, reconcile(before, local_state, None, self._policy)
+        if decision.reason is Reason.REMOTE_CHANGE and remote_state is None:
             self._kept.add(path)
         if decision.is_conflict and program_files.is_note(path):
-            self._notes[path] = _Facts(agreed, found, known)
+            self._notes[path] = _Facts(synced, change, known)
             return
-        self._carry_out(path, decision, _Facts(agreed, found, known))
+        self._carry_out(path, decision, _Facts(synced, change, known))
         if decision.verb is Verb.DOWNLOAD and known is not None:
-            known = self._without_deleted(path, agreed, found, known)
+            known = self._without_deleted(path, synced, change, known)
         is_shown = path in self._conflicted or (known is not None and bool(known.losers))
         # After an upload the server has more to report. A skipped change stays pending.
         is_done = is_shown and decision.verb not in {Verb.UPLOAD, Verb.KEEP}
@@ -153,8 +153,8 @@ class Planner:
     def _without_deleted(
         self,
         path: str,
-        agreed: SyncedState | None,
-        found: LocalChange | None,
+        synced: SyncedState | None,
+        change: LocalChange | None,
         reported: RemoteState,
     ) -> RemoteState:
         """Discard the locally deleted version, and return the remote state without it.
@@ -162,11 +162,11 @@ class Planner:
         Another client has edited the same earlier version, so the deleted version conflicts with
         that edit.
         """
-        if agreed is None or found is None or found.fingerprint is not None:
+        if synced is None or change is None or change.fingerprint is not None:
             return reported
-        deleted = [loser for loser in reported.losers if loser.version == agreed.version]
+        deleted = [loser for loser in reported.losers if loser.version == synced.version]
         for loser in deleted:
-            self._give_up(path, loser, agreed.fingerprint)
+            self._give_up(path, loser, synced.fingerprint)
         kept = tuple(loser for loser in reported.losers if loser not in deleted)
         return replace(reported, losers=kept)
 
@@ -180,28 +180,28 @@ class Planner:
                 self._give_up(path, loser, UNKNOWN_FINGERPRINT)
         return replace(reported, losers=())
 
-    def _give_up(self, path: str, loser: LosingVersion, look: Fingerprint) -> None:
+    def _give_up(self, path: str, loser: LosingVersion, fingerprint: Fingerprint) -> None:
         self._plan.copy_edits.append(
-            EditCopy(path, LocalChange(path, None), loser.to_conflict_copy(path, look))
+            EditCopy(path, LocalChange(path, None), loser.to_conflict_copy(path, fingerprint))
         )
 
     def _choose_notes(self) -> None:
         """Choose one version of each git record: ours if HEAD moved here, else the server's."""
-        given = (
-            {give.path for give in self._plan.uploads} | self._notes.keys() if self._notes else ()
+        uploaded = (
+            {upload.path for upload in self._plan.uploads} | self._notes.keys() if self._notes else ()
         )
-        for path, facts in self._notes.items():
+        for path, states in self._notes.items():
             ours = (
-                program_files.head_log(path) in given or self._policy.direction is Direction.PUSH
+                program_files.head_log(path) in uploaded or self._policy.direction is Direction.PUSH
             )
             verb = Verb.UPLOAD if ours else Verb.DOWNLOAD
-            self._carry_out(path, Decision(verb, Base.REMOTE), facts)
+            self._carry_out(path, Decision(verb, Base.REMOTE), states)
 
-    def add_copy(self, found: LocalChange, copy: ConflictCopy) -> None:
+    def add_copy(self, change: LocalChange, copy: ConflictCopy) -> None:
         """Plan what to do about a conflict copy that was edited or deleted."""
-        self._plan.copy_edits.append(EditCopy(copy.path, found, copy))
-        travels = self._policy.direction is not Direction.PULL and self._policy.delete_remote
-        if found.fingerprint is None and travels:
+        self._plan.copy_edits.append(EditCopy(copy.path, change, copy))
+        may_delete = self._policy.direction is not Direction.PULL and self._policy.delete_remote
+        if change.fingerprint is None and may_delete:
             self._deleted.add((copy.path, copy.version))
 
     def finish(self) -> Plan:
@@ -212,36 +212,36 @@ class Planner:
         _keep_needed_folders(self._plan)
         return self._plan
 
-    def _carry_out(self, path: str, decision: Decision, facts: "_Facts") -> None:
+    def _carry_out(self, path: str, decision: Decision, states: "_Facts") -> None:
         plan = self._plan
         match decision.verb:
             case Verb.NOTHING | Verb.RECORD:
-                plan.state_updates[path] = keep_mode(facts.settled(), facts.agreed, facts.found)
+                plan.state_updates[path] = keep_mode(states.settled(), states.agreed, states.found)
             case Verb.FORGET:
                 plan.state_updates[path] = None
             case Verb.DOWNLOAD:
-                plan.downloads.append(facts.queue_acknowledgement(path))
+                plan.downloads.append(states.queue_acknowledgement(path))
             case Verb.UPLOAD if path in self._not_to_upload:
                 self.skipped.add(path)
             case Verb.UPLOAD:
-                plan.uploads.append(facts.give(path, decision))
+                plan.uploads.append(states.give(path, decision))
             case Verb.DELETE_LOCAL:
-                plan.local_deletes.append(DeleteLocal(path, facts.here))
+                plan.local_deletes.append(DeleteLocal(path, states.here))
             case Verb.DELETE_REMOTE:
-                plan.remote_deletes.append(facts.drop(path, decision))
+                plan.remote_deletes.append(states.drop(path, decision))
             case Verb.KEEP:
                 assert decision.reason is not None, "a KEEP decision must have a reason"  # noqa: S101
                 plan.problems.append(Problem(path, *_TEXTS[decision.reason]))
 
 
 def _was_deleted(
-    agreed: SyncedState | None, found: LocalChange | None, reported: RemoteState | None
+    synced: SyncedState | None, change: LocalChange | None, reported: RemoteState | None
 ) -> bool:
     """Whether the user deleted exactly the version that the server has."""
-    versions = {one.version for one in (agreed, reported) if one and one.version}
-    was_asked_for = found is not None and found.was_looked_up
+    versions = {one.version for one in (synced, reported) if one and one.version}
+    was_asked_for = change is not None and change.was_looked_up
     # Without its ETag, the version cannot be told from equal ones (`observe.former_etags`).
-    is_voided = agreed is not None and bool(agreed.version) and not agreed.base
+    is_voided = synced is not None and bool(synced.version) and not synced.base
     is_same_version = len(versions) <= 1 and not is_voided
     return is_deletion(was_asked_for=was_asked_for, is_same_version=is_same_version)
 
@@ -270,13 +270,13 @@ class _Facts(NamedTuple):
 
         The synced state is unchanged if the server reported nothing.
         """
-        fingerprint, reported, agreed = self.fingerprint, self.reported, self.agreed
+        fingerprint, reported, synced = self.fingerprint, self.reported, self.agreed
         if fingerprint is None:
             return None
         if reported is None:
-            return agreed
-        if self.found is None and agreed is not None:
-            return replace(agreed, base=reported.base, version=reported.version)
+            return synced
+        if self.found is None and synced is not None:
+            return replace(synced, base=reported.base, version=reported.version)
         return reported.to_synced_state(
             fingerprint, None if self.found is None else self.found.content
         )
@@ -290,25 +290,25 @@ class _Facts(NamedTuple):
         return Download(path, reported, self.fingerprint, self.agreed, held)
 
     def give(self, path: str, decision: Decision) -> Upload:
-        found, base = self.found, self._base(decision.base)
-        content = None if found is None else found.content
-        target = "" if found is None else found.target
-        unread = found is not None and found.is_unread
+        change, base = self.found, self._base(decision.base)
+        content = None if change is None else change.content
+        target = "" if change is None else change.target
+        unread = change is not None and change.is_unread
         was, both, reported = self.agreed, decision.is_conflict, self.reported
         # For a path that was never synced, the newer version is visible, not the last uploaded.
         is_older = reported is not None and self.here.mtime_ns < reported.mtime_ns
         shown = reported if both and was is None and is_older else None
-        give = Upload(
+        upload = Upload(
             path, self.here, content, target, base, was, both, unread, visible_version=shown
         )
-        return give._replace(has_new_mode=True) if found and found.has_new_mode else give
+        return upload._replace(has_new_mode=True) if change and change.has_new_mode else upload
 
     def drop(self, path: str, decision: Decision) -> DeleteRemote:
-        agreed = self.agreed
-        assert agreed is not None, "the plan deletes a path that was never synced"  # noqa: S101
+        synced = self.agreed
+        assert synced is not None, "the plan deletes a path that was never synced"  # noqa: S101
         # Delete only the synced version. The user has not deleted any other, even an equal one.
-        is_seen = decision.base is Base.AGREED and bool(agreed.base)
-        return DeleteRemote(path, agreed, agreed.base if is_seen else self._base(decision.base))
+        is_seen = decision.base is Base.AGREED and bool(synced.base)
+        return DeleteRemote(path, synced, synced.base if is_seen else self._base(decision.base))
 
     def _base(self, base: Base) -> str:
         match base:
@@ -320,52 +320,52 @@ class _Facts(NamedTuple):
                 return ""
 
     def _agreed_base(self) -> str:
-        agreed, reported = self.agreed, self.reported
-        if agreed is None:
+        synced, reported = self.agreed, self.reported
+        if synced is None:
             return ""
         if reported is None:
-            return agreed.base
+            return synced.base
         # The synced version may have been committed again, and have a different ETag now.
-        if is_same(reported.state, agreed.state):
+        if is_same(reported.state, synced.state):
             return reported.base
         again = {
             loser.version: loser.etag
             for loser in reported.losers
-            if not loser.deleted and (loser.kind, loser.content) == (agreed.kind, agreed.content)
+            if not loser.deleted and (loser.kind, loser.content) == (synced.kind, synced.content)
         }
-        return agreed.base if agreed.version in again else next(iter(again.values()), agreed.base)
+        return synced.base if synced.version in again else next(iter(again.values()), synced.base)
 
 
 def _report_replaced_folders(plan: Plan) -> None:
     """Report a clash where the server replaced a directory that contains local changes."""
     replaced = {
-        take.path
-        for take in plan.downloads
-        if is_folder(take.fingerprint) and not is_folder(take.remote)
+        download.path
+        for download in plan.downloads
+        if is_folder(download.fingerprint) and not is_folder(download.remote)
     }
-    clashes = replaced and replaced & folders_above(give.path for give in plan.uploads)
+    clashes = replaced and replaced & folders_above(upload.path for upload in plan.uploads)
     if clashes:
-        plan.downloads = [take for take in plan.downloads if take.path not in clashes]
+        plan.downloads = [download for download in plan.downloads if download.path not in clashes]
         plan.uploads = [
-            give for give in plan.uploads if clashes.isdisjoint(path_and_ancestors(give.path))
+            upload for upload in plan.uploads if clashes.isdisjoint(path_and_ancestors(upload.path))
         ]
         plan.problems += [Problem(path, *_TEXTS[Reason.CLASH]) for path in sorted(clashes)]
 
 
 def _keep_needed_folders(plan: Plan) -> None:
     """Keep a folder that one side deleted while the other side has changes inside of it."""
-    needed_here = folders_above([take.path for take in plan.downloads])
-    needed_there = folders_above([give.path for give in plan.uploads])
-    for drop in plan.remote_deletes:
-        if drop.path in needed_here and drop.kind is Kind.DIRECTORY:
-            plan.downloads.append(Download(drop.path, RemoteState(Kind.DIRECTORY), None, None))
+    needed_locally = folders_above([download.path for download in plan.downloads])
+    needed_remotely = folders_above([upload.path for upload in plan.uploads])
+    for delete in plan.remote_deletes:
+        if delete.path in needed_locally and delete.kind is Kind.DIRECTORY:
+            plan.downloads.append(Download(delete.path, RemoteState(Kind.DIRECTORY), None, None))
     for remove in plan.local_deletes:
-        if remove.path in needed_there and remove.fingerprint.kind is Kind.DIRECTORY:
+        if remove.path in needed_remotely and remove.fingerprint.kind is Kind.DIRECTORY:
             plan.uploads.append(Upload(remove.path, remove.fingerprint, None, "", "", None))
-    taken = {take.path for take in plan.downloads}
-    given = {give.path for give in plan.uploads}
-    plan.remote_deletes = [drop for drop in plan.remote_deletes if drop.path not in taken]
-    plan.local_deletes = [remove for remove in plan.local_deletes if remove.path not in given]
+    downloaded = {download.path for download in plan.downloads}
+    uploaded = {upload.path for upload in plan.uploads}
+    plan.remote_deletes = [delete for delete in plan.remote_deletes if delete.path not in downloaded]
+    plan.local_deletes = [remove for remove in plan.local_deletes if remove.path not in uploaded]
     plan.downloads.sort(key=_path)
     plan.uploads.sort(key=_path)
 
