@@ -309,7 +309,7 @@ class SyncPass:
         if self._options.direction is Direction.BOTH:
             writes = not self._options.dry_run
             remote_changes = await repositories.meet(
-                self._context, local_changes, remote_changes, is_behind=pair.is_rolled_back, writes=writes
+                self._context, local_changes, remote_changes, is_rolled_back=pair.is_rolled_back, writes=writes
             )
         if pair.is_rolled_back:
             pair.is_rolled_back = pair.is_generation_current = False

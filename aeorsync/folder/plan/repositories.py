@@ -53,11 +53,11 @@ _MOST: Final = 64 * MIB
 
 
 async def meet(
-    work: PassContext,
-    founds: dict[str, LocalChange],
-    waiting: list[tuple[str, bytes]],
+    context: PassContext,
+    local_changes: dict[str, LocalChange],
+    remote_changes: list[tuple[str, bytes]],
     *,
-    is_behind: bool,
+    is_rolled_back: bool,
     writes: bool,
 ) -> list[tuple[str, bytes]]:
     """Merge the git repositories whose files cannot be reconciled one by one.
@@ -66,13 +66,13 @@ async def meet(
     ``is_rolled_back`` means that the folder or its ledger was restored to an older state.
     ``writes`` is False in a dry run.
     """
-    if not (founds and waiting):
-        return waiting
-    rows = dict(waiting)
-    heads = await bridge.run(_find, work, founds, rows, is_behind=is_behind)
-    for head in heads:
+    if not (local_changes and remote_changes):
+        return remote_changes
+    rows = dict(remote_changes)
+    prefixes = await bridge.run(_find, context, local_changes, rows, is_rolled_back=is_rolled_back)
+    for prefix in prefixes:
         try:
-            older = await _Meeting(work, head, founds, rows).decide(writes=writes)
+            older = await _Meeting(context, prefix, local_changes, rows).decide(writes=writes)
         except (StaleError, DiskError, BadNameError, DamagedError) as error:
             why = (
                 ProblemReason.MISSING_CONTENT
@@ -80,48 +80,48 @@ async def meet(
                 else ProblemReason.DISK
             )
             text = f"its branches cannot be compared with the server's, so it waits: {error}"
-            work.report_problem(head.rstrip("/"), why, text)
-            for some in (founds, rows):
-                for path in [path for path in some if path.startswith(head)]:
+            context.report_problem(prefix.rstrip("/"), why, text)
+            for some in (local_changes, rows):
+                for path in [path for path in some if path.startswith(prefix)]:
                     del some[path]
         else:
-            rows |= await give_way(work, founds, older, rows)
-    return sorted(rows.items()) if heads else waiting
+            rows |= await give_way(context, local_changes, older, rows)
+    return sorted(rows.items()) if prefixes else remote_changes
 
 
 def _find(
-    work: PassContext,
-    founds: Mapping[str, LocalChange],
+    context: PassContext,
+    local_changes: Mapping[str, LocalChange],
     rows: Mapping[str, bytes],
     *,
-    is_behind: bool,
+    is_rolled_back: bool,
 ) -> list[str]:
     """Return the path prefix of each repository that needs a merge. Blocking."""
-    if is_behind:
-        heads = {path[: at.start()] for path in founds for at in _PART.finditer(f"/{path}")}
+    if is_rolled_back:
+        prefixes = {path[: at.start()] for path in local_changes for at in _PART.finditer(f"/{path}")}
     else:
         named = (path for path in rows if local.name(path) == "HEAD" and rows[path])
-        agreed = {path: work.ledger.agreed(path) for path in named}
-        heads = {
-            at.removesuffix("HEAD") for at, one in agreed.items() if not (one and one.version)
+        synced = {path: context.ledger.agreed(path) for path in named}
+        prefixes = {
+            at.removesuffix("HEAD") for at, one in synced.items() if not (one and one.version)
         }
-    for path in rows.keys() & founds.keys():
-        if local.name(path) == _PACKED and _is_changed_twice(founds[path], rows[path]):
-            heads.add(path.removesuffix(_PACKED))
-    is_there = work.root.is_there
+    for path in rows.keys() & local_changes.keys():
+        if local.name(path) == _PACKED and _is_changed_twice(local_changes[path], rows[path]):
+            prefixes.add(path.removesuffix(_PACKED))
+    is_there = context.root.is_there
     return sorted(
-        head
-        for head in heads
-        if is_there(f"{head}HEAD") and (is_there(f"{head}objects") or is_there(f"{head}commondir"))
+        prefix
+        for prefix in prefixes
+        if is_there(f"{prefix}HEAD") and (is_there(f"{prefix}objects") or is_there(f"{prefix}commondir"))
     )
 
 
-def _is_changed_twice(found: LocalChange, row: bytes) -> bool:
-    shown, was = remote.decode(row), found.synced
-    if shown is None or was is None:
+def _is_changed_twice(change: LocalChange, row: bytes) -> bool:
+    shown, synced = remote.decode(row), change.synced
+    if shown is None or synced is None:
         return shown is not None
-    is_edited = found.content is None or found.content.hash != was.content
-    return is_edited and shown.content != was.content
+    is_edited = change.content is None or change.content.hash != synced.content
+    return is_edited and shown.content != synced.content
 
 
 class _Meeting:
@@ -129,22 +129,22 @@ class _Meeting:
 
     def __init__(
         self,
-        work: PassContext,
-        head: str,
-        founds: dict[str, LocalChange],
+        context: PassContext,
+        prefix: str,
+        local_changes: dict[str, LocalChange],
         rows: Mapping[str, bytes],
     ) -> None:
-        self._work = work
-        self._head = head
-        self._founds = founds
+        self._work = context
+        self._head = prefix
+        self._founds = local_changes
         self._rows = rows
         self._new = {
-            path.removeprefix(head)
-            for path, found in founds.items()
-            if path.startswith(head)
-            and (found.synced is None or path in rows)
-            and found.copy is None
-            if found.fingerprint is not None and found.fingerprint.kind is Kind.FILE
+            path.removeprefix(prefix)
+            for path, change in local_changes.items()
+            if path.startswith(prefix)
+            and (change.synced is None or path in rows)
+            and change.copy is None
+            if change.fingerprint is not None and change.fingerprint.kind is Kind.FILE
         }
 
     async def decide(self, *, writes: bool) -> set[str]:
@@ -155,9 +155,9 @@ class _Meeting:
         theirs = {name: tip for name, tip in _branches(files).items() if name not in hidden}
         differ = [name for name, tip in ours.items() if theirs.get(name, tip) != tip]
         logs = [f"logs/{name}" for name in ("HEAD", *differ)]
-        there, here = await self._theirs(logs), await bridge.run(self._ours, ["HEAD", *logs])
-        past = {name for name in differ if ours[name] in there.get(f"logs/{name}", "")}
-        ahead = {name for name in differ if theirs[name] in here[f"logs/{name}"]} - past
+        remote_logs, local_logs = await self._theirs(logs), await bridge.run(self._ours, ["HEAD", *logs])
+        past = {name for name in differ if ours[name] in remote_logs.get(f"logs/{name}", "")}
+        ahead = {name for name in differ if theirs[name] in local_logs[f"logs/{name}"]} - past
         behind = set(differ) - ahead
         past |= await self._once_there({name: ours[name] for name in behind - past})
         rescued = {
@@ -174,10 +174,10 @@ class _Meeting:
                 text = f"the server has other commits in it; those from here are in {new}"
                 self._work.report(Noted(self._head + name, text))
         older = behind | (files.keys() & {_PACKED})
-        if _has_newer_work(here, there.get("logs/HEAD", ""), ahead):
+        if _has_newer_work(local_logs, remote_logs.get("logs/HEAD", ""), ahead):
             ahead.add("HEAD")
         else:
-            older |= self._notes(is_on_branch=here["HEAD"].startswith("ref:"))
+            older |= self._notes(is_on_branch=local_logs["HEAD"].startswith("ref:"))
         await bridge.run(self._follow, ahead)
         return {self._head + name for name in older & self._new}
 
@@ -195,10 +195,10 @@ class _Meeting:
         for name in names:
             path, shown = self._head + name, self._shown(name)
             if shown is not None and path in self._founds:
-                look = Fingerprint(Kind.FILE, shown.size, executable=shown.executable)
-                was = shown.to_synced_state(look, None)
-                self._work.ledger.record([(path, was)])
-                self._founds[path] = replace(self._founds[path], synced=was)
+                fingerprint = Fingerprint(Kind.FILE, shown.size, executable=shown.executable)
+                synced = shown.to_synced_state(fingerprint, None)
+                self._work.ledger.record([(path, synced)])
+                self._founds[path] = replace(self._founds[path], synced=synced)
 
     def _shown(self, name: str) -> RemoteState | None:
         state = remote.decode(self._rows.get(self._head + name, b""))
@@ -206,8 +206,8 @@ class _Meeting:
 
     def _as_agreed_there(self, names: Iterable[str]) -> set[str]:
         """Return the branches whose remote files are unchanged since the last sync. Blocking."""
-        untold = (name for name in names if self._head + name not in self._rows)
-        return {name for name in untold if self._work.ledger.agreed(self._head + name)}
+        unreported = (name for name in names if self._head + name not in self._rows)
+        return {name for name in unreported if self._work.ledger.agreed(self._head + name)}
 
     def _our_branches(self) -> dict[str, str]:
         """Return the tips of the local branches and tags that need merging. Blocking."""
@@ -261,16 +261,16 @@ class _Meeting:
             path = self._head + name
             if root.is_there(path):
                 continue  # an earlier pass has written it
-            for way in reversed(list(local.path_and_ancestors(local.parent(path)))):
-                with root.at(way) as (above, own):
+            for ancestor in reversed(list(local.path_and_ancestors(local.parent(path)))):
+                with root.at(ancestor) as (above, own):
                     above.make_folder(own)
             with root.at(path) as (folder, own), closing(folder.stage()) as staged:
                 staged.write(f"{tip}\n".encode())
                 staged.finish(self._work.began_ns, executable=False)
                 staged.sync()
                 placed = folder.place(staged, own, None)
-            was = self._work.ledger.agreed(path)
-            self._founds[path] = LocalChange(path, placed, was, is_racy=True, is_unread=True)
+            synced = self._work.ledger.agreed(path)
+            self._founds[path] = LocalChange(path, placed, synced, is_racy=True, is_unread=True)
         if tips:
             root.sync()
 
@@ -285,9 +285,9 @@ def _branches(files: Mapping[str, str]) -> dict[str, str]:
     return packed | {name: at[1] for name, text in files.items() if (at := _TIP.fullmatch(text))}
 
 
-def _has_newer_work(here: Mapping[str, str], their_log: str, ahead: set[str]) -> bool:
+def _has_newer_work(local_logs: Mapping[str, str], their_log: str, ahead: set[str]) -> bool:
     """Whether the branch that is checked out here is ahead, or HEAD has moved only here."""
-    if here["HEAD"].removeprefix("ref:").strip() in ahead:
+    if local_logs["HEAD"].removeprefix("ref:").strip() in ahead:
         return True
-    ours, theirs = here["logs/HEAD"].splitlines(), their_log.splitlines()
+    ours, theirs = local_logs["logs/HEAD"].splitlines(), their_log.splitlines()
     return bool(theirs) and theirs[-1] in ours and ours[-1] not in theirs
