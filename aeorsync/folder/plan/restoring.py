@@ -26,7 +26,7 @@ from aeorsync.folder.scan.ignore import FILE_NAME
 
 
 def forget_missing(
-    ledger: Ledger, restore: RestorePass | None, founds: Iterable[LocalChange]
+    ledger: Ledger, restore: RestorePass | None, local_changes: Iterable[LocalChange]
 ) -> bool:
     """Forget that missing paths were synced, so that the next pass downloads them. Blocking.
 
@@ -34,7 +34,7 @@ def forget_missing(
     """
     if restore is None or restore.step not in {RestoreStep.APPLY, RestoreStep.REFILL}:
         return False
-    gone = [one for one in founds if one.fingerprint is None]
+    gone = [one for one in local_changes if one.fingerprint is None]
     paths = [one.path for one in gone if one.synced is not None and _needs(restore, one.path)]
     copies = [one.path for one in gone if one.copy and _covers(restore, one.copy.path)]
     if not (paths or copies):
@@ -47,16 +47,16 @@ def forget_missing(
     return True
 
 
-def restrict(work: PassContext, restore: RestorePass, plan: Plan) -> None:
+def restrict(context: PassContext, restore: RestorePass, plan: Plan) -> None:
     """Remove the steps from a plan that a pass of a restore must not make."""
     if restore.step is RestoreStep.COMPARE:
         for edit in plan.copy_edits:  # an ordinary dry run does not list conflict copies
-            act = (
+            action = (
                 PlannedAction.DELETE_REMOTE
                 if edit.change.fingerprint is None
                 else PlannedAction.UPLOAD
             )
-            work.report(Planned(edit.change.path, act))
+            context.report(Planned(edit.change.path, action))
         return
     if restore.step is RestoreStep.SAVE:
         _keep_uploads(restore, plan)
@@ -72,22 +72,22 @@ def restrict(work: PassContext, restore: RestorePass, plan: Plan) -> None:
     }
 
 
-def keep_unseen(work: PassContext, plan: Plan, unseen: Container[str]) -> None:
+def keep_unseen(context: PassContext, plan: Plan, unseen: Container[str]) -> None:
     """Keep the files whose version the server has never seen, while it may be another server.
 
     This is the one check of the guard that a restore needs: such a file has no other copy.
     Blocking.
     """
-    if not work.ledger.journal.doubt:
+    if not context.ledger.journal.doubt:
         return
     replaced = [
-        take.path for take in plan.downloads if take.fingerprint and not take.has_same_content
+        download.path for download in plan.downloads if download.fingerprint and not download.has_same_content
     ]
     kept = {
         path for path in (*replaced, *(one.path for one in plan.local_deletes)) if path in unseen
     }
     for path in sorted(kept):
-        work.report_problem(
+        context.report_problem(
             path, ProblemReason.LOCAL_CHANGE, "the server has never seen the version that is here"
         )
     above = local.folders_above(kept)
