@@ -58,17 +58,17 @@ def find_moves(
 
 
 def find_regenerable(
-    work: PassContext, side: Side, deleted: Collection[str], written: Iterable[str]
+    context: PassContext, side: Side, deleted: Collection[str], written: Iterable[str]
 ) -> set[str]:
     """Return the deleted files that git has packed or that a program regenerates. Blocking.
 
     ``written`` are the paths that this pass writes on the ``side`` on which it deletes.
     """
-    ledger = work.ledger
+    ledger = context.ledger
 
     def is_there(pack: str) -> bool:
         if side is Side.REMOTE:
-            return work.root.is_there(pack)
+            return context.root.is_there(pack)
         change = ledger.change_of(pack)
         return ledger.agreed(pack) is not None if change is None else bool(change)
 
@@ -80,13 +80,13 @@ def find_regenerable(
         return (
             local.name(directory) in _CACHE_NAMES
             or ledger.agreed(tag) is not None
-            or ledger.journal.tombstones.is_recent(tag, work.began_ns)
+            or ledger.journal.tombstones.is_recent(tag, context.began_ns)
             or is_cache(local.parent(directory))
         )
 
     packed: tuple[str, ...] = ()
     if any(".git/" in path for path in deleted):
-        recent = ledger.recent.added_since(work.began_ns // 1_000_000 - _PACKING_MS)
+        recent = ledger.recent.added_since(context.began_ns // 1_000_000 - _PACKING_MS)
         packs = (path for path in (*written, *recent) if is_pack(path) and is_there(path))
         packed = packed_directories(packs)
     return {path for path in deleted if path.startswith(packed) or is_cache(local.parent(path))}
