@@ -45,10 +45,10 @@ class Settling:
 
     def postpone(
         self,
-        work: PassContext,
+        context: PassContext,
         clock: WallClock,
-        founds: Mapping[str, LocalChange],
-        looked: Collection[str] | None,
+        local_changes: Mapping[str, LocalChange],
+        scanned: Collection[str] | None,
         *,
         is_watching: bool,
     ) -> set[str]:
@@ -58,23 +58,23 @@ class Settling:
         """
 
         def is_whole(top: str) -> bool:
-            return looked is None or any(way in looked for way in local.path_and_ancestors(top))
+            return scanned is None or any(ancestor in scanned for ancestor in local.path_and_ancestors(top))
 
-        directories = _by_new_directory(work.ledger, founds)
-        moves = _Moves(work.root, founds if directories else {})
+        directories = _by_new_directory(context.ledger, local_changes)
+        moves = _Moves(context.root, local_changes if directories else {})
         postponed, now = set[str](), clock.monotonic()
         for top, entries in directories.items():
             wait = 0.0
             if now - self._since.get(top, now) < MAX_S:
                 is_strict = is_watching or top in self._since
-                wait = _seconds_to_wait(work, clock, top, entries, is_strict=is_strict)
+                wait = _seconds_to_wait(context, clock, top, entries, is_strict=is_strict)
                 if top in self._since and not is_whole(top):
                     wait = QUIET_S  # it may be growing elsewhere
             if wait > 0 and not moves.end_in(entries):
                 self._since.setdefault(top, now)
-                work.remaining.settling[top] = wait
+                context.remaining.settling[top] = wait
                 postponed.update(entries)
-        for top in self._since.keys() - work.remaining.settling.keys():
+        for top in self._since.keys() - context.remaining.settling.keys():
             if is_whole(top):
                 del self._since[top]
         return postponed
@@ -83,54 +83,54 @@ class Settling:
 class _Moves:
     """Recognizes synced files and directories under new paths."""
 
-    def __init__(self, root: SafeRoot, founds: Mapping[str, LocalChange]) -> None:
-        synced = {path: found.synced for path, found in founds.items() if found.synced is not None}
+    def __init__(self, root: SafeRoot, local_changes: Mapping[str, LocalChange]) -> None:
+        synced = {path: change.synced for path, change in local_changes.items() if change.synced is not None}
         self._root = root
         self._files = {
-            was.fingerprint.inode: (path, was.fingerprint)
-            for path, was in synced.items()
-            if was.kind is not Kind.DIRECTORY
+            state.fingerprint.inode: (path, state.fingerprint)
+            for path, state in synced.items()
+            if state.kind is not Kind.DIRECTORY
         }
         self._ids = set(map(directory_ids.id_of, synced.values())) - {directory_ids.UNKNOWN}
 
     def end_in(self, entries: _Entries) -> bool:
         """Whether any of these new entries was synced under another path. Blocking."""
-        folders = [path for path, here in entries.items() if is_folder(here)] if self._ids else []
+        folders = [path for path, fingerprint in entries.items() if is_folder(fingerprint)] if self._ids else []
         return any(
-            is_same_file(self._root, old=self._files[here.inode], new=(path, here))
-            for path, here in entries.items()
-            if here.inode in self._files
+            is_same_file(self._root, old=self._files[fingerprint.inode], new=(path, fingerprint))
+            for path, fingerprint in entries.items()
+            if fingerprint.inode in self._files
         ) or not self._ids.isdisjoint(directory_ids.read_ids(self._root, folders).values())
 
 
-def _by_new_directory(ledger: Ledger, founds: Mapping[str, LocalChange]) -> dict[str, _Entries]:
+def _by_new_directory(ledger: Ledger, local_changes: Mapping[str, LocalChange]) -> dict[str, _Entries]:
     """Return the new entries of each outermost new directory, the directory itself included."""
     tops: dict[str, str] = {"": ""}
     directories: dict[str, _Entries] = defaultdict(dict)
-    for path, found in founds.items():
-        if found.fingerprint is None or found.synced is not None or found.copy is not None:
+    for path, change in local_changes.items():
+        if change.fingerprint is None or change.synced is not None or change.copy is not None:
             continue
-        folder = path if is_folder(found.fingerprint) else local.parent(path)
-        for way in () if folder in tops else sorted(local.path_and_ancestors(folder)):
-            if way not in tops:
-                tops[way] = tops[local.parent(way)] or ("" if ledger.has_entries(way) else way)
+        folder = path if is_folder(change.fingerprint) else local.parent(path)
+        for ancestor in () if folder in tops else sorted(local.path_and_ancestors(folder)):
+            if ancestor not in tops:
+                tops[ancestor] = tops[local.parent(ancestor)] or ("" if ledger.has_entries(ancestor) else ancestor)
         if top := tops[folder]:
-            directories[top][path] = found.fingerprint
+            directories[top][path] = change.fingerprint
     return directories
 
 
 def _seconds_to_wait(
-    work: PassContext, clock: WallClock, top: str, entries: _Entries, *, is_strict: bool
+    context: PassContext, clock: WallClock, top: str, entries: _Entries, *, is_strict: bool
 ) -> float:
     """Return how long a directory still has to be quiet; 0 or less if it has been.
 
     Without ``is_strict``, only changes since the pass began count.
     """
     folders = {top}.union(
-        path if is_folder(here) else local.parent(path) for path, here in entries.items()
+        path if is_folder(fingerprint) else local.parent(path) for path, fingerprint in entries.items()
     )
     changed = []
-    with work.root.folder() as root:
+    with context.root.folder() as root:
         for folder in folders:
             with suppress(OSError):
                 changed.append(os.stat(folder, dir_fd=root.handle, follow_symlinks=False))
@@ -139,6 +139,6 @@ def _seconds_to_wait(
     added = max((one.st_ctime_ns for one in changed if one.st_ctime_ns <= latest), default=0)
     written = max((one.ctime_ns for one in entries.values() if one.ctime_ns <= latest), default=0)
     last = max(added, written) if written - added < MAX_WRITING_S * _NS else added
-    if not is_strict and last <= work.began_ns:
+    if not is_strict and last <= context.began_ns:
         return 0.0
-    return min(QUIET_S, QUIET_S + (last - work.began_ns) / _NS)
+    return min(QUIET_S, QUIET_S + (last - context.began_ns) / _NS)
