@@ -80,13 +80,13 @@ class StaleCopies:
     """The search for stale copies in one pass."""
 
     def __init__(
-        self, work: PassContext, options: Options, founds: dict[str, LocalChange], waiting: Waiting
+        self, context: PassContext, options: Options, local_changes: dict[str, LocalChange], waiting: Waiting
     ) -> None:
         """Prepare the search, which removes stale copies from ``local_changes``."""
-        self._work = work
-        self._journal = work.ledger.journal
+        self._work = context
+        self._journal = context.ledger.journal
         self._options = options
-        self._founds = founds
+        self._founds = local_changes
         self._rows = dict(waiting)
         self._deletes = options.direction is not Direction.PUSH and options.delete_local
 
@@ -104,8 +104,8 @@ class StaleCopies:
         # An edit of a deleted file is uploaded, but the file may have been purged.
         edited = [
             path
-            for path, found in self._founds.items()
-            if self._rows.get(path) == b"" and found.synced and _is_leaf(found)
+            for path, change in self._founds.items()
+            if self._rows.get(path) == b"" and change.synced and _is_leaf(change)
         ]
         deleted = await self._look_up([*new, *edited, *(self._differing() if is_fresh else ())])
         stale = await self._prove({path: deleted[path] for path in new if path in deleted})
@@ -129,15 +129,15 @@ class StaleCopies:
         was_ignored = withheld.protection(self._work.ledger)
         has_tombstones = bool(journal.tombstones)
 
-        def is_candidate(path: str, found: LocalChange) -> bool:
-            look = found.fingerprint
-            if look is None or found.synced or found.copy or self._rows.get(path):
+        def is_candidate(path: str, change: LocalChange) -> bool:
+            fingerprint = change.fingerprint
+            if fingerprint is None or change.synced or change.copy or self._rows.get(path):
                 return False
-            if since_ms and look.ctime_ns // NS_PER_MS > since_ms:
+            if since_ms and fingerprint.ctime_ns // NS_PER_MS > since_ms:
                 return False
-            if has_tombstones and journal.tombstones.get(path + "/" * is_folder(look)):
+            if has_tombstones and journal.tombstones.get(path + "/" * is_folder(fingerprint)):
                 return False
-            return not was_ignored(path, is_folder(look))
+            return not was_ignored(path, is_folder(fingerprint))
 
         return (
             True,
@@ -149,10 +149,10 @@ class StaleCopies:
         """Return the new files that will be in conflict with a file on the server."""
         return [
             path
-            for path, found in self._founds.items()
-            if found.synced is None and found.copy is None and found.content and found.content.size
-            if (there := remote.decode(self._rows.get(path, b"")))
-            and found.content.hash not in {there.content, *(x.content for x in there.losers)}
+            for path, change in self._founds.items()
+            if change.synced is None and change.copy is None and change.content and change.content.size
+            if (remote_state := remote.decode(self._rows.get(path, b"")))
+            and change.content.hash not in {remote_state.content, *(x.content for x in remote_state.losers)}
         ]
 
     def _postpone_git_records(self) -> None:
@@ -166,9 +166,9 @@ class StaleCopies:
     # Asking the server
 
     async def _look_up(self, paths: Collection[str]) -> dict[str, DeletedPath]:
-        asked = {self._work.scope.absolute(path): path for path in paths}
-        reply = await self._work.server.deleted(TrashRequest(list(asked))) if asked else None
-        return {asked[one.path]: one for one in reply.items if one.path in asked} if reply else {}
+        requested = {self._work.scope.absolute(path): path for path in paths}
+        reply = await self._work.server.deleted(TrashRequest(list(requested))) if requested else None
+        return {requested[one.path]: one for one in reply.items if one.path in requested} if reply else {}
 
     async def _restorable(self, kept: Mapping[str, Kept]) -> dict[str, Kept]:
         if not kept:
@@ -191,8 +191,8 @@ class StaleCopies:
         } - spared
         staying = (
             path
-            for path, found in self._founds.items()
-            if found.fingerprint and path not in stale and path not in directories
+            for path, change in self._founds.items()
+            if change.fingerprint and path not in stale and path not in directories
         )
         return stale | dict.fromkeys(directories - local.folders_above(staying), _NO_VERSION)
 
@@ -230,10 +230,10 @@ class StaleCopies:
         self._read(path for path, one in deleted.items() if one.versions)
         equal = {}
         for path, item in deleted.items():
-            found = self._founds[path]
-            here = (found.content.hash.hex(), "") if found.content else ("", found.target)
-            same = (one for one in item.versions if (one.content_hash, one.target) == here)
-            if any(here) and (version := next(same, None)):
+            change = self._founds[path]
+            local_content = (change.content.hash.hex(), "") if change.content else ("", change.target)
+            same = (one for one in item.versions if (one.content_hash, one.target) == local_content)
+            if any(local_content) and (version := next(same, None)):
                 equal[path] = item.kept_at, version.version
         return equal
 
@@ -262,8 +262,8 @@ class StaleCopies:
         objects. Commits that exist only locally may need them.
         """
         inside: dict[str, list[str]] = {one: [] for one in self._repositories(stale)}
-        for path, found in self._founds.items() if inside else ():
-            for directory in inside.keys() & _above(path) if found.fingerprint else ():
+        for path, change in self._founds.items() if inside else ():
+            for directory in inside.keys() & _above(path) if change.fingerprint else ():
                 inside[directory].append(path)
         spared: set[str] = set()
         for directory, paths in inside.items():
@@ -284,29 +284,29 @@ class StaleCopies:
 
     def _apply(self, stale: Mapping[str, Kept]) -> None:
         """Record the stale copies and end the fresh start, unless the user has to decide."""
-        work, options = self._work, self._options
+        context, options = self._work, self._options
         files = {path for path in stale if _is_leaf(self._founds[path])}
         if counts := files and self._too_many(files):
             if options.direction is Direction.PUSH:
-                work.report(Noted("", _REFILLING.format_map(counts)))
+                context.report(Noted("", _REFILLING.format_map(counts)))
                 stale = {}
             elif self._deletes and not self._is_allowed(files):
-                release = shlex.join(["aeorsync", "sync", "release", str(work.root.path)])
+                release = shlex.join(["aeorsync", "sync", "release", str(context.root.path)])
                 message = _TOO_MANY.format(**counts, release=release)
                 if not options.dry_run:
                     self._journal.held.update({"": False})  # the empty path stands for all
                     raise MassDeletionError(message, files)
-                work.report_problem("", ProblemReason.HELD, message)
-        agreed = [(path, _agreed(self._founds.pop(path))) for path in sorted(stale)]
+                context.report_problem("", ProblemReason.HELD, message)
+        synced = [(path, _agreed(self._founds.pop(path))) for path in sorted(stale)]
         if options.dry_run:
             for path in sorted(stale) if self._deletes else ():
-                work.report(Planned(path, PlannedAction.DELETE_LOCAL))
-                work.stats.deleted_local += 1
+                context.report(Planned(path, PlannedAction.DELETE_LOCAL))
+                context.stats.deleted_local += 1
             return
         deletions = dict.fromkeys(stale, b"")
-        with work.ledger.transaction(lasts=bool(stale)):
-            work.ledger.record(agreed)
-            work.ledger.postpone(deletions)
+        with context.ledger.transaction(lasts=bool(stale)):
+            context.ledger.record(synced)
+            context.ledger.postpone(deletions)
             self._journal.stale.update(stale)
             self._journal.fresh_start = None
         self._rows |= deletions
@@ -317,14 +317,14 @@ class StaleCopies:
         arriving = {state.content for path, state in shown.items() if path not in self._founds}
         count = sum(_agreed(self._founds[path]).content not in arriving for path in files)
         new = {path for path, one in self._founds.items() if not one.synced and _is_leaf(one)}
-        agreed = self._work.ledger.count()
-        has_shared = bool(agreed or new & shown.keys()) or count < len(files)
+        synced = self._work.ledger.count()
+        has_shared = bool(synced or new & shown.keys()) or count < len(files)
         limit = self._options.max_delete
         # The limit of a folder that only uploads says nothing about deletions here.
         limit = Options().max_delete if limit.is_unlimited else limit
-        if limit.allows(count, agreed + len(new)) and (has_shared or not limit.is_percent):
+        if limit.allows(count, synced + len(new)) and (has_shared or not limit.is_percent):
             return None
-        return {"count": count, "known": agreed + len(new)}
+        return {"count": count, "known": synced + len(new)}
 
     def _is_allowed(self, files: set[str]) -> bool:
         """Whether the user has agreed: by the limit, at the terminal, or by ``sync release``."""
@@ -343,20 +343,20 @@ class StaleCopies:
                 self._work.report(_notice(text, some, command))
 
 
-def report_removed(work: PassContext) -> None:
+def report_removed(context: PassContext) -> None:
     """Report the stale copies that this pass deleted, and remove their records. Blocking."""
-    ledger = work.ledger
+    ledger = context.ledger
     stale = ledger.journal.stale.all() if ledger.journal.stale else {}
     ended = {path: kept for path, kept in stale.items() if ledger.change_of(path) != b""}
     ledger.journal.stale.remove(ended)
     removed = [
         path
-        for path in sorted(ended.keys() & work.stats.synced_paths)
+        for path in sorted(ended.keys() & context.stats.synced_paths)
         if ended[path] != _NO_VERSION and ledger.agreed(path) is None
     ]
     if removed:
         at, version = ended[removed[0]]
-        work.report(_notice(_REMOVED, removed, ("aeorsync", "restore", at, "--version", version)))
+        context.report(_notice(_REMOVED, removed, ("aeorsync", "restore", at, "--version", version)))
 
 
 def _notice(text: str, paths: list[str], command: Iterable[str]) -> Noted:
@@ -371,12 +371,12 @@ def _above(path: str) -> tuple[str, ...]:
     return *local.path_and_ancestors(local.parent(path)), ""
 
 
-def _is_leaf(found: LocalChange | None) -> bool:
+def _is_leaf(change: LocalChange | None) -> bool:
     """Whether a file or symlink is there."""
-    return found is not None and found.fingerprint is not None and not is_folder(found.fingerprint)
+    return change is not None and change.fingerprint is not None and not is_folder(change.fingerprint)
 
 
-def _agreed(found: LocalChange) -> SyncedState:
-    if found.content is not None:
-        return as_agreed(found, found.content)
-    return SyncedState(found.fingerprint or FOLDER, found.mtime_ns, found.target.encode())
+def _agreed(change: LocalChange) -> SyncedState:
+    if change.content is not None:
+        return as_agreed(change, change.content)
+    return SyncedState(change.fingerprint or FOLDER, change.mtime_ns, change.target.encode())
