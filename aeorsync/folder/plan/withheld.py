@@ -54,8 +54,8 @@ class _StoredRules:
         """Return the ignored directory that a path is in, or the path itself if it is ignored."""
         parent = local.parent(path)
         if parent not in self._rules and parent not in self._ignored:
-            for way in sorted(local.path_and_ancestors(parent)):
-                self._enter(way)
+            for ancestor in sorted(local.path_and_ancestors(parent)):
+                self._enter(ancestor)
         if parent in self._ignored:
             return self._ignored[parent]
         return path if self._rules[parent].ignores(local.name(path), is_folder=is_folder) else None
@@ -72,11 +72,11 @@ class _StoredRules:
 
 def protection(ledger: Ledger) -> Callable[[str, bool], bool]:
     """Return a test of whether a new file or directory is withheld, or about to be. Blocking."""
-    notes, accepted = ledger.journal.withheld.all(), ledger.journal.accepted_rules.all()
+    recorded, accepted = ledger.journal.withheld.all(), ledger.journal.accepted_rules.all()
     rules = _StoredRules(accepted)
 
     def is_protected(path: str, is_directory: bool) -> bool:  # noqa: FBT001
-        if notes and not notes.keys().isdisjoint(local.path_and_ancestors(path)):
+        if recorded and not recorded.keys().isdisjoint(local.path_and_ancestors(path)):
             return True
         return bool(accepted and rules.outermost_ignored(path, is_folder=is_directory))
 
@@ -87,21 +87,21 @@ class Withholding:
     """Finds the withheld paths among the local changes of one pass. Blocking."""
 
     def __init__(
-        self, work: PassContext, options: Options, scan: Scan, founds: Mapping[str, LocalChange]
+        self, context: PassContext, options: Options, scan: Scan, local_changes: Mapping[str, LocalChange]
     ) -> None:
         """Take the last scan of the pass, and what it found."""
-        self._work = work
-        self._journal = work.ledger.journal
+        self._work = context
+        self._journal = context.ledger.journal
         self._options = options
         self._unread = scan.unread.union(
             folder for folder, texts in scan.ignore_texts.items() if not texts
         )
         self._current = {folder: texts for folder, texts in scan.ignore_texts.items() if texts}
-        self._founds = founds
+        self._founds = local_changes
         self._new = {
-            path: is_folder(found.fingerprint)
-            for path, found in founds.items()
-            if found.fingerprint is not None and found.synced is None and found.copy is None
+            path: is_folder(change.fingerprint)
+            for path, change in local_changes.items()
+            if change.fingerprint is not None and change.synced is None and change.copy is None
         }
 
     def find(self, *, is_full: bool) -> dict[str, str]:
@@ -111,24 +111,24 @@ class Withholding:
         """
         if not (self._new or is_full):
             return {}
-        accepted, notes = self._journal.accepted_rules.all(), self._journal.withheld.all()
-        if not (accepted or notes or self._current):
+        accepted, recorded = self._journal.accepted_rules.all(), self._journal.withheld.all()
+        if not (accepted or recorded or self._current):
             return {}
-        added = (self._no_longer_ignored(accepted, is_full=is_full) | self._moved(notes)) - {
-            *notes
+        added = (self._no_longer_ignored(accepted, is_full=is_full) | self._moved(recorded)) - {
+            *recorded
         }
-        notes |= self._parent_ids(added)
+        recorded |= self._parent_ids(added)
         withheld = {
             path: covering[-1]
-            for path in (self._new if notes else ())
-            if (covering := [way for way in local.path_and_ancestors(path) if way in notes])
+            for path in (self._new if recorded else ())
+            if (covering := [ancestor for ancestor in local.path_and_ancestors(path) if ancestor in recorded])
         }
         if not self._options.dry_run:
             with self._work.ledger.transaction():
-                self._journal.withheld.update({path: notes[path] for path in added})
+                self._journal.withheld.update({path: recorded[path] for path in added})
                 if is_full and "" not in self._unread:
                     self._accept(accepted)
-                    self._journal.withheld.remove(self._ended(notes, {*withheld.values()}))
+                    self._journal.withheld.remove(self._ended(recorded, {*withheld.values()}))
         return withheld
 
     def _no_longer_ignored(self, accepted: Texts, *, is_full: bool) -> set[str]:
@@ -137,7 +137,7 @@ class Withholding:
         trusts_own_changes = is_full and self._options.restore is None
         texts = self._with_own_changes(accepted) if trusts_own_changes else accepted
         rules = _StoredRules(texts)
-        found = {rules.outermost_ignored(at, is_folder=kind) for at, kind in self._new.items()}
+        change = {rules.outermost_ignored(at, is_folder=kind) for at, kind in self._new.items()}
         loosened = {
             folder
             for folder in (texts.keys() | self._current.keys() if is_full and self._unread else ())
@@ -148,8 +148,8 @@ class Withholding:
             if not loosened.isdisjoint(("", *local.path_and_ancestors(path))):
                 # Nobody knows what an unreadable directory contains, so all of it is withheld.
                 is_file = self._work.root.size(path) is not None
-                found.add(rules.outermost_ignored(path, is_folder=False) if is_file else path)
-        return {path for path in found if path is not None}
+                change.add(rules.outermost_ignored(path, is_folder=False) if is_file else path)
+        return {path for path in change if path is not None}
 
     def _with_own_changes(self, accepted: Texts) -> Texts:
         """Return the accepted rules with those changes that the user has made here."""
@@ -174,11 +174,11 @@ class Withholding:
                 texts[folder] = self._current.get(folder, ())
         return texts
 
-    def _moved(self, notes: Mapping[str, int]) -> set[str]:
+    def _moved(self, recorded: Mapping[str, int]) -> set[str]:
         """Return the new paths of withheld entries whose directory was renamed."""
-        known = {(local.name(path), id_) for path, id_ in notes.items() if id_}
+        known = {(local.name(path), id_) for path, id_ in recorded.items() if id_}
         names = {name for name, _ in known}
-        alike = (path for path in self._new if path not in notes and local.name(path) in names)
+        alike = (path for path in self._new if path not in recorded and local.name(path) in names)
         ids = self._parent_ids(alike) if known else {}
         return {path for path, id_ in ids.items() if (local.name(path), id_) in known}
 
@@ -192,19 +192,19 @@ class Withholding:
         self._journal.accepted_rules.remove(gone)
         self._journal.accepted_rules.update(self._current)
 
-    def _ended(self, notes: Iterable[str], in_use: AbstractSet[str]) -> list[str]:
+    def _ended(self, recorded: Iterable[str], in_use: AbstractSet[str]) -> list[str]:
         """Return the recorded paths that no longer protect anything."""
-        work, rules = self._work, _StoredRules(self._current)
+        context, rules = self._work, _StoredRules(self._current)
         above_unread = local.folders_above(self._unread)
         ended = []
-        for path in notes:
+        for path in recorded:
             if path in in_use or path in above_unread or self._is_unread(path):
                 continue
             parent = local.parent(path)
             if (
-                rules.outermost_ignored(path, is_folder=work.root.size(path) is None)
-                or work.ledger.agreed(path) is not None
-                or (parent and not work.root.is_there(parent))
+                rules.outermost_ignored(path, is_folder=context.root.size(path) is None)
+                or context.ledger.agreed(path) is not None
+                or (parent and not context.root.is_there(parent))
             ):
                 ended.append(path)
         return ended
@@ -213,13 +213,13 @@ class Withholding:
         return not self._unread.isdisjoint(local.path_and_ancestors(path))
 
 
-def report(work: PassContext, notes: Iterable[str]) -> None:
+def report(context: PassContext, recorded: Iterable[str]) -> None:
     """Report withheld paths, each with the command that releases it."""
-    for path in sorted(set(notes)):
-        target = str(work.root.path.absolute() / path)
+    for path in sorted(set(recorded)):
+        target = str(context.root.path.absolute() / path)
         command = shlex.join(["aeorsync", "sync", "release", "--withheld", target])
         text = _MESSAGE.format(file=FILE_NAME, command=local.printable(command))
-        work.report_problem(path, ProblemReason.WITHHELD, text)
+        context.report_problem(path, ProblemReason.WITHHELD, text)
 
 
 def release(ledger: Ledger, path: str) -> list[str]:
