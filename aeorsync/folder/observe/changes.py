@@ -67,14 +67,14 @@ class Observer:
         has_listed: Whether the server listed everything, as it does when the key's rules changed.
     """
 
-    def __init__(self, work: PassContext, conflicted: set[str], *, sends: bool) -> None:
+    def __init__(self, context: PassContext, conflicted: set[str], *, sends: bool) -> None:
         """With ``sends``, versions that the server lost are re-uploaded. Else the user decides."""
         self._sends = sends
-        self._work = work
-        self._ledger = work.ledger
-        self._journal = work.ledger.journal
+        self._work = context
+        self._ledger = context.ledger
+        self._journal = context.ledger.journal
         self._conflicted = conflicted
-        self._former_etags = FormerETags(work.root, work.ledger)
+        self._former_etags = FormerETags(context.root, context.ledger)
         self._has_lost_deletions = False
         self._answers = ""
         self._is_sure = False
@@ -83,14 +83,14 @@ class Observer:
 
     async def run(self) -> set[str]:
         """Store the server's changes, and return their paths."""
-        newly = await self._read_changes(await bridge.run(self._first_cursor))
+        changed = await self._read_changes(await bridge.run(self._first_cursor))
         if self._has_lost_deletions:
-            newly |= await self._read_changes(None, doubts=False)
+            changed |= await self._read_changes(None, doubts=False)
         if self._work.sent:
             # All changes were read, so commits that were not recognized in them never arrived.
             await bridge.run(self._journal.sent.clear)
             self._work.sent.clear()
-        return newly
+        return changed
 
     def _first_cursor(self) -> str | None:
         """Return the cursor; an older client's is dropped once, for `_learn_permissions`."""
@@ -100,7 +100,7 @@ class Observer:
         return self._journal.cursor
 
     async def _read_changes(self, cursor: str | None, *, doubts: bool = True) -> set[str]:
-        newly: set[str] = set()
+        changed: set[str] = set()
         listed: set[str] | None = None
         is_new = await bridge.run(self._ledger.is_empty)
         is_doubtful = False
@@ -109,20 +109,20 @@ class Observer:
                 return await self._read_changes(None)
             if page.full and (listed is None or page.begins):
                 # A listing also restarts if the server was replaced in the middle of it.
-                listed, newly = set(), set()
+                listed, changed = set(), set()
                 self.has_listed, self._has_top = True, False
                 is_doubtful = doubts and not (is_new or self._is_sure)
             resumes = listed is None and page.more
-            paths, news = await bridge.run(
+            paths, new_changes = await bridge.run(
                 self._note_page, page, is_new=is_new, is_doubtful=is_doubtful, resumes=resumes
             )
-            newly.update(news)
+            changed.update(new_changes)
             if listed is not None:
                 listed.update(paths)
             cursor = page.root_hash
-            self._work.report(Progress(Phase.LISTING, len(newly), 0))
-        newly.update(await bridge.run(self._note_end, listed, page.root_hash))
-        return newly
+            self._work.report(Progress(Phase.LISTING, len(changed), 0))
+        changed.update(await bridge.run(self._note_end, listed, page.root_hash))
+        return changed
 
     async def _needs_listing(self, page: DiffReply, cursor: str | None) -> bool:
         """Whether a full listing is needed, because the cluster or its policies changed."""
@@ -188,40 +188,40 @@ class Observer:
         page.
         """
         found = remote.read_page(page, self._work.scope)
-        news: dict[str, bytes] = {}
-        settled: list[str] = []
+        new_changes: dict[str, bytes] = {}
+        unchanged: list[str] = []
         # A power failure that undoes this also undoes the cursor, so the page is read again.
         with self._ledger.transaction(lasts=False):
             # Only a pending deletion can be reverted (`_is_recreated`).
-            waits = self._ledger.has_pending()
+            has_pending = self._ledger.has_pending()
             self._journal.made.remove(found)
             self._note_top(page)
             for path, state in found.items():
                 self._former_etags.renew(path, state)
                 interrupted.recognise_sent(self._work, path, state)
-                agreed = None if is_new else self._ledger.agreed(path)
-                if state is None and agreed is None:
-                    agreed = self._work.placed.get(path)  # it was downloaded, and must be deleted
-                if agreed and state and waits and self._is_reborn(path, agreed, state):
+                synced = None if is_new else self._ledger.agreed(path)
+                if state is None and synced is None:
+                    synced = self._work.placed.get(path)  # it was downloaded, and must be deleted
+                if synced and state and has_pending and self._is_reborn(path, synced, state):
                     self._ledger.forget([path])
                     self._work.recreated.add(path)
-                    agreed = None
-                if self._is_known(path, agreed, state):
-                    settled.append(path)
-                    self._learn_permissions(path, agreed, state)
+                    synced = None
+                if self._is_known(path, synced, state):
+                    unchanged.append(path)
+                    self._learn_permissions(path, synced, state)
                 else:
-                    news[path] = remote.encode(state)
-            if waits:
+                    new_changes[path] = remote.encode(state)
+            if has_pending:
                 # When a pending change is cleared, so is its problem.
-                ended = [path for path in settled if self._ledger.change_of(path) is not None]
+                ended = [path for path in unchanged if self._ledger.change_of(path) is not None]
                 self._work.stats.synced_paths.update(ended)
                 self._ledger.clear_pending(ended)
-            self._ledger.postpone(news)
+            self._ledger.postpone(new_changes)
             if is_doubtful:
                 self._journal.doubt = True
             if resumes:
                 self._journal.cursor = page.root_hash
-        return list(found), list(news)
+        return list(found), list(new_changes)
 
     def _note_top(self, page: DiffReply) -> None:
         """Record whether a page reports the synced path itself as present or as deleted."""
@@ -231,14 +231,14 @@ class Observer:
             self._journal.remote_gone = True
 
     def _learn_permissions(
-        self, path: str, agreed: SyncedState | None, state: RemoteState | None
+        self, path: str, synced: SyncedState | None, state: RemoteState | None
     ) -> None:
         """Record the permissions of an entry that an older client has synced."""
-        if agreed and state and agreed.permissions is None and path not in self._work.placed:
-            known = replace(agreed, permissions=state.permissions(None))
+        if synced and state and synced.permissions is None and path not in self._work.placed:
+            known = replace(synced, permissions=state.permissions(None))
             self._ledger.add_permissions(path, self._work.root.confirm_permissions(path, known))
 
-    def _is_reborn(self, path: str, agreed: SyncedState, state: RemoteState) -> bool:
+    def _is_reborn(self, path: str, synced: SyncedState, state: RemoteState) -> bool:
         """Whether a path exists again on the server after it was deleted on both sides.
 
         An earlier run may have deleted the local file and been killed before recording that. The
@@ -246,19 +246,19 @@ class Observer:
         the old one. The synced version itself is not a new file: the server had not received it
         yet, or had lost it.
         """
-        if state.version and state.version == agreed.version:
+        if state.version and state.version == synced.version:
             return False
         return self._ledger.change_of(path) == b"" and self._work.root.look(path) is None
 
-    def _is_known(self, path: str, agreed: SyncedState | None, state: RemoteState | None) -> bool:
+    def _is_known(self, path: str, synced: SyncedState | None, state: RemoteState | None) -> bool:
         """Whether the remote state is the synced one, as when the server reports our commits."""
         if path in self._conflicted:
             return False
-        if agreed is None or state is None:
-            return agreed is None and state is None
-        if state.losers or state.kind != agreed.kind:
+        if synced is None or state is None:
+            return synced is None and state is None
+        if state.losers or state.kind != synced.kind:
             return False
-        return (state.version, state.base) == (agreed.version, agreed.base)
+        return (state.version, state.base) == (synced.version, synced.base)
 
     def _note_end(self, listed: set[str] | None, cursor: str) -> list[str]:
         """Store the last cursor, and return the paths that turned out to be gone."""
