@@ -44,10 +44,10 @@ _ADVICE: Final = "Nothing was changed here. To put back what is here: {}"
 
 
 async def set_aside(
-    work: PassContext,
+    context: PassContext,
     server: PrivateServer,
-    waiting: Iterable[tuple[str, bytes]],
-    answer: SeenAnswer,
+    remote_changes: Iterable[tuple[str, bytes]],
+    response: SeenAnswer,
     *,
     sends: bool,
 ) -> SeenAnswer:
@@ -56,56 +56,56 @@ async def set_aside(
     ``sends`` says whether this pass may write to the node.
     """
     for text in await server.remarks(mends=sends):
-        work.report(Noted("", text))
-    shown = {path: remote.decode(row) for path, row in waiting}
-    if not (shown or work.ledger.journal.forged):
-        return answer
-    absolute = work.scope.absolute
+        context.report(Noted("", text))
+    remote_states = {path: remote.decode(row) for path, row in remote_changes}
+    if not (remote_states or context.ledger.journal.forged):
+        return response
+    absolute = context.scope.absolute
     await server.notes.read()
-    deleted = {path: gone for path in shown if (gone := server.notes.deleted(absolute(path)))}
-    excused = await bridge.run(_excused, work, shown, answer)
-    forged = await bridge.run(_judge, work.ledger, shown, deleted, excused)
-    await _look_closer(work, server, forged, shown, deleted)
-    released = await bridge.run(_take_releases, work, forged, shown, sends=sends)
-    first = await bridge.run(_note, work.ledger, forged, shown, released)
-    release = shlex.join(["aeorsync", "sync", "release", str(work.root.path)])
+    deleted = {path: gone for path in remote_states if (gone := server.notes.deleted(absolute(path)))}
+    exempt = await bridge.run(_excused, context, remote_states, response)
+    forged = await bridge.run(_judge, context.ledger, remote_states, deleted, exempt)
+    await _look_closer(context, server, forged, remote_states, deleted)
+    released = await bridge.run(_take_releases, context, forged, remote_states, sends=sends)
+    first = await bridge.run(_note, context.ledger, forged, remote_states, released)
+    release = shlex.join(["aeorsync", "sync", "release", str(context.root.path)])
     advice = _ADVICE.format(local.printable(release))
     for path in sorted(forged.keys() - first - released):
         if forged[path] == NO_SEAL:
-            work.report_problem(
+            context.report_problem(
                 path, ProblemReason.MISSING_CONTENT, f"{NO_SEAL}; it is tried again"
             )
         else:
-            work.report_problem(path, ProblemReason.FORGED, f"{forged[path]}. {advice}")
-    work.remaining.retry_paths |= first | released
+            context.report_problem(path, ProblemReason.FORGED, f"{forged[path]}. {advice}")
+    context.remaining.retry_paths |= first | released
     if first:
-        work.remaining.has_remote_changes = True
+        context.remaining.has_remote_changes = True
         await asyncio.sleep(PAUSE_S)
     # Deleting or replacing a parent directory would also remove the files that must stay.
-    above = {path for path in local.folders_above(forged) if not is_folder(shown.get(path))}
-    return replace(answer, late=answer.late | forged.keys() | above)
+    above = {path for path in local.folders_above(forged) if not is_folder(remote_states.get(path))}
+    return replace(response, late=response.late | forged.keys() | above)
 
 
 def _excused(
-    work: PassContext, shown: Mapping[str, RemoteState | None], answer: SeenAnswer
+    context: PassContext, remote_states: Mapping[str, RemoteState | None], response: SeenAnswer
 ) -> frozenset[str]:
     """Return the paths that will not change locally, according to the response. Blocking."""
 
     def is_sent_again(path: str) -> bool:
-        state, ended = shown.get(path), answer.ended.get(path)
+        state, ended = remote_states.get(path), response.ended.get(path)
         # Where the user has deleted another version, the one that is shown would be fetched.
         is_deleted_again = state is None or (ended is not None and ended.version == state.version)
-        return is_deleted_again or work.root.look(path) is not None
+        return is_deleted_again or context.root.look(path) is not None
 
-    unseen = () if work.ledger.journal.doubt else filter(is_sent_again, answer.unseen)
-    return answer.late.union(answer.hidden, answer.stands, unseen)
+    unseen = () if context.ledger.journal.doubt else filter(is_sent_again, response.unseen)
+    return response.late.union(response.hidden, response.stands, unseen)
 
 
 def _judge(
     ledger: Ledger,
-    shown: Mapping[str, RemoteState | None],
+    remote_states: Mapping[str, RemoteState | None],
     deleted: Mapping[str, History],
-    excused: frozenset[str],
+    exempt: frozenset[str],
 ) -> dict[str, str]:
     """Return the reason for each forged path. Blocking."""
     forged = {}
@@ -114,20 +114,20 @@ def _judge(
         copies.setdefault(copy.path, []).append(copy.version)
     is_new, tombstones = ledger.is_empty(), ledger.journal.tombstones
     has_tombstones = bool(tombstones)
-    for path, state in shown.items():
+    for path, state in remote_states.items():
         marks, losers = _marks(state), state.losers if state else ()
         if flaw := next((mark.flaw for mark in marks if mark.flaw), ""):
             forged[path] = flaw
-        if flaw or path in excused:
+        if flaw or path in exempt:
             continue
-        agreed = None if is_new else ledger.agreed(path)
-        held = [agreed.version if agreed else "", *copies.get(path, ())]
-        here = joined(Marked.parse(version).history for version in held)
+        synced = None if is_new else ledger.agreed(path)
+        held = [synced.version if synced else "", *copies.get(path, ())]
+        local_history = joined(Marked.parse(version).history for version in held)
         there = joined(mark.history for mark in marks)
         gone = deleted.get(path, {})
-        if not covers(joined((there, gone)), here):
+        if not covers(joined((there, gone)), local_history):
             forged[path] = _OLDER if there else _DROPPED
-        elif there and not covers(here, there) and not any(one.deleted for one in losers):
+        elif there and not covers(local_history, there) and not any(one.deleted for one in losers):
             if has_tombstones and (tombstone := tombstones.get(path)):
                 gone = joined((gone, Marked.parse(tombstone.version).history))
             if covers(gone, there):
@@ -136,35 +136,35 @@ def _judge(
 
 
 async def _look_closer(
-    work: PassContext,
+    context: PassContext,
     server: PrivateServer,
     forged: dict[str, str],
-    shown: Mapping[str, RemoteState | None],
+    remote_states: Mapping[str, RemoteState | None],
     deleted: Mapping[str, History],
 ) -> None:
     """Request missing authentication data again, and files that lost to a directory."""
-    absolute = work.scope.absolute
-    paths = [path for path, why in forged.items() if why == NO_SEAL or is_folder(shown[path])]
+    absolute = context.scope.absolute
+    paths = [path for path, why in forged.items() if why == NO_SEAL or is_folder(remote_states[path])]
     there = await server.look_up(map(absolute, paths))
     for path in paths:
         entry = there.get(absolute(path))
         if entry is None:
             continue
         if not isinstance(entry, FileAdded | LinkAdded):
-            agreed = await bridge.run(work.ledger.agreed, path)
+            synced = await bridge.run(context.ledger.agreed, path)
             beside = (Marked.parse(one.version).history for one in entry.losers)
-            held = Marked.parse(agreed.version if agreed else "").history
-            if is_folder(shown[path]) and covers(joined((*beside, deleted.get(path, {}))), held):
+            held = Marked.parse(synced.version if synced else "").history
+            if is_folder(remote_states[path]) and covers(joined((*beside, deleted.get(path, {}))), held):
                 del forged[path]
         elif forged[path] == NO_SEAL:
             state = remote.state_of(entry)
-            if state != shown[path]:
-                await bridge.run(work.ledger.postpone, {path: remote.encode(state)})
-                work.remaining.retry_paths.add(path)
+            if state != remote_states[path]:
+                await bridge.run(context.ledger.postpone, {path: remote.encode(state)})
+                context.remaining.retry_paths.add(path)
 
 
 def _note(
-    ledger: Ledger, forged: Iterable[str], shown: Iterable[str], released: set[str]
+    ledger: Ledger, forged: Iterable[str], remote_states: Iterable[str], released: set[str]
 ) -> set[str]:
     """Record which paths are forged, and return the newly recorded ones. Blocking."""
     notes = ledger.journal.forged
@@ -172,15 +172,15 @@ def _note(
         ledger.hear_others()
         before, now = notes.all().keys(), set(forged) - released
         ended = {path for path in before if ledger.change_of(path) is None}
-        notes.remove(ended | (before & set(shown)) - now)
+        notes.remove(ended | (before & set(remote_states)) - now)
         notes.update(dict.fromkeys(now - before, False))
     return now - before
 
 
 def _take_releases(
-    work: PassContext,
+    context: PassContext,
     forged: Mapping[str, str],
-    shown: Mapping[str, RemoteState | None],
+    remote_states: Mapping[str, RemoteState | None],
     *,
     sends: bool,
 ) -> set[str]:
@@ -190,27 +190,27 @@ def _take_releases(
     edit or deletion and uploads it with a valid history. A download-only folder instead forgets
     its version and accepts the remote one.
     """
-    ledger = work.ledger
+    ledger = context.ledger
     released = {path for path in forged if ledger.journal.forged.get(path)}
     released -= {path for path, why in forged.items() if why == NO_SEAL}
     with ledger.transaction():
         for path in released:
-            agreed, state = ledger.agreed(path), shown[path]
-            marks = [*_marks(state), Marked.parse(agreed.version if agreed else "")]
+            synced, state = ledger.agreed(path), remote_states[path]
+            marks = [*_marks(state), Marked.parse(synced.version if synced else "")]
             history = joined(mark.history for mark in marks)
             for at, copy in ledger.copies_of(path).items():
                 if not covers(history, Marked.parse(copy.version).history):
                     ledger.drop_copy(at)  # it is a file like any other from now on
-                    work.remaining.retry_paths.add(at)
+                    context.remaining.retry_paths.add(at)
             if not sends:
-                if agreed is not None:
-                    ledger.record([(path, replace(agreed, version=""))])
+                if synced is not None:
+                    ledger.record([(path, replace(synced, version=""))])
                 continue
             text = bare(state.base) if state else ""
             base = str(Marked(text, history))
-            look = FOLDER if is_folder(state) else UNKNOWN_FINGERPRINT
+            fingerprint = FOLDER if is_folder(state) else UNKNOWN_FINGERPRINT
             ledger.record(
-                [(path, SyncedState(look, content=_UNLIKE_ALL, base=base, is_racy=True))]
+                [(path, SyncedState(fingerprint, content=_UNLIKE_ALL, base=base, is_racy=True))]
             )
             ledger.clear_pending([path])
     return released
