@@ -26,9 +26,9 @@ class FormerETags:
     def remember(self) -> None:
         """Read the ETags of missing files from the ledger, before it voids them."""
         self._etags = {
-            path: agreed.base
-            for path, agreed in self._ledger.below()
-            if agreed.base and not self._root.is_there(path)
+            path: synced.base
+            for path, synced in self._ledger.below()
+            if synced.base and not self._root.is_there(path)
         }
 
     def renew(self, path: str, state: RemoteState | None) -> None:
@@ -36,9 +36,9 @@ class FormerETags:
         former = self._etags.pop(path, None)
         if former is None or state is None:
             return
-        agreed = self._ledger.agreed(path)
-        if agreed is not None and cover_the_same(_unquote(former), _unquote(state.base)):
-            self._ledger.record([(path, replace(agreed, base=state.base))])
+        synced = self._ledger.agreed(path)
+        if synced is not None and cover_the_same(_unquote(former), _unquote(state.base)):
+            self._ledger.record([(path, replace(synced, base=state.base))])
 
 
 def _unquote(etag: str) -> str:
