@@ -46,98 +46,98 @@ from aeorsync.folder.model.steps import Download, SentChange
 from aeorsync.runtime import bridge, randomness
 
 
-def note_commit(work: PassContext, sent: list[SentChange]) -> str:
+def note_commit(context: PassContext, sent: list[SentChange]) -> str:
     """Durably log the changes about to be sent, and return the commit's ID. Blocking.
 
     IDs sort in commit order, and the latest commit of a path takes precedence.
     """
-    work.stats.commits += 1
-    op = f"{work.began_ns:016x}{work.stats.commits:06x}{randomness.token_hex(8)}"
-    work.ledger.journal.sent.update({op: sent})
+    context.stats.commits += 1
+    op = f"{context.began_ns:016x}{context.stats.commits:06x}{randomness.token_hex(8)}"
+    context.ledger.journal.sent.update({op: sent})
     return op
 
 
-async def ask_about_commits(work: PassContext) -> None:
+async def ask_about_commits(context: PassContext) -> None:
     """Query commits that got no response. Unknown ones are kept in `PassContext.sent`."""
-    for op, rows in (await bridge.run(work.ledger.journal.sent.all)).items():
+    for op, rows in (await bridge.run(context.ledger.journal.sent.all)).items():
         try:
-            reply = await work.server.committed(op)
+            reply = await context.server.committed(op)
         except NotFoundError:
             for row in rows:
-                work.sent.setdefault(row.path, []).append(row)
+                context.sent.setdefault(row.path, []).append(row)
             continue
-        await bridge.run(work.record_commit, op, rows, reply)
+        await bridge.run(context.record_commit, op, rows, reply)
 
 
-def recognise_sent(work: PassContext, path: str, told: RemoteState | None) -> None:
+def recognise_sent(context: PassContext, path: str, remote_state: RemoteState | None) -> None:
     """Record a remote version as synced if it matches a commit without response. Blocking.
 
     The synced state is dropped if this client deleted the path, the server has another version or
     none, and the path exists locally again.
     """
-    rows = work.sent.get(path)
+    rows = context.sent.get(path)
     if rows is None:
         return
-    agreed = work.ledger.agreed(path)
-    is_other = told is None or agreed is None or told.version != agreed.version
-    if is_other and any(row.look is None for row in rows) and work.root.look(path) is not None:
-        work.ledger.forget([path])
-        work.recognised.add(path)
-    if told is None:
+    synced = context.ledger.agreed(path)
+    is_other = remote_state is None or synced is None or remote_state.version != synced.version
+    if is_other and any(row.look is None for row in rows) and context.root.look(path) is not None:
+        context.ledger.forget([path])
+        context.recognised.add(path)
+    if remote_state is None:
         return
-    versions: list[tuple[RemoteState | LosingVersion, str]] = [(told, told.base)]
-    versions += [(loser, loser.etag) for loser in told.losers]
+    versions: list[tuple[RemoteState | LosingVersion, str]] = [(remote_state, remote_state.base)]
+    versions += [(loser, loser.etag) for loser in remote_state.losers]
     for row in rows:
         for shown, base in versions:
             known = row.to_synced_state(base, shown.version) if row.matches_remote(shown) else None
             if known is not None:
-                work.ledger.record([(path, known)])
-                work.recognised.add(path)
+                context.ledger.record([(path, known)])
+                context.recognised.add(path)
                 return
 
 
-def note_placing(ledger: Ledger, takes: Iterable[Download]) -> None:
+def note_placing(ledger: Ledger, downloads: Iterable[Download]) -> None:
     """Log the paths whose synced versions are about to be replaced. Blocking."""
-    paths = [take.path for take in takes if take.synced is not None and not take.has_same_content]
+    paths = [download.path for download in downloads if download.synced is not None and not download.has_same_content]
     ledger.journal.placing.update(dict.fromkeys(paths, True))
 
 
-def find_placed(work: PassContext) -> dict[str, SyncedState]:
+def find_placed(context: PassContext) -> dict[str, SyncedState]:
     """Return the states of files that an earlier run downloaded but did not record. Blocking.
 
     These are paths whose local entry exactly matches a pending remote change. They must be
     recorded before a newer change replaces the pending one, or they would conflict with it. The
     change stays pending, since its conflict copies may be missing.
     """
-    states = dict(_untaken(work.ledger))
-    looks = {path: _placed(work.root, path, state) for path, state in states.items()}
-    files = {path: look for path, look in looks.items() if look and look.kind is Kind.FILE}
-    contents = read_fresh(work.root, files, keeps=False).contents
+    states = dict(_untaken(context.ledger))
+    fingerprints = {path: _placed(context.root, path, state) for path, state in states.items()}
+    files = {path: fingerprint for path, fingerprint in fingerprints.items() if fingerprint and fingerprint.kind is Kind.FILE}
+    contents = read_fresh(context.root, files, keeps=False).contents
     found: dict[str, SyncedState] = {}
-    for path, look in looks.items():
+    for path, fingerprint in fingerprints.items():
         content, state = contents.get(path), states[path]
-        is_link = look is not None and look.kind is Kind.SYMLINK
-        if look is not None and (is_link or (content and content.hash == state.content)):
-            found[path] = work.mark_if_racy(state.to_synced_state(look, content))
+        is_link = fingerprint is not None and fingerprint.kind is Kind.SYMLINK
+        if fingerprint is not None and (is_link or (content and content.hash == state.content)):
+            found[path] = context.mark_if_racy(state.to_synced_state(fingerprint, content))
     return found
 
 
 def _untaken(ledger: Ledger) -> Iterator[tuple[str, RemoteState]]:
     for path, row in ledger.pending():
-        state, was = remote.decode(row), ledger.agreed(path)
+        state, synced = remote.decode(row), ledger.agreed(path)
         # Unless the parent is synced, the file system may have matched another directory.
         is_there = not local.parent(path) or ledger.agreed(local.parent(path)) is not None
         if state is None or state.kind == Kind.DIRECTORY or not is_there:
             continue
-        if was is None or (was.version != state.version and not _is_chmod(was, state)):
+        if synced is None or (synced.version != state.version and not _is_chmod(synced, state)):
             yield path, state
 
 
-def _is_chmod(was: SyncedState, state: RemoteState) -> bool:
+def _is_chmod(synced: SyncedState, state: RemoteState) -> bool:
     """Whether a version has the synced content but different permissions."""
-    before, after = was.permissions, state.permissions(was)
+    before, after = synced.permissions, state.permissions(synced)
     return bool(
-        was.content == state.content and before and after and before.shared != after.shared
+        synced.content == state.content and before and after and before.shared != after.shared
     )
 
 
@@ -146,12 +146,12 @@ def _placed(root: SafeRoot, path: str, state: RemoteState) -> Fingerprint | None
     if names.flaw(path) is not None:
         return None
     with suppress(AeorError), root.at(path) as (folder, name):
-        here = folder.look(name)
-        if here is not None and here.kind == state.kind and not is_misnamed(folder.handle, name):
-            if here.kind is Kind.SYMLINK:
-                return here if content_of(folder, name, here.kind) == state.content else None
+        fingerprint = folder.look(name)
+        if fingerprint is not None and fingerprint.kind == state.kind and not is_misnamed(folder.handle, name):
+            if fingerprint.kind is Kind.SYMLINK:
+                return fingerprint if content_of(folder, name, fingerprint.kind) == state.content else None
             wanted = state.size, state.mtime_ns, state.executable
-            return here if (here.size, here.mtime_ns, here.executable) == wanted else None
+            return fingerprint if (fingerprint.size, fingerprint.mtime_ns, fingerprint.executable) == wanted else None
     return None
 
 
@@ -164,8 +164,8 @@ def forget_replaced(ledger: Ledger, root: SafeRoot) -> bool:
     if not paths:
         return False
     with ledger.transaction():
-        known = {path: was for path in paths if (was := ledger.agreed(path)) is not None}
-        unknown = [path for path, was in known.items() if root.look(path) != was.fingerprint]
+        known = {path: synced for path in paths if (synced := ledger.agreed(path)) is not None}
+        unknown = [path for path, synced in known.items() if root.look(path) != synced.fingerprint]
         ledger.forget(unknown)
         ledger.journal.placing.remove(paths)
     return bool(unknown)
