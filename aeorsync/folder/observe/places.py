@@ -84,11 +84,11 @@ def look(
     found = dict.fromkeys(filter(names.is_text, root.mounted()), DISK)
     if not journal.knows_places:
         # File systems that an older release reported may be unmounted by now.
-        told = journal.problems or []
-        found |= {path: DISK for path, _, text in told if text == path + _OLD_TEXT}
-    note(ledger, {path: what for path, what in found.items() if path not in known})
+        problems = journal.problems or []
+        found |= {path: DISK for path, _, text in problems if text == path + _OLD_TEXT}
+    note(ledger, {path: kind for path, kind in found.items() if path not in known})
     journal.knows_places = True
-    back = [path for path, what in known.items() if _has_ended(root, path, what, is_private)]
+    back = [path for path, kind in known.items() if _has_ended(root, path, kind, is_private)]
     if back:
         with ledger.transaction():
             journal.cursor = None
@@ -98,15 +98,15 @@ def look(
     return journal.places.all()
 
 
-def _has_ended(root: SafeRoot, path: str, what: str, is_private: Callable[[int], bool]) -> bool:
+def _has_ended(root: SafeRoot, path: str, kind: str, is_private: Callable[[int], bool]) -> bool:
     """Whether the reason for an exclusion is gone. False if that cannot be checked."""
     try:
-        if what == PRIVATE:
+        if kind == PRIVATE:
             with root.folder(path) as folder:
                 return not is_private(folder.handle)
-        if what in _KEY_FILES:
+        if kind in _KEY_FILES:
             return _holds_no_key(root, path)
-        return what == LINK and root.look(path) == local.FOLDER
+        return kind == LINK and root.look(path) == local.FOLDER
     except AeorError as error:
         return isinstance(error, LostError)
 
@@ -139,9 +139,9 @@ def note(ledger: Ledger, found: Mapping[str, str]) -> None:
             ledger.forget_below(path)
 
 
-def recognise(root: SafeRoot, ledger: Ledger, founds: Iterable[LocalChange]) -> dict[str, str]:
+def recognise(root: SafeRoot, ledger: Ledger, local_changes: Iterable[LocalChange]) -> dict[str, str]:
     """Return the links that replace a synced directory and lead out of the folder. Blocking."""
-    links = [one for one in founds if one.fingerprint and one.fingerprint.kind is Kind.SYMLINK]
+    links = [one for one in local_changes if one.fingerprint and one.fingerprint.kind is Kind.SYMLINK]
     return {
         link.path: LINK
         for link in links
@@ -149,12 +149,12 @@ def recognise(root: SafeRoot, ledger: Ledger, founds: Iterable[LocalChange]) -> 
     }
 
 
-def keep_above(ledger: Ledger, places: Iterable[str], founds: dict[str, LocalChange]) -> None:
+def keep_above(ledger: Ledger, excluded: Iterable[str], local_changes: dict[str, LocalChange]) -> None:
     """Do not sync the deletion of directories that contain excluded paths. Blocking."""
-    gone = {path for path, found in founds.items() if found.fingerprint is None}
-    kept = gone & local.folders_above(places) if gone else gone
+    gone = {path for path, found in local_changes.items() if found.fingerprint is None}
+    kept = gone & local.folders_above(excluded) if gone else gone
     for path in kept:
-        del founds[path]
+        del local_changes[path]
     if kept:
         ledger.forget(kept)
 
@@ -162,12 +162,12 @@ def keep_above(ledger: Ledger, places: Iterable[str], founds: dict[str, LocalCha
 def keep_back(ledger: Ledger, read: Mapping[str, bytes]) -> list[Problem]:
     """Exclude files about to be uploaded that contain a key, whatever their name. Blocking."""
     found = {path: _key_in(data) for path, data in read.items()}
-    places = {path: own.value for path, own in found.items() if own is not None}
-    note(ledger, places)
-    return [_own(path, what) for path, what in places.items()]
+    excluded = {path: own.value for path, own in found.items() if own is not None}
+    note(ledger, excluded)
+    return [_own(path, kind) for path, kind in excluded.items()]
 
 
-def own_there(ledger: Ledger, news: Mapping[str, bytes], *, is_all: bool) -> dict[str, str]:
+def own_there(ledger: Ledger, pending: Mapping[str, bytes], *, is_all: bool) -> dict[str, str]:
     """Return the remote directories with aeorsync's own data, by names and sizes. Blocking.
 
     Older clients uploaded such directories. They contain keys, so they are not downloaded and
@@ -177,12 +177,12 @@ def own_there(ledger: Ledger, news: Mapping[str, bytes], *, is_all: bool) -> dic
     """
     found: dict[str, str] = {}
     within: set[str] = set()  # the directories found, and their subdirectories
-    for folder in sorted(local.folders_above(news)):
+    for folder in sorted(local.folders_above(pending)):
         if local.parent(folder) in within:
             within.add(folder)
             continue
         paths = {name: local.join(folder, name) for name in own_files.MEMBERS}
-        change_of = news.get if is_all else ledger.change_of
+        change_of = pending.get if is_all else ledger.change_of
         rows = {name: row for name, path in paths.items() if (row := change_of(path))}
         own = own_files.of_folder(rows, partial(_beginning, rows)) if len(rows) > 1 else None
         if own is not None:
@@ -200,36 +200,36 @@ def _beginning(rows: Mapping[str, bytes], name: str) -> bytes:
 def problems_there(found: Mapping[str, str]) -> list[Problem]:
     """Return a problem for each directory from `find_remote_own_data`."""
     return [
-        _problem(path, ProblemReason.REMOTE_CHANGE, _KEYS.format(what))
-        for path, what in found.items()
+        _problem(path, ProblemReason.REMOTE_CHANGE, _KEYS.format(kind))
+        for path, kind in found.items()
     ]
 
 
-def problems(root: SafeRoot, places: Mapping[str, str], rules: Ignore) -> list[Problem]:
+def problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -> list[Problem]:
     """Return a problem for each exclusion that the user's rules do not ignore. Blocking."""
-    mounted = root.mounted() if places else frozenset()
+    mounted = root.mounted() if excluded else frozenset()
     selection = Selection(root, rules)
-    told = []
-    for path, what in places.items():
+    problems = []
+    for path, kind in excluded.items():
         if not selection.takes(path, is_folder=True):
             continue
-        if what == LINK:
-            told.append(_problem(path, ProblemReason.CLASH, _OUT))
-        elif what == PRIVATE:
+        if kind == LINK:
+            problems.append(_problem(path, ProblemReason.CLASH, _OUT))
+        elif kind == PRIVATE:
             unmark = shlex.join(["aeorsync", "private", "unmark", str(root.path / path)])
-            told.append(
+            problems.append(
                 _problem(
                     path, ProblemReason.LOCAL_CHANGE, _PRIVATE.format(local.printable(unmark))
                 )
             )
-        elif what == DISK:
+        elif kind == DISK:
             is_there = path in mounted or root.is_elsewhere(path)
             forget = forget_command(root.path)
             text = _MOUNTED if is_there else _AWAY.format(local.printable(forget))
-            told.append(_problem(path, ProblemReason.SPECIAL, text))
+            problems.append(_problem(path, ProblemReason.SPECIAL, text))
         elif root.look(path) is not None:
-            told.append(_own(path, what))
-    return told
+            problems.append(_own(path, kind))
+    return problems
 
 
 def _is_folder_for_others(ledger: Ledger, link: LocalChange) -> bool:
@@ -237,9 +237,9 @@ def _is_folder_for_others(ledger: Ledger, link: LocalChange) -> bool:
     return is_folder(link.synced or remote.decode(ledger.change_of(link.path) or b""))
 
 
-def _own(path: str, what: str) -> Problem:
+def _own(path: str, kind: str) -> Problem:
     text = (
-        f"belongs to aeorsync itself ({what}), so it stays here and is never uploaded. If you "
+        f"belongs to aeorsync itself ({kind}), so it stays here and is never uploaded. If you "
         "need it, keep a copy elsewhere"
     )
     return _problem(path, ProblemReason.LOCAL_CHANGE, text)
@@ -250,43 +250,43 @@ def _problem(path: str, why: ProblemReason, text: str) -> Problem:
     return Problem(shown, why, f"{shown} {text}")
 
 
-async def require_not_converted(work: PassContext) -> None:
+async def require_not_converted(context: PassContext) -> None:
     """Stop an unencrypted sync whose path is gone because a parent folder became private.
 
     The server would reject the files, but only after receiving their names and contents.
     """
-    if not work.scope.prefix or not await bridge.run(lambda: work.ledger.journal.remote_gone):
+    if not context.scope.prefix or not await bridge.run(lambda: context.ledger.journal.remote_gone):
         return
-    top = TreePath(work.scope.absolute(""))
+    top = TreePath(context.scope.absolute(""))
     roots = {f"{path}{SUFFIX}/{KDF}": path for path in (top, *ancestors(top)) if path != "/"}
-    async for page in diff_pages(work.server.diff, None, [literal(path) for path in roots]):
+    async for page in diff_pages(context.server.diff, None, [literal(path) for path in roots]):
         for file in page.changes.files_added:
             if root := roots.get(file.path):
                 raise BadRequestError(f"{root} is a private folder now: sync it with --private")
 
 
-def withhold_at_signs(work: PassContext, plan: Plan) -> None:
+def withhold_at_signs(context: PassContext, plan: Plan) -> None:
     """Remove unencrypted uploads into remote private folders from a plan. Blocking.
 
     The server would reject most of them, but only after receiving the names and contents.
     """
-    ledger = work.ledger
-    signs = {path for path, _ in ledger.by_content(_SIGN)}
+    ledger = context.ledger
+    markers = {path for path, _ in ledger.by_content(_SIGN)}
     clashes = {problem.path for problem in plan.problems if problem.why is ProblemReason.CLASH}
     if ledger.has_pending():
-        for folder in clashes | local.folders_above(give.path for give in plan.uploads):
+        for folder in clashes | local.folders_above(upload.path for upload in plan.uploads):
             state = remote.decode(ledger.change_of(folder) or b"")
             if state is not None and state.content == _SIGN:
-                signs.add(folder)
-    if not signs:
+                markers.add(folder)
+    if not markers:
         return
-    met = signs.intersection(
-        way for give in plan.uploads for way in local.path_and_ancestors(give.path)
+    blocked = markers.intersection(
+        ancestor for upload in plan.uploads for ancestor in local.path_and_ancestors(upload.path)
     )
-    met |= signs & clashes
+    blocked |= markers & clashes
     plan.uploads = [
-        give for give in plan.uploads if met.isdisjoint(local.path_and_ancestors(give.path))
+        upload for upload in plan.uploads if blocked.isdisjoint(local.path_and_ancestors(upload.path))
     ]
-    plan.problems = [problem for problem in plan.problems if problem.path not in met]
-    for path in sorted(met):
-        work.report_problem(path, ProblemReason.CLASH, _NOW_PRIVATE)
+    plan.problems = [problem for problem in plan.problems if problem.path not in blocked]
+    for path in sorted(blocked):
+        context.report_problem(path, ProblemReason.CLASH, _NOW_PRIVATE)
