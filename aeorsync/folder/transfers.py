@@ -44,7 +44,7 @@ class Line:
 
     def __init__(self, clock: WallClock) -> None:
         self._clock = clock
-        self.portion = FIRST
+        self.request_bytes = FIRST
 
     def began(self) -> float:
         """Return the start time to pass to `record_request`."""
@@ -52,11 +52,11 @@ class Line:
 
     def took(self, size: int, began: float) -> None:
         """Adjust the request size after a request that transferred ``size`` bytes."""
-        if size < self.portion // 2:
+        if size < self.request_bytes // 2:
             return
         wanted = int(size * AIM_S / max(self._clock.monotonic() - began, 0.001))
-        wanted = min(max(wanted, self.portion // 4), self.portion * 2)
-        self.portion = min(max(wanted, LEAST), MOST)
+        wanted = min(max(wanted, self.request_bytes // 4), self.request_bytes * 2)
+        self.request_bytes = min(max(wanted, LEAST), MOST)
 
 
 class Transfer(Protocol):

@@ -217,12 +217,12 @@ class _Push:
 
     def _batches(self) -> Iterator[Batch]:
         """Yield the changes of the plan, commit by commit."""
-        batch, room = Batch(), self._work.line.portion
+        batch, room = Batch(), self._work.line.request_bytes
         for change in _changes(self._plan, self._moves, self._large):
             is_much = change.size > 0 and batch.size + change.size > room
             if (is_much and batch.count) or batch.count >= MAX_CHANGES:
                 yield batch
-                batch, room = Batch(), self._work.line.portion
+                batch, room = Batch(), self._work.line.request_bytes
             batch.add(change)
         if batch.count:
             yield batch
