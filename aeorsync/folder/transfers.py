@@ -46,7 +46,7 @@ class Line:
         self._clock = clock
         self.request_bytes = FIRST
 
-    def began(self) -> float:
+    def start_time(self) -> float:
         """Return the start time to pass to `record_request`."""
         return self._clock.monotonic()
 

@@ -156,7 +156,7 @@ async def fetch(
     if not wanted:
         return []
     known = {name: bases[name] for name in wanted if name in bases}
-    began = work.line.began()
+    began = work.line.start_time()
     came = [one async for one in work.server.chunks(wanted, known, checked=checked)]
     size = sum(len(one.stored) for one in came)
     work.line.took(size, began)

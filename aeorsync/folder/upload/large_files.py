@@ -154,7 +154,7 @@ class LargeUpload:
         is_due = self._at_once or self._unsynced >= UNSYNCED
         if is_due:
             self._unsynced = 0
-        began = self.work.line.began()
+        began = self.work.line.start_time()
         await self.work.server.send_chunks(chunks, volatile=not is_due, coming=coming)
         self.work.line.took(size, began)
         self.work.stats.bytes_sent += size

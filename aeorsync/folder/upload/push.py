@@ -318,7 +318,7 @@ class _Push:
             stated = self._origins.of([row.path for row in rows], (g.path for g in batch.gives))
             origins = self._origins.for_request(stated, self._work.scope)
             try:
-                began = self._work.line.began()
+                began = self._work.line.start_time()
                 request = _request(batch, self._work.scope, op, self._cursor, modes)
                 reply = await self._work.server.commit(
                     msgspec.structs.replace(request, origins=origins),
