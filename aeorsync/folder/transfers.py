@@ -50,7 +50,7 @@ class Line:
         """Return the start time to pass to `record_request`."""
         return self._clock.monotonic()
 
-    def took(self, size: int, began: float) -> None:
+    def record_request(self, size: int, began: float) -> None:
         """Adjust the request size after a request that transferred ``size`` bytes."""
         if size < self.request_bytes // 2:
             return

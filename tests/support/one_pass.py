@@ -27,7 +27,7 @@ def stop_half_way(name: str) -> None:
             signal.raise_signal(signal.Signals[name])
 
     transfers.FIRST = transfers.LEAST
-    transfers.Line.took = took
+    transfers.Line.record_request = took
 
 
 async def main(url: str, key: str, root: str, remote: str, ledger: str, stop: str = "") -> None:

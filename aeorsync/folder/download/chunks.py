@@ -159,7 +159,7 @@ async def fetch(
     began = work.line.start_time()
     came = [one async for one in work.server.chunks(wanted, known, checked=checked)]
     size = sum(len(one.stored) for one in came)
-    work.line.took(size, began)
+    work.line.record_request(size, began)
     work.stats.bytes_received += size
     chunks = [one for one in came if isinstance(one, Chunk)]
     if deltas := [one for one in came if isinstance(one, Delta) and one.id in known]:

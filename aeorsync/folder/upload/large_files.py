@@ -156,7 +156,7 @@ class LargeUpload:
             self._unsynced = 0
         began = self.work.line.start_time()
         await self.work.server.send_chunks(chunks, volatile=not is_due, coming=coming)
-        self.work.line.took(size, began)
+        self.work.line.record_request(size, began)
         self.work.stats.bytes_sent += size
 
     async def _look(self) -> deque[ChunkRange]:

@@ -335,7 +335,7 @@ class _Push:
                     batch = self._without_refused(batch, error)
             else:
                 size = sum(len(chunk.stored) for chunk in chunks)
-                self._work.line.took(size, began)
+                self._work.line.record_request(size, began)
                 self._work.stats.bytes_sent += size
                 self._take_reply(reply)
                 await self._recorded()
