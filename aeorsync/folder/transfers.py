@@ -97,7 +97,7 @@ class _Slot(msgspec.Struct, Generic[T], eq=False):
     """
 
     transfer: T
-    flying: int = 0
+    in_flight: int = 0
     is_empty: bool = False
     error: Exception | None = None
     has_ended: bool = False
@@ -167,7 +167,7 @@ class Lane(Generic[T]):
         if slot is not None:
             slot.is_empty = True
             self._leaving.append(slot)
-            if not slot.flying:
+            if not slot.in_flight:
                 self._start(self._let_go(slot))
 
     def keep(self, wanted: AbstractSet[str], seen: AbstractSet[str] | None = None) -> None:
@@ -203,7 +203,7 @@ class Lane(Generic[T]):
             if not open_:
                 return
             slot = min(open_, key=lambda one: one.transfer.size - one.transfer.done)
-            slot.flying += 1
+            slot.in_flight += 1
             self._start(self._carry(slot))
 
     def _start(self, coroutine: Coroutine[None, None, None]) -> None:
@@ -228,10 +228,10 @@ class Lane(Generic[T]):
                     slot.is_empty = True
             except Exception as error:  # noqa: BLE001  # raised again by `claim`
                 slot.is_empty, slot.error = True, slot.error or error
-            if slot.is_empty and slot.flying == 1:
+            if slot.is_empty and slot.in_flight == 1:
                 await self._end(slot)
         finally:
-            slot.flying -= 1
+            slot.in_flight -= 1
 
     async def _end(self, slot: _Slot[T]) -> None:
         """End a transfer that has no pieces left. Errors are raised later by `claim`."""
