@@ -98,7 +98,7 @@ class _Slot(msgspec.Struct, Generic[T], eq=False):
 
     transfer: T
     in_flight: int = 0
-    is_empty: bool = False
+    is_exhausted: bool = False
     error: Exception | None = None
     has_ended: bool = False
 
@@ -146,7 +146,7 @@ class Lane(Generic[T]):
 
     def put_back(self, transfer: T) -> None:
         """Let a claimed transfer be claimed again later."""
-        self._slots[transfer.path] = _Slot(transfer, is_empty=True, has_ended=True)
+        self._slots[transfer.path] = _Slot(transfer, is_exhausted=True, has_ended=True)
         self._on_end(transfer.path)
 
     def send(self, path: str, can_reuse: Callable[[T], bool], make: Callable[[], T]) -> None:
@@ -165,7 +165,7 @@ class Lane(Generic[T]):
         """Cancel the transfer for a path."""
         slot = self._slots.pop(path, None)
         if slot is not None:
-            slot.is_empty = True
+            slot.is_exhausted = True
             self._leaving.append(slot)
             if not slot.in_flight:
                 self._start(self._let_go(slot))
@@ -198,7 +198,7 @@ class Lane(Generic[T]):
         while len(self._tasks) < IN_FLIGHT:
             taken = {slot.transfer.path for slot in self._leaving}
             open_ = [
-                slot for path, slot in self._slots.items() if not (slot.is_empty or path in taken)
+                slot for path, slot in self._slots.items() if not (slot.is_exhausted or path in taken)
             ]
             if not open_:
                 return
@@ -224,11 +224,11 @@ class Lane(Generic[T]):
                 await self._clear.wait()
         try:
             try:
-                if not slot.is_empty and not await slot.transfer.piece():
-                    slot.is_empty = True
+                if not slot.is_exhausted and not await slot.transfer.piece():
+                    slot.is_exhausted = True
             except Exception as error:  # noqa: BLE001  # raised again by `claim`
-                slot.is_empty, slot.error = True, slot.error or error
-            if slot.is_empty and slot.in_flight == 1:
+                slot.is_exhausted, slot.error = True, slot.error or error
+            if slot.is_exhausted and slot.in_flight == 1:
                 await self._end(slot)
         finally:
             slot.in_flight -= 1
