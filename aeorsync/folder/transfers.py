@@ -149,7 +149,7 @@ class Lane(Generic[T]):
         self._slots[transfer.path] = _Slot(transfer, is_exhausted=True, has_ended=True)
         self._on_end(transfer.path)
 
-    def send(self, path: str, can_reuse: Callable[[T], bool], make: Callable[[], T]) -> None:
+    def start(self, path: str, can_reuse: Callable[[T], bool], make: Callable[[], T]) -> None:
         """Start a transfer, unless the path has a running one that ``can_reuse`` accepts.
 
         A transfer that is not accepted is cancelled. The new one starts after the old one is

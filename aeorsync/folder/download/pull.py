@@ -216,7 +216,7 @@ class _Pull:
                 await self._place_large(done, take)
                 return
             await done.close()
-        lane.send(
+        lane.start(
             take.path,
             lambda running: running.take.remote.content == take.remote.content,
             lambda: LargeDownload(work.for_background_transfer(), take),

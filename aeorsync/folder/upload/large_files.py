@@ -309,7 +309,7 @@ class LargeUploads:
             return None
         if done is None:
             kind = NewUpload if give.is_unread and give.synced is None else LargeUpload
-            lane.send(
+            lane.start(
                 give.path,
                 lambda running: _goes_on(running.give, give),
                 lambda: kind(work.for_background_transfer(), give),
