@@ -387,13 +387,13 @@ class SyncPass:
         if self._context.remaining.needs_full_pass:
             return
         scanned, traffic = self._scan_scope.paths, self._pair.traffic
-        traffic.uploads.keep({upload.path for upload in plan.uploads}, scanned)
+        traffic.uploads.cancel_except({upload.path for upload in plan.uploads}, scanned)
         if scanned is None:
-            traffic.downloads.keep({download.path for download in plan.downloads})
+            traffic.downloads.cancel_except({download.path for download in plan.downloads})
         elif self._scan_scope.remote and traffic.downloads:
             paths, change_of = [one.path for one in traffic.downloads], self._ledger.change_of
             waiting = await bridge.run(lambda: {at for at in paths if change_of(at) is not None})
-            traffic.downloads.keep(waiting)
+            traffic.downloads.cancel_except(waiting)
 
     def _record_equal(self, plan: Plan) -> None:
         """Record paths at which both sides are equal."""

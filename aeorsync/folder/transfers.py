@@ -170,7 +170,7 @@ class Lane(Generic[T]):
             if not slot.in_flight:
                 self._start(self._let_go(slot))
 
-    def keep(self, wanted: AbstractSet[str], seen: AbstractSet[str] | None = None) -> None:
+    def cancel_except(self, wanted: AbstractSet[str], seen: AbstractSet[str] | None = None) -> None:
         """Cancel the transfers that are not ``wanted``.
 
         If ``seen`` is given, only transfers at or below those paths are cancelled.
