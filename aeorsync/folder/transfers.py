@@ -115,7 +115,7 @@ class Lane(Generic[T]):
         self._clear = clear
         self._on_end = on_end
         self._slots: dict[str, _Slot[T]] = {}
-        self._leaving: list[_Slot[T]] = []
+        self._cancelled: list[_Slot[T]] = []
         self._tasks: set[asyncio.Task[None]] = set()
 
     def __len__(self) -> int:
@@ -166,7 +166,7 @@ class Lane(Generic[T]):
         slot = self._slots.pop(path, None)
         if slot is not None:
             slot.is_exhausted = True
-            self._leaving.append(slot)
+            self._cancelled.append(slot)
             if not slot.in_flight:
                 self._start(self._let_go(slot))
 
@@ -186,7 +186,7 @@ class Lane(Generic[T]):
 
     async def close(self) -> None:
         """Stop all transfers."""
-        slots, self._slots = [*self._slots.values(), *self._leaving], {}
+        slots, self._slots = [*self._slots.values(), *self._cancelled], {}
         try:
             await end(self._tasks)
         finally:
@@ -196,7 +196,7 @@ class Lane(Generic[T]):
 
     def _go_on(self) -> None:
         while len(self._tasks) < IN_FLIGHT:
-            taken = {slot.transfer.path for slot in self._leaving}
+            taken = {slot.transfer.path for slot in self._cancelled}
             open_ = [
                 slot for path, slot in self._slots.items() if not (slot.is_exhausted or path in taken)
             ]
@@ -236,15 +236,15 @@ class Lane(Generic[T]):
     async def _end(self, slot: _Slot[T]) -> None:
         """End a transfer that has no pieces left. Errors are raised later by `claim`."""
         try:
-            if slot.error is None and slot not in self._leaving:
+            if slot.error is None and slot not in self._cancelled:
                 await slot.transfer.finish()
         except Exception as error:  # noqa: BLE001  # raised again by `claim`
             slot.error = error
-        if slot.error is not None and slot not in self._leaving:
+        if slot.error is not None and slot not in self._cancelled:
             with suppress(Exception):  # the first error is the one to report
                 await slot.transfer.close()
         slot.has_ended = True
-        if slot in self._leaving:
+        if slot in self._cancelled:
             await self._let_go(slot)
         else:
             self._on_end(slot.transfer.path)
@@ -254,7 +254,7 @@ class Lane(Generic[T]):
         try:
             await slot.transfer.close()
         finally:
-            self._leaving.remove(slot)
+            self._cancelled.remove(slot)
 
 
 class Traffic:
