@@ -159,7 +159,7 @@ class Lane(Generic[T]):
         if slot is None or not can_reuse(slot.transfer):
             self.drop(path)
             self._slots[path] = _Slot(make())
-            self._go_on()
+            self._schedule()
 
     def drop(self, path: str) -> None:
         """Cancel the transfer for a path."""
@@ -194,7 +194,7 @@ class Lane(Generic[T]):
                 with suppress(AeorError):
                     await slot.transfer.close()
 
-    def _go_on(self) -> None:
+    def _schedule(self) -> None:
         while len(self._tasks) < IN_FLIGHT:
             taken = {slot.transfer.path for slot in self._cancelled}
             open_ = [
@@ -214,7 +214,7 @@ class Lane(Generic[T]):
     def _landed(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
         if not task.cancelled():
-            self._go_on()
+            self._schedule()
             task.result()
 
     async def _carry(self, slot: _Slot[T]) -> None:
