@@ -204,7 +204,7 @@ class Lane(Generic[T]):
                 return
             slot = min(open_, key=lambda one: one.transfer.size - one.transfer.done)
             slot.in_flight += 1
-            self._start(self._carry(slot))
+            self._start(self._transfer_piece(slot))
 
     def _start(self, coroutine: Coroutine[None, None, None]) -> None:
         task = asyncio.create_task(coroutine)
@@ -217,7 +217,7 @@ class Lane(Generic[T]):
             self._schedule()
             task.result()
 
-    async def _carry(self, slot: _Slot[T]) -> None:
+    async def _transfer_piece(self, slot: _Slot[T]) -> None:
         """Transfer one piece, and end the transfer after the last piece."""
         with suppress(TimeoutError):
             async with asyncio.timeout(_GIVE_WAY_S):
