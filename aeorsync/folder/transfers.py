@@ -168,7 +168,7 @@ class Lane(Generic[T]):
             slot.is_exhausted = True
             self._cancelled.append(slot)
             if not slot.in_flight:
-                self._start(self._let_go(slot))
+                self._start(self._close_cancelled(slot))
 
     def cancel_except(self, wanted: AbstractSet[str], seen: AbstractSet[str] | None = None) -> None:
         """Cancel the transfers that are not ``wanted``.
@@ -245,11 +245,11 @@ class Lane(Generic[T]):
                 await slot.transfer.close()
         slot.has_ended = True
         if slot in self._cancelled:
-            await self._let_go(slot)
+            await self._close_cancelled(slot)
         else:
             self._on_end(slot.transfer.path)
 
-    async def _let_go(self, slot: _Slot[T]) -> None:
+    async def _close_cancelled(self, slot: _Slot[T]) -> None:
         """Close a cancelled transfer, so that another one can start for its path."""
         try:
             await slot.transfer.close()
