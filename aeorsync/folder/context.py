@@ -169,7 +169,7 @@ class PassContext(msgspec.Struct):
     @property
     def line(self) -> Line:
         """How many bytes one request carries."""
-        return self.traffic.line
+        return self.traffic.request_sizer
 
     def for_background_transfer(self) -> "PassContext":
         """Return a context with its own statistics, for a transfer that outlives the pass."""

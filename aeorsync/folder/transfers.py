@@ -265,7 +265,7 @@ class Traffic:
     """
 
     def __init__(self, clock: WallClock) -> None:
-        self.line = Line(clock)
+        self.request_sizer = Line(clock)
         self._clear = asyncio.Event()
         self._clear.set()
         self._ready: set[str] = set()
