@@ -175,7 +175,7 @@ class FolderSync:
         """
         pair = self._opened
         pair.is_watching = True
-        reasons = Reasons(pair.traffic.rung)
+        reasons = Reasons(pair.traffic.wakeup)
         # Start watching first, or changes made during the first pass could be missed.
         async with watch_over(pair.root, pair.ledger, self.options, report) as watch:
             meter = ProgressMeter(pair.traffic, report, reasons, watch.written)

@@ -269,7 +269,7 @@ class Traffic:
         self._clear = asyncio.Event()
         self._clear.set()
         self._ready: set[str] = set()
-        self.rung = asyncio.Event()
+        self.wakeup = asyncio.Event()
         # `LargeUpload` and `LargeDownload`, whose modules import this one.
         self.uploads: Lane[Any] = Lane(self._clear, self._arrived)
         self.downloads: Lane[Any] = Lane(self._clear, self._arrived)
@@ -296,8 +296,8 @@ class Traffic:
     async def arrived(self) -> None:
         """Wait until a transfer has ended."""
         while not self._ready:
-            self.rung.clear()
-            await self.rung.wait()
+            self.wakeup.clear()
+            await self.wakeup.wait()
 
     def queue_acknowledgement(self) -> frozenset[str]:
         """Return the paths whose transfers have ended since the last call."""
@@ -321,4 +321,4 @@ class Traffic:
 
     def _arrived(self, path: str) -> None:
         self._ready.add(path)
-        self.rung.set()
+        self.wakeup.set()
