@@ -301,7 +301,7 @@ class FolderSync:
     async def _wait_for_trigger(self, reasons: Reasons) -> ScanScope:
         """Wait for a trigger and return the scope of the next pass."""
         traffic = self._opened.traffic
-        while (scan_scope := reasons.next(_now(), has_arrived=traffic.has_arrived)) is None:
+        while (scan_scope := reasons.next(_now(), has_arrived=traffic.has_finished)) is None:
             reasons.rung.clear()
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(reasons.next_at()):

@@ -289,7 +289,7 @@ class Traffic:
             self._clear.set()
 
     @property
-    def has_arrived(self) -> bool:
+    def has_finished(self) -> bool:
         """Whether `pop_finished` would return any paths."""
         return bool(self._ready)
 
