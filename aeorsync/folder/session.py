@@ -228,7 +228,7 @@ class FolderSync:
                 following, passes = replace(scan_scope, paths=frozenset(settling), remote=True), 0
                 settling.clear()
             if following is None and not (remaining.needs_full_pass or traffic.is_idle):
-                await traffic.arrived()
+                await traffic.wait_for_finished()
                 following, passes = replace(scan_scope, paths=frozenset(), remote=True), 0
         return await self._end(run, report)
 

@@ -293,7 +293,7 @@ class Traffic:
         """Whether `pop_finished` would return any paths."""
         return bool(self._ready)
 
-    async def arrived(self) -> None:
+    async def wait_for_finished(self) -> None:
         """Wait until a transfer has ended."""
         while not self._ready:
             self.wakeup.clear()

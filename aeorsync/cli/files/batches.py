@@ -148,7 +148,7 @@ class BatchTransfer:
                 return {path for path, often in tries.items() if often >= MAX_TRIES}
             if not left:
                 # Large files are transferred separately, and put in place when they are complete.
-                await traffic.arrived()
+                await traffic.wait_for_finished()
             arrived = traffic.queue_acknowledgement()
             plan = await bridge.run(planner, left | arrived)
 
