@@ -271,8 +271,8 @@ class Traffic:
         self._ready: set[str] = set()
         self.wakeup = asyncio.Event()
         # `LargeUpload` and `LargeDownload`, whose modules import this one.
-        self.uploads: Lane[Any] = Lane(self._clear, self._arrived)
-        self.downloads: Lane[Any] = Lane(self._clear, self._arrived)
+        self.uploads: Lane[Any] = Lane(self._clear, self._on_finished)
+        self.downloads: Lane[Any] = Lane(self._clear, self._on_finished)
 
     @property
     def is_idle(self) -> bool:
@@ -319,6 +319,6 @@ class Traffic:
         await self.uploads.close()
         await self.downloads.close()
 
-    def _arrived(self, path: str) -> None:
+    def _on_finished(self, path: str) -> None:
         self._ready.add(path)
         self.wakeup.set()
