@@ -167,7 +167,7 @@ class PassContext(msgspec.Struct):
     unreported_edits: set[str] = msgspec.field(default_factory=set)
 
     @property
-    def line(self) -> Line:
+    def request_sizer(self) -> Line:
         """How many bytes one request carries."""
         return self.traffic.request_sizer
 

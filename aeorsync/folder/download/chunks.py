@@ -156,10 +156,10 @@ async def fetch(
     if not wanted:
         return []
     known = {name: bases[name] for name in wanted if name in bases}
-    began = work.line.start_time()
+    began = work.request_sizer.start_time()
     came = [one async for one in work.server.chunks(wanted, known, checked=checked)]
     size = sum(len(one.stored) for one in came)
-    work.line.record_request(size, began)
+    work.request_sizer.record_request(size, began)
     work.stats.bytes_received += size
     chunks = [one for one in came if isinstance(one, Chunk)]
     if deltas := [one for one in came if isinstance(one, Delta) and one.id in known]:

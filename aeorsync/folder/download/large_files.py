@@ -134,7 +134,7 @@ class _Download:
                     lambda: self._is_broken or self._begun - self._written < AHEAD
                 )
             number, at = self._begun, self._next
-            ids = self._ids[at : at + max(1, self.work.line.request_bytes // _CHUNK)]
+            ids = self._ids[at : at + max(1, self.work.request_sizer.request_bytes // _CHUNK)]
             self._begun += 1
             self._next += len(ids)
         if not ids or self._is_broken:

@@ -186,7 +186,7 @@ class _Pull:
         folders: set[str] = set()
         size = 0
         for take in takes:
-            portion = self._work.line.request_bytes
+            portion = self._work.request_sizer.request_bytes
             # A transfer that has begun goes on, though the file may fit into a batch by now.
             if take.remote.size > portion or take.path in self._work.traffic.downloads:
                 self._large.append(take)

@@ -154,9 +154,9 @@ class LargeUpload:
         is_due = self._at_once or self._unsynced >= UNSYNCED
         if is_due:
             self._unsynced = 0
-        began = self.work.line.start_time()
+        began = self.work.request_sizer.start_time()
         await self.work.server.send_chunks(chunks, volatile=not is_due, coming=coming)
-        self.work.line.record_request(size, began)
+        self.work.request_sizer.record_request(size, began)
         self.work.stats.bytes_sent += size
 
     async def _look(self) -> deque[ChunkRange]:
@@ -174,7 +174,7 @@ class LargeUpload:
     def _next(self, missing: deque[ChunkRange]) -> list[ChunkRange]:
         some: list[ChunkRange] = []
         size = 0
-        while missing and size < self.work.line.request_bytes:
+        while missing and size < self.work.request_sizer.request_bytes:
             some.append(missing.popleft())
             size += some[-1].size
         return some
@@ -235,7 +235,7 @@ class NewUpload(LargeUpload):
             self._cutting = Cutting(self._handle, self.work.root.chunking, self.size)
             self._chunks = self._cutting.chunks()
         found: dict[bytes, memoryview | bytes] = {}
-        stop = self._read + self.work.line.request_bytes
+        stop = self._read + self.work.request_sizer.request_bytes
         with disk_errors(self.path):
             seen = os.fstat(self._handle)
             if not seen.st_nlink or seen.st_size < self.size:
@@ -268,7 +268,7 @@ class LargeUploads:
     def is_large(self, path: str, size: int) -> bool:
         """Return whether a file travels beside the passes."""
         # A transfer that has begun goes on, though the file may fit into a commit by now.
-        return size > self._work.line.request_bytes or path in self._work.traffic.uploads
+        return size > self._work.request_sizer.request_bytes or path in self._work.traffic.uploads
 
     def arrived(self, give: Upload) -> Upload | None:
         """Return a large file if the server has its chunks; else None, and they are sent."""

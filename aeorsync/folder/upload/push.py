@@ -217,12 +217,12 @@ class _Push:
 
     def _batches(self) -> Iterator[Batch]:
         """Yield the changes of the plan, commit by commit."""
-        batch, room = Batch(), self._work.line.request_bytes
+        batch, room = Batch(), self._work.request_sizer.request_bytes
         for change in _changes(self._plan, self._moves, self._large):
             is_much = change.size > 0 and batch.size + change.size > room
             if (is_much and batch.count) or batch.count >= MAX_CHANGES:
                 yield batch
-                batch, room = Batch(), self._work.line.request_bytes
+                batch, room = Batch(), self._work.request_sizer.request_bytes
             batch.add(change)
         if batch.count:
             yield batch
@@ -318,7 +318,7 @@ class _Push:
             stated = self._origins.of([row.path for row in rows], (g.path for g in batch.gives))
             origins = self._origins.for_request(stated, self._work.scope)
             try:
-                began = self._work.line.start_time()
+                began = self._work.request_sizer.start_time()
                 request = _request(batch, self._work.scope, op, self._cursor, modes)
                 reply = await self._work.server.commit(
                     msgspec.structs.replace(request, origins=origins),
@@ -335,7 +335,7 @@ class _Push:
                     batch = self._without_refused(batch, error)
             else:
                 size = sum(len(chunk.stored) for chunk in chunks)
-                self._work.line.record_request(size, began)
+                self._work.request_sizer.record_request(size, began)
                 self._work.stats.bytes_sent += size
                 self._take_reply(reply)
                 await self._recorded()
