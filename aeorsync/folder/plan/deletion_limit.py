@@ -159,7 +159,7 @@ class DeletionGuard:
         is_watching: bool,
     ) -> None:
         """``scanned`` are the local paths that the pass has scanned, or None for all."""
-        self._work = context
+        self._context = context
         self._ledger = context.ledger
         self._journal = context.ledger.journal
         self._options = options
@@ -192,7 +192,7 @@ class DeletionGuard:
         # If the plan was deferred, as for a new ignore file, the next pass decides.
         is_deferred = (
             not self._is_watching
-            and self._work.remaining.needs_full_pass
+            and self._context.remaining.needs_full_pass
             and all(one.held.isdisjoint(self._deleted(one.side)) for one in decisions)
         )
         stops = bool(summaries) and not (self._is_watching or is_deferred)
@@ -219,7 +219,7 @@ class DeletionGuard:
 
     def _stop_single_run(self, decisions: list[_Decision], summaries: list[Hold]) -> None:
         """Stop the run; deletions that the user has released are carried out first."""
-        message = f"{holds.describe(self._work.root.path, summaries)} Then sync again"
+        message = f"{holds.describe(self._context.root.path, summaries)} Then sync again"
         first = next(one for one in decisions if one.held)
         question = f"{holds.summary(summaries[0])}\nDelete them {holds.WHERE[first.side]} too?"
         released = {path for one in decisions for path in one.confirmed if self._stored.get(path)}
@@ -238,19 +238,19 @@ class DeletionGuard:
         held = {path for one in decisions for path in one.held}
         _keep_files(self._plan, held)
         if self._scanned is not None and self._stored.keys().isdisjoint(held):
-            self._work.remaining.needs_full_pass = (
+            self._context.remaining.needs_full_pass = (
                 True  # the other half of a rename may be on its way
             )
         else:
-            message = holds.describe(self._work.root.path, summaries)
-            self._work.report_problem(
+            message = holds.describe(self._context.root.path, summaries)
+            self._context.report_problem(
                 "", ProblemReason.HELD, f"{message} Everything else is still synced"
             )
 
     def _finish(self) -> None:
         held = self._journal.held.all()
         self._journal.held.remove(
-            x for x in held.keys() & self._work.stats.synced_paths if held[x]
+            x for x in held.keys() & self._context.stats.synced_paths if held[x]
         )
         if all(held.values()):
             return
@@ -265,14 +265,14 @@ class DeletionGuard:
                     )
                 )
                 if routine_deletions.is_pack(path) or not held.keys().isdisjoint(copies):
-                    self._work.remaining.needs_full_pass = True
+                    self._context.remaining.needs_full_pass = True
                     return
 
     # Deciding
 
     def _make_way_for(self, restore: RestorePass) -> None:
         """End the holds on what is being restored; the user has asked for these changes."""
-        restoring.keep_unseen(self._work, self._plan, self._answer.unseen)
+        restoring.keep_unseen(self._context, self._plan, self._answer.unseen)
         if restore.step in {RestoreStep.APPLY, RestoreStep.REFILL} and not self._options.dry_run:
             holds.forget_held(self._ledger, restore.path, restore.spared)
 
@@ -332,7 +332,7 @@ class DeletionGuard:
         regenerable = set[str]()
         if self._options.max_delete.number:
             paths, written = deleted.keys() - moves.keys(), self._written(side)
-            regenerable = routine_deletions.find_regenerable(self._work, side, paths, written)
+            regenerable = routine_deletions.find_regenerable(self._context, side, paths, written)
         decision.total = self._total() - len(regenerable)
         return moves.keys() | regenerable
 
@@ -448,12 +448,12 @@ class DeletionGuard:
         """Return the given paths that this pass has not checked, so they may still be missing."""
         paths = paths - {""} - self._plan.state_updates.keys()
         if (
-            self._work.remaining.needs_full_pass or not paths
+            self._context.remaining.needs_full_pass or not paths
         ):  # then a part of the plan may have been put off
             return paths
         if self._scanned is None:
             return set()
-        paths -= self._planned_paths().union(self._work.stats.synced_paths)
+        paths -= self._planned_paths().union(self._context.stats.synced_paths)
         return {
             x
             for x in paths
@@ -497,7 +497,7 @@ class DeletionGuard:
 
         deleted, found = await bridge.run(deleted_here), set[str]()
         for index, synced in indexes.items() if len(deleted) > ALWAYS_ALLOWED_DELETIONS else ():
-            found |= await git_checkouts.removed_by_git(self._work, index, synced, deleted)
+            found |= await git_checkouts.removed_by_git(self._context, index, synced, deleted)
         return found
 
     # The two cases that stop every client
@@ -515,9 +515,9 @@ class DeletionGuard:
             if not options.dry_run:
                 self._journal.remote_gone = None
             return False
-        root = self._work.root.path
+        root = self._context.root.path
         message = (
-            f"{local.printable(self._work.scope.absolute(''))} was renamed, moved or deleted on"
+            f"{local.printable(self._context.scope.absolute(''))} was renamed, moved or deleted on"
             " the server. Syncing has stopped and your files are kept. If it has a new path, run"
             f" `{forget_command(root)}` and sync with that path; a guest needs a"
             " new invitation. To delete the files here too, run"
@@ -526,7 +526,7 @@ class DeletionGuard:
         if not options.dry_run:
             self._hold_everything(files - held_flags.keys())
         if self._is_watching:
-            self._work.report_problem("", ProblemReason.HELD, message)
+            self._context.report_problem("", ProblemReason.HELD, message)
         else:
             self._stop(f"{message}. Then sync again", files)
         return True
@@ -556,7 +556,7 @@ class DeletionGuard:
                     " other versions, because the server has never seen what is here. It may be"
                     " another server or an older backup, or the key may see less than before."
                     " These files were kept. To accept the server's state, run"
-                    f" `{holds.release_command(self._work.root.path, Side.LOCAL)}`"
+                    f" `{holds.release_command(self._context.root.path, Side.LOCAL)}`"
                     + ("" if self._is_watching else ". Then sync again"),
                     paths,
                 )
@@ -575,7 +575,7 @@ class DeletionGuard:
         """Raise `MassDeletionError`; a dry run only reports it."""
         if self._is_watching or not self._options.dry_run:
             raise MassDeletionError(message, paths, question)
-        self._work.report_problem("", ProblemReason.HELD, message)
+        self._context.report_problem("", ProblemReason.HELD, message)
 
     # Recording and reporting
 
@@ -587,7 +587,7 @@ class DeletionGuard:
         if hold is None or decision.held.isdisjoint(self._held[decision.side]):
             # For deletions on the server, use the server's own timestamps.
             asked = paths if decision.side is Side.LOCAL else paths[len(decision.held) :]
-            on_server = await self._work.server.deletions(await self._versions(asked))
+            on_server = await self._context.server.deletions(await self._versions(asked))
             times = [self._now_ms, *on_server.values(), *(x.deleted_ms for x in decision.burst)]
             hold = Hold(
                 side=decision.side,
@@ -601,7 +601,7 @@ class DeletionGuard:
         return replace(hold, count=count, total=total, limit=limit, directory=directory)
 
     async def _versions(self, paths: Iterable[str]) -> dict[str, Held]:
-        return await bridge.run(holds.agreed_versions, self._ledger, self._work.scope, paths)
+        return await bridge.run(holds.agreed_versions, self._ledger, self._context.scope, paths)
 
     def _record(self, decisions: list[_Decision], summaries: list[Hold], *, stops: bool) -> None:
         """Store the holds and, unless the pass ``stops``, what it is about to do. Blocking."""
@@ -611,7 +611,7 @@ class DeletionGuard:
             waiting = holds.held_paths(self._ledger)
             kept = {side: hold for side, hold in self._summaries.items() if waiting[side]}
             journal.holds = [*(kept | {hold.side: hold for hold in summaries}).values()] or None
-            if stops or not self._work.remaining.needs_full_pass:
+            if stops or not self._context.remaining.needs_full_pass:
                 journal.limit = str(self._options.max_delete)
             for decision in () if stops or self._ledger.is_empty() else decisions:
                 added = self._added(decision.side)
@@ -644,7 +644,7 @@ class DeletionGuard:
         was_holding = not all(stored.values())
         is_holding = any(decision.held for decision in decisions)
         if self._scanned is not None and was_holding and not is_holding:
-            self._work.remaining.needs_full_pass = (
+            self._context.remaining.needs_full_pass = (
                 True  # only a full pass withdraws the reported problem
             )
 
@@ -660,10 +660,10 @@ class DeletionGuard:
         elif not self._held[Side.LOCAL].get(""):  # that answer was about the server, not the files
             versions = await self._versions(confirmed - self._answer.confirmed)
             try:
-                await self._work.server.deletions(versions, confirm=True)
+                await self._context.server.deletions(versions, confirm=True)
             except AeorError as error:
                 text = f"other machines may ask about these deletions again: {error.message}"
-                self._work.report(Noted("", text))
+                self._context.report(Noted("", text))
 
 
 def _keep_files(plan: Plan, held: Collection[str]) -> None:
