@@ -164,7 +164,7 @@ class DeletionGuard:
         self._journal = context.ledger.journal
         self._options = options
         self._plan = plan
-        self._answer = response
+        self._seen_response = response
         self._scanned = scanned
         self._is_watching = is_watching
         self._now_ms = context.began_ns // 1_000_000
@@ -272,7 +272,7 @@ class DeletionGuard:
 
     def _make_way_for(self, restore: RestorePass) -> None:
         """End the holds on what is being restored; the user has asked for these changes."""
-        restoring.keep_unseen(self._context, self._plan, self._answer.unseen)
+        restoring.keep_unseen(self._context, self._plan, self._seen_response.unseen)
         if restore.step in {RestoreStep.APPLY, RestoreStep.REFILL} and not self._options.dry_run:
             holds.forget_held(self._ledger, restore.path, restore.spared)
 
@@ -339,7 +339,7 @@ class DeletionGuard:
     def _confirmed_elsewhere(self, side: Side, paths: set[str]) -> set[str]:
         """Return the paths for which this machine accepts another machine's confirmation."""
         is_trusting = side is Side.LOCAL and not self._options.max_delete.is_strict
-        return paths & self._answer.confirmed if is_trusting else set()
+        return paths & self._seen_response.confirmed if is_trusting else set()
 
     def _is_reviewed(self, decision: _Decision, count: _Count, elsewhere: list[Deletion]) -> bool:
         """Whether a person has seen a mass deletion, so that earlier deletions no longer count.
@@ -533,7 +533,7 @@ class DeletionGuard:
 
     def _check_server(self) -> None:
         """Stop if a server that has never seen our versions would delete or replace one."""
-        options, unseen = self._options, self._answer.unseen
+        options, unseen = self._options, self._seen_response.unseen
         is_trusted = options.max_delete.is_unlimited or bool(self._held[Side.LOCAL].get(""))
         if not is_trusted:
             arriving = {download.remote.content for download in self._plan.downloads}
@@ -658,7 +658,7 @@ class DeletionGuard:
                 x._replace(is_confirmed=x.path in confirmed) for x in self._plan.remote_deletes
             ]
         elif not self._held[Side.LOCAL].get(""):  # that answer was about the server, not the files
-            versions = await self._versions(confirmed - self._answer.confirmed)
+            versions = await self._versions(confirmed - self._seen_response.confirmed)
             try:
                 await self._context.server.deletions(versions, confirm=True)
             except AeorError as error:
