@@ -171,7 +171,7 @@ class DeletionGuard:
         self._stored: dict[str, bool] = {}  # `Journal.held` as the pass found it
         self._held: dict[Side, dict[str, bool]] = {}  # the same by side, as it applies now
         self._summaries: dict[Side, Hold] = {}
-        self._has_notes = False
+        self._has_held_paths = False
         self._error: MassDeletionError | None = None  # raised by `finish`
 
     async def check(self) -> bool:
@@ -212,7 +212,7 @@ class DeletionGuard:
         Raises:
             MassDeletionError: A single run has carried out a release, and holds other deletions.
         """
-        if self._has_notes:
+        if self._has_held_paths:
             await bridge.run(self._finish)
         if self._error is not None:
             raise self._error
@@ -638,7 +638,7 @@ class DeletionGuard:
             held_flags |= {path: path in released_since for path in decision.held}
             self._ledger.recent.forget_deletions(released)
         journal.held.update(held_flags)
-        self._has_notes = bool(journal.held)
+        self._has_held_paths = bool(journal.held)
         if self._scanned is None and not released_since:
             journal.released = None
         was_holding = not all(stored.values())
