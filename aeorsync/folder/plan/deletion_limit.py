@@ -182,7 +182,7 @@ class DeletionGuard:
                 or the server may be another one.
         """
         if self._options.restore is not None:
-            await bridge.run(self._make_way_for, self._options.restore)
+            await bridge.run(self._clear_holds_for_restore, self._options.restore)
             return True
         by_git = await self._removed_by_git()
         decisions = await bridge.run(self._decide_both, by_git)
@@ -270,7 +270,7 @@ class DeletionGuard:
 
     # Deciding
 
-    def _make_way_for(self, restore: RestorePass) -> None:
+    def _clear_holds_for_restore(self, restore: RestorePass) -> None:
         """End the holds on what is being restored; the user has asked for these changes."""
         restoring.keep_unseen(self._context, self._plan, self._seen_response.unseen)
         if restore.step in {RestoreStep.APPLY, RestoreStep.REFILL} and not self._options.dry_run:
