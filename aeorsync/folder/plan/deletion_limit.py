@@ -201,7 +201,7 @@ class DeletionGuard:
         if stops:
             self._stop_single_run(decisions, summaries)
         elif summaries and not is_deferred:
-            self._leave_out_held(decisions, summaries)
+            self._skip_held(decisions, summaries)
         for decision in decisions:
             await self._share_confirmation(decision)
         return True
@@ -233,7 +233,7 @@ class DeletionGuard:
             decision.confirmed &= released
         self._error = MassDeletionError(message, first.held, question)
 
-    def _leave_out_held(self, decisions: list[_Decision], summaries: list[Hold]) -> None:
+    def _skip_held(self, decisions: list[_Decision], summaries: list[Hold]) -> None:
         """Remove the held deletions from a watching client's plan, and report them."""
         held = {path for one in decisions for path in one.held}
         _keep_files(self._plan, held)
