@@ -93,7 +93,7 @@ class Planner:
         self._policy = policy
         self._conflicted = conflicted
         self._deleted: set[tuple[str, str]] = set()
-        self._notes: dict[str, _Facts] = {}
+        self._git_bookkeeping: dict[str, _Facts] = {}
         self._kept: set[str] = set()
         self._plan = Plan()
 
@@ -133,7 +133,7 @@ class Planner:
         if decision.reason is Reason.REMOTE_CHANGE and remote_state is None:
             self._kept.add(path)
         if decision.is_conflict and program_files.is_note(path):
-            self._notes[path] = _Facts(synced, change, known)
+            self._git_bookkeeping[path] = _Facts(synced, change, known)
             return
         self._carry_out(path, decision, _Facts(synced, change, known))
         if decision.verb is Verb.DOWNLOAD and known is not None:
@@ -188,9 +188,9 @@ class Planner:
     def _choose_notes(self) -> None:
         """Choose one version of each git record: ours if HEAD moved here, else the server's."""
         uploaded = (
-            {upload.path for upload in self._plan.uploads} | self._notes.keys() if self._notes else ()
+            {upload.path for upload in self._plan.uploads} | self._git_bookkeeping.keys() if self._git_bookkeeping else ()
         )
-        for path, states in self._notes.items():
+        for path, states in self._git_bookkeeping.items():
             ours = (
                 program_files.head_log(path) in uploaded or self._policy.direction is Direction.PUSH
             )
