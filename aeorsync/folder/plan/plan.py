@@ -166,7 +166,7 @@ class Planner:
             return reported
         deleted = [loser for loser in reported.losers if loser.version == synced.version]
         for loser in deleted:
-            self._give_up(path, loser, synced.fingerprint)
+            self._discard_version(path, loser, synced.fingerprint)
         kept = tuple(loser for loser in reported.losers if loser not in deleted)
         return replace(reported, losers=kept)
 
@@ -177,10 +177,10 @@ class Planner:
         """
         if self._policy.direction is not Direction.PULL:
             for loser in reported.losers:
-                self._give_up(path, loser, UNKNOWN_FINGERPRINT)
+                self._discard_version(path, loser, UNKNOWN_FINGERPRINT)
         return replace(reported, losers=())
 
-    def _give_up(self, path: str, loser: LosingVersion, fingerprint: Fingerprint) -> None:
+    def _discard_version(self, path: str, loser: LosingVersion, fingerprint: Fingerprint) -> None:
         self._plan.copy_edits.append(
             EditCopy(path, LocalChange(path, None), loser.to_conflict_copy(path, fingerprint))
         )
