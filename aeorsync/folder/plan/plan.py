@@ -185,7 +185,7 @@ class Planner:
             EditCopy(path, LocalChange(path, None), loser.to_conflict_copy(path, fingerprint))
         )
 
-    def _choose_notes(self) -> None:
+    def _choose_git_bookkeeping(self) -> None:
         """Choose one version of each git record: ours if HEAD moved here, else the server's."""
         uploaded = (
             {upload.path for upload in self._plan.uploads} | self._git_bookkeeping.keys() if self._git_bookkeeping else ()
@@ -206,7 +206,7 @@ class Planner:
 
     def finish(self) -> Plan:
         """Return the plan, keeping the directories whose contents still need them."""
-        self._choose_notes()
+        self._choose_git_bookkeeping()
         delete_git_records(self._plan, self._kept)
         _report_replaced_folders(self._plan)
         _keep_needed_folders(self._plan)
