@@ -135,7 +135,7 @@ class Planner:
         if decision.is_conflict and program_files.is_note(path):
             self._git_bookkeeping[path] = _Facts(synced, change, known)
             return
-        self._carry_out(path, decision, _Facts(synced, change, known))
+        self._add_step(path, decision, _Facts(synced, change, known))
         if decision.verb is Verb.DOWNLOAD and known is not None:
             known = self._without_deleted(path, synced, change, known)
         is_shown = path in self._conflicted or (known is not None and bool(known.losers))
@@ -195,7 +195,7 @@ class Planner:
                 program_files.head_log(path) in uploaded or self._policy.direction is Direction.PUSH
             )
             verb = Verb.UPLOAD if ours else Verb.DOWNLOAD
-            self._carry_out(path, Decision(verb, Base.REMOTE), states)
+            self._add_step(path, Decision(verb, Base.REMOTE), states)
 
     def add_copy(self, change: LocalChange, copy: ConflictCopy) -> None:
         """Plan what to do about a conflict copy that was edited or deleted."""
@@ -212,7 +212,7 @@ class Planner:
         _keep_needed_folders(self._plan)
         return self._plan
 
-    def _carry_out(self, path: str, decision: Decision, states: "_Facts") -> None:
+    def _add_step(self, path: str, decision: Decision, states: "_Facts") -> None:
         plan = self._plan
         match decision.verb:
             case Verb.NOTHING | Verb.RECORD:
