@@ -216,7 +216,7 @@ class Planner:
         plan = self._plan
         match decision.verb:
             case Verb.NOTHING | Verb.RECORD:
-                plan.state_updates[path] = keep_mode(states.settled(), states.agreed, states.found)
+                plan.state_updates[path] = keep_mode(states.settled(), states.synced, states.found)
             case Verb.FORGET:
                 plan.state_updates[path] = None
             case Verb.DOWNLOAD:
@@ -249,7 +249,7 @@ def _was_deleted(
 class _Facts(NamedTuple):
     """The known states of a path. See `Planner.add`. ``reported`` is None if unchanged."""
 
-    agreed: SyncedState | None
+    synced: SyncedState | None
     found: LocalChange | None
     reported: RemoteState | None
 
@@ -257,7 +257,7 @@ class _Facts(NamedTuple):
     def fingerprint(self) -> Fingerprint | None:
         if self.found is not None:
             return self.found.fingerprint
-        return None if self.agreed is None else self.agreed.fingerprint
+        return None if self.synced is None else self.synced.fingerprint
 
     @property
     def here(self) -> Fingerprint:
@@ -270,7 +270,7 @@ class _Facts(NamedTuple):
 
         The synced state is unchanged if the server reported nothing.
         """
-        fingerprint, reported, synced = self.fingerprint, self.reported, self.agreed
+        fingerprint, reported, synced = self.fingerprint, self.reported, self.synced
         if fingerprint is None:
             return None
         if reported is None:
@@ -285,16 +285,16 @@ class _Facts(NamedTuple):
         reported = self.reported
         assert reported is not None, "the plan downloads a remote entry that does not exist"  # noqa: S101
         held = (
-            self.found.content if self.found else self.agreed.file_content if self.agreed else None
+            self.found.content if self.found else self.synced.file_content if self.synced else None
         )
-        return Download(path, reported, self.fingerprint, self.agreed, held)
+        return Download(path, reported, self.fingerprint, self.synced, held)
 
     def give(self, path: str, decision: Decision) -> Upload:
         change, base = self.found, self._base(decision.base)
         content = None if change is None else change.content
         target = "" if change is None else change.target
         unread = change is not None and change.is_unread
-        was, both, reported = self.agreed, decision.is_conflict, self.reported
+        was, both, reported = self.synced, decision.is_conflict, self.reported
         # For a path that was never synced, the newer version is visible, not the last uploaded.
         is_older = reported is not None and self.here.mtime_ns < reported.mtime_ns
         shown = reported if both and was is None and is_older else None
@@ -304,7 +304,7 @@ class _Facts(NamedTuple):
         return upload._replace(has_new_mode=True) if change and change.has_new_mode else upload
 
     def drop(self, path: str, decision: Decision) -> DeleteRemote:
-        synced = self.agreed
+        synced = self.synced
         assert synced is not None, "the plan deletes a path that was never synced"  # noqa: S101
         # Delete only the synced version. The user has not deleted any other, even an equal one.
         is_seen = decision.base is Base.AGREED and bool(synced.base)
@@ -320,7 +320,7 @@ class _Facts(NamedTuple):
                 return ""
 
     def _agreed_base(self) -> str:
-        synced, reported = self.agreed, self.reported
+        synced, reported = self.synced, self.reported
         if synced is None:
             return ""
         if reported is None:
