@@ -216,7 +216,7 @@ class Planner:
         plan = self._plan
         match decision.verb:
             case Verb.NOTHING | Verb.RECORD:
-                plan.state_updates[path] = keep_mode(states.settled(), states.synced, states.found)
+                plan.state_updates[path] = keep_mode(states.settled(), states.synced, states.change)
             case Verb.FORGET:
                 plan.state_updates[path] = None
             case Verb.DOWNLOAD:
@@ -250,13 +250,13 @@ class _Facts(NamedTuple):
     """The known states of a path. See `Planner.add`. ``reported`` is None if unchanged."""
 
     synced: SyncedState | None
-    found: LocalChange | None
+    change: LocalChange | None
     reported: RemoteState | None
 
     @property
     def fingerprint(self) -> Fingerprint | None:
-        if self.found is not None:
-            return self.found.fingerprint
+        if self.change is not None:
+            return self.change.fingerprint
         return None if self.synced is None else self.synced.fingerprint
 
     @property
@@ -275,22 +275,22 @@ class _Facts(NamedTuple):
             return None
         if reported is None:
             return synced
-        if self.found is None and synced is not None:
+        if self.change is None and synced is not None:
             return replace(synced, base=reported.base, version=reported.version)
         return reported.to_synced_state(
-            fingerprint, None if self.found is None else self.found.content
+            fingerprint, None if self.change is None else self.change.content
         )
 
     def queue_acknowledgement(self, path: str) -> Download:
         reported = self.reported
         assert reported is not None, "the plan downloads a remote entry that does not exist"  # noqa: S101
         held = (
-            self.found.content if self.found else self.synced.file_content if self.synced else None
+            self.change.content if self.change else self.synced.file_content if self.synced else None
         )
         return Download(path, reported, self.fingerprint, self.synced, held)
 
     def give(self, path: str, decision: Decision) -> Upload:
-        change, base = self.found, self._base(decision.base)
+        change, base = self.change, self._base(decision.base)
         content = None if change is None else change.content
         target = "" if change is None else change.target
         unread = change is not None and change.is_unread
