@@ -216,7 +216,7 @@ class Planner:
         plan = self._plan
         match decision.verb:
             case Verb.NOTHING | Verb.RECORD:
-                plan.state_updates[path] = keep_mode(states.settled(), states.synced, states.change)
+                plan.state_updates[path] = keep_mode(states.new_synced_state(), states.synced, states.change)
             case Verb.FORGET:
                 plan.state_updates[path] = None
             case Verb.DOWNLOAD:
@@ -265,7 +265,7 @@ class _Facts(NamedTuple):
         assert fingerprint is not None, "the plan reads a local entry that does not exist"  # noqa: S101
         return fingerprint
 
-    def settled(self) -> SyncedState | None:
+    def new_synced_state(self) -> SyncedState | None:
         """Return the new synced state of a path that is equal on both sides.
 
         The synced state is unchanged if the server reported nothing.
