@@ -313,13 +313,13 @@ class _Facts(NamedTuple):
     def _base(self, base: Base) -> str:
         match base:
             case Base.AGREED:
-                return self._agreed_base()
+                return self._synced_base()
             case Base.REMOTE:
                 return "" if self.reported is None else self.reported.base
             case Base.NOTHING:
                 return ""
 
-    def _agreed_base(self) -> str:
+    def _synced_base(self) -> str:
         synced, reported = self.synced, self.reported
         if synced is None:
             return ""
