@@ -134,7 +134,7 @@ class _Meeting:
         local_changes: dict[str, LocalChange],
         rows: Mapping[str, bytes],
     ) -> None:
-        self._work = context
+        self._context = context
         self._head = prefix
         self._founds = local_changes
         self._rows = rows
@@ -172,7 +172,7 @@ class _Meeting:
             await bridge.run(self._write, tips | {new: ours[old] for old, new in rescued.items()})
             for name, new in sorted(rescued.items()):
                 text = f"the server has other commits in it; those from here are in {new}"
-                self._work.report(Noted(self._head + name, text))
+                self._context.report(Noted(self._head + name, text))
         older = behind | (files.keys() & {_PACKED})
         if _has_newer_work(local_logs, remote_logs.get("logs/HEAD", ""), ahead):
             ahead.add("HEAD")
@@ -197,7 +197,7 @@ class _Meeting:
             if shown is not None and path in self._founds:
                 fingerprint = Fingerprint(Kind.FILE, shown.size, executable=shown.executable)
                 synced = shown.to_synced_state(fingerprint, None)
-                self._work.ledger.record([(path, synced)])
+                self._context.ledger.record([(path, synced)])
                 self._founds[path] = replace(self._founds[path], synced=synced)
 
     def _shown(self, name: str) -> RemoteState | None:
@@ -207,7 +207,7 @@ class _Meeting:
     def _as_agreed_there(self, names: Iterable[str]) -> set[str]:
         """Return the branches whose remote files are unchanged since the last sync. Blocking."""
         unreported = (name for name in names if self._head + name not in self._rows)
-        return {name for name in unreported if self._work.ledger.agreed(self._head + name)}
+        return {name for name in unreported if self._context.ledger.agreed(self._head + name)}
 
     def _our_branches(self) -> dict[str, str]:
         """Return the tips of the local branches and tags that need merging. Blocking."""
@@ -215,7 +215,7 @@ class _Meeting:
         return {
             name: tip
             for name, tip in _branches(self._ours(names)).items()
-            if name in self._new or not self._work.root.is_there(self._head + name)
+            if name in self._new or not self._context.root.is_there(self._head + name)
         }
 
     def _ours(self, names: Iterable[str]) -> dict[str, str]:
@@ -223,11 +223,11 @@ class _Meeting:
         texts = dict.fromkeys(names, "")
         for name in texts:
             path = self._head + name
-            size = self._work.root.size(path) or 0
+            size = self._context.root.size(path) or 0
             if size > _MOST:
                 raise DiskError(f"{name} is too large")
             if size:
-                with self._work.root.at(path) as (at, own), os.fdopen(at.open(own), "rb") as file:
+                with self._context.root.at(path) as (at, own), os.fdopen(at.open(own), "rb") as file:
                     texts[name] = _text(file.read(_MOST))
         return texts
 
@@ -238,25 +238,25 @@ class _Meeting:
             raise DamagedError("its lists of branches are too large")
         lists = {name: chunk_ids(state.chunks) for name, state in shown.items()}
         wanted = {one for ids in lists.values() for one in ids}
-        chunks = {one.id: one for one in await fetch(self._work, wanted, checked=True)}
+        chunks = {one.id: one for one in await fetch(self._context, wanted, checked=True)}
         if wanted - chunks.keys():
             raise DamagedError("the server does not have all of it yet")
         return await bridge.run(
             lambda: {
-                name: _text(b"".join(unpack(chunks[one], self._work.root.chunking) for one in ids))
+                name: _text(b"".join(unpack(chunks[one], self._context.root.chunking) for one in ids))
                 for name, ids in lists.items()
             }
         )
 
     async def _once_there(self, tips: Mapping[str, str]) -> set[str]:
         """Return the branches that once had these tips on the server, for lack of a reflog."""
-        names = {self._work.scope.absolute(self._head + name): name for name in tips}
+        names = {self._context.scope.absolute(self._head + name): name for name in tips}
         asked = {at: content_hash(f"{tips[name]}\n".encode()) for at, name in names.items()}
-        return {names[at] for at in names.keys() & await self._work.server.older(asked)}
+        return {names[at] for at in names.keys() & await self._context.server.older(asked)}
 
     def _write(self, tips: Mapping[str, str]) -> None:
         """Durably write a separate file for each branch. Blocking."""
-        root = self._work.root
+        root = self._context.root
         for name, tip in tips.items():
             path = self._head + name
             if root.is_there(path):
@@ -266,10 +266,10 @@ class _Meeting:
                     above.make_folder(own)
             with root.at(path) as (folder, own), closing(folder.stage()) as staged:
                 staged.write(f"{tip}\n".encode())
-                staged.finish(self._work.began_ns, executable=False)
+                staged.finish(self._context.began_ns, executable=False)
                 staged.sync()
                 placed = folder.place(staged, own, None)
-            synced = self._work.ledger.agreed(path)
+            synced = self._context.ledger.agreed(path)
             self._founds[path] = LocalChange(path, placed, synced, is_racy=True, is_unread=True)
         if tips:
             root.sync()
