@@ -135,7 +135,7 @@ class _Meeting:
         rows: Mapping[str, bytes],
     ) -> None:
         self._context = context
-        self._head = prefix
+        self._prefix = prefix
         self._founds = local_changes
         self._rows = rows
         self._new = {
@@ -172,20 +172,20 @@ class _Meeting:
             await bridge.run(self._write, tips | {new: ours[old] for old, new in rescued.items()})
             for name, new in sorted(rescued.items()):
                 text = f"the server has other commits in it; those from here are in {new}"
-                self._context.report(Noted(self._head + name, text))
+                self._context.report(Noted(self._prefix + name, text))
         older = behind | (files.keys() & {_PACKED})
         if _has_newer_work(local_logs, remote_logs.get("logs/HEAD", ""), ahead):
             ahead.add("HEAD")
         else:
             older |= self._notes(is_on_branch=local_logs["HEAD"].startswith("ref:"))
         await bridge.run(self._follow, ahead)
-        return {self._head + name for name in older & self._new}
+        return {self._prefix + name for name in older & self._new}
 
     def _notes(self, *, is_on_branch: bool) -> set[str]:
         """Return the local bookkeeping files that the remote state replaces or deletes."""
         if self._shown("logs/HEAD") is None:
             return set()
-        notes = {name for name in self._new if is_note(self._head + name)}
+        notes = {name for name in self._new if is_note(self._prefix + name)}
         notes = {name for name in notes if self._shown(name) or name.endswith("_HEAD")}
         # Only HEAD refers to commits that are on no branch.
         return notes | ({"HEAD"} if is_on_branch and self._shown("HEAD") else set())
@@ -193,7 +193,7 @@ class _Meeting:
     def _follow(self, names: Iterable[str]) -> None:
         """Record local files as edits of the remote versions that they descend from. Blocking."""
         for name in names:
-            path, shown = self._head + name, self._shown(name)
+            path, shown = self._prefix + name, self._shown(name)
             if shown is not None and path in self._founds:
                 fingerprint = Fingerprint(Kind.FILE, shown.size, executable=shown.executable)
                 synced = shown.to_synced_state(fingerprint, None)
@@ -201,13 +201,13 @@ class _Meeting:
                 self._founds[path] = replace(self._founds[path], synced=synced)
 
     def _shown(self, name: str) -> RemoteState | None:
-        state = remote.decode(self._rows.get(self._head + name, b""))
+        state = remote.decode(self._rows.get(self._prefix + name, b""))
         return state if state is not None and state.kind == Kind.FILE else None
 
     def _as_agreed_there(self, names: Iterable[str]) -> set[str]:
         """Return the branches whose remote files are unchanged since the last sync. Blocking."""
-        unreported = (name for name in names if self._head + name not in self._rows)
-        return {name for name in unreported if self._context.ledger.agreed(self._head + name)}
+        unreported = (name for name in names if self._prefix + name not in self._rows)
+        return {name for name in unreported if self._context.ledger.agreed(self._prefix + name)}
 
     def _our_branches(self) -> dict[str, str]:
         """Return the tips of the local branches and tags that need merging. Blocking."""
@@ -215,14 +215,14 @@ class _Meeting:
         return {
             name: tip
             for name, tip in _branches(self._ours(names)).items()
-            if name in self._new or not self._context.root.is_there(self._head + name)
+            if name in self._new or not self._context.root.is_there(self._prefix + name)
         }
 
     def _ours(self, names: Iterable[str]) -> dict[str, str]:
         """Return the contents of local files, with empty text for missing ones. Blocking."""
         texts = dict.fromkeys(names, "")
         for name in texts:
-            path = self._head + name
+            path = self._prefix + name
             size = self._context.root.size(path) or 0
             if size > _MOST:
                 raise DiskError(f"{name} is too large")
@@ -250,7 +250,7 @@ class _Meeting:
 
     async def _once_there(self, tips: Mapping[str, str]) -> set[str]:
         """Return the branches that once had these tips on the server, for lack of a reflog."""
-        names = {self._context.scope.absolute(self._head + name): name for name in tips}
+        names = {self._context.scope.absolute(self._prefix + name): name for name in tips}
         asked = {at: content_hash(f"{tips[name]}\n".encode()) for at, name in names.items()}
         return {names[at] for at in names.keys() & await self._context.server.older(asked)}
 
@@ -258,7 +258,7 @@ class _Meeting:
         """Durably write a separate file for each branch. Blocking."""
         root = self._context.root
         for name, tip in tips.items():
-            path = self._head + name
+            path = self._prefix + name
             if root.is_there(path):
                 continue  # an earlier pass has written it
             for ancestor in reversed(list(local.path_and_ancestors(local.parent(path)))):
