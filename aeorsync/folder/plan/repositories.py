@@ -136,7 +136,7 @@ class _Meeting:
     ) -> None:
         self._context = context
         self._prefix = prefix
-        self._founds = local_changes
+        self._local_changes = local_changes
         self._rows = rows
         self._new = {
             path.removeprefix(prefix)
@@ -194,11 +194,11 @@ class _Meeting:
         """Record local files as edits of the remote versions that they descend from. Blocking."""
         for name in names:
             path, shown = self._prefix + name, self._shown(name)
-            if shown is not None and path in self._founds:
+            if shown is not None and path in self._local_changes:
                 fingerprint = Fingerprint(Kind.FILE, shown.size, executable=shown.executable)
                 synced = shown.to_synced_state(fingerprint, None)
                 self._context.ledger.record([(path, synced)])
-                self._founds[path] = replace(self._founds[path], synced=synced)
+                self._local_changes[path] = replace(self._local_changes[path], synced=synced)
 
     def _shown(self, name: str) -> RemoteState | None:
         state = remote.decode(self._rows.get(self._prefix + name, b""))
@@ -270,7 +270,7 @@ class _Meeting:
                 staged.sync()
                 placed = folder.place(staged, own, None)
             synced = self._context.ledger.agreed(path)
-            self._founds[path] = LocalChange(path, placed, synced, is_racy=True, is_unread=True)
+            self._local_changes[path] = LocalChange(path, placed, synced, is_racy=True, is_unread=True)
         if tips:
             root.sync()
 
