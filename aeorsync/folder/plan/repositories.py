@@ -177,11 +177,11 @@ class _Meeting:
         if _has_newer_work(local_logs, remote_logs.get("logs/HEAD", ""), ahead):
             ahead.add("HEAD")
         else:
-            older |= self._notes(is_on_branch=local_logs["HEAD"].startswith("ref:"))
+            older |= self._outdated_bookkeeping(is_on_branch=local_logs["HEAD"].startswith("ref:"))
         await bridge.run(self._follow, ahead)
         return {self._prefix + name for name in older & self._new}
 
-    def _notes(self, *, is_on_branch: bool) -> set[str]:
+    def _outdated_bookkeeping(self, *, is_on_branch: bool) -> set[str]:
         """Return the local bookkeeping files that the remote state replaces or deletes."""
         if self._shown("logs/HEAD") is None:
             return set()
