@@ -178,7 +178,7 @@ class _Meeting:
             ahead.add("HEAD")
         else:
             older |= self._outdated_bookkeeping(is_on_branch=local_logs["HEAD"].startswith("ref:"))
-        await bridge.run(self._follow, ahead)
+        await bridge.run(self._record_as_edits, ahead)
         return {self._prefix + name for name in older & self._new}
 
     def _outdated_bookkeeping(self, *, is_on_branch: bool) -> set[str]:
@@ -190,7 +190,7 @@ class _Meeting:
         # Only HEAD refers to commits that are on no branch.
         return notes | ({"HEAD"} if is_on_branch and self._shown("HEAD") else set())
 
-    def _follow(self, names: Iterable[str]) -> None:
+    def _record_as_edits(self, names: Iterable[str]) -> None:
         """Record local files as edits of the remote versions that they descend from. Blocking."""
         for name in names:
             path, shown = self._prefix + name, self._shown(name)
