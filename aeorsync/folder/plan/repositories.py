@@ -183,24 +183,24 @@ class _Meeting:
 
     def _outdated_bookkeeping(self, *, is_on_branch: bool) -> set[str]:
         """Return the local bookkeeping files that the remote state replaces or deletes."""
-        if self._shown("logs/HEAD") is None:
+        if self._remote_file("logs/HEAD") is None:
             return set()
         notes = {name for name in self._new if is_note(self._prefix + name)}
-        notes = {name for name in notes if self._shown(name) or name.endswith("_HEAD")}
+        notes = {name for name in notes if self._remote_file(name) or name.endswith("_HEAD")}
         # Only HEAD refers to commits that are on no branch.
-        return notes | ({"HEAD"} if is_on_branch and self._shown("HEAD") else set())
+        return notes | ({"HEAD"} if is_on_branch and self._remote_file("HEAD") else set())
 
     def _record_as_edits(self, names: Iterable[str]) -> None:
         """Record local files as edits of the remote versions that they descend from. Blocking."""
         for name in names:
-            path, shown = self._prefix + name, self._shown(name)
+            path, shown = self._prefix + name, self._remote_file(name)
             if shown is not None and path in self._local_changes:
                 fingerprint = Fingerprint(Kind.FILE, shown.size, executable=shown.executable)
                 synced = shown.to_synced_state(fingerprint, None)
                 self._context.ledger.record([(path, synced)])
                 self._local_changes[path] = replace(self._local_changes[path], synced=synced)
 
-    def _shown(self, name: str) -> RemoteState | None:
+    def _remote_file(self, name: str) -> RemoteState | None:
         state = remote.decode(self._rows.get(self._prefix + name, b""))
         return state if state is not None and state.kind == Kind.FILE else None
 
@@ -233,7 +233,7 @@ class _Meeting:
 
     async def _theirs(self, names: Iterable[str]) -> dict[str, str]:
         """Return the contents of all listed remote files, or raise `DamagedError`."""
-        shown = {name: state for name in names if (state := self._shown(name))}
+        shown = {name: state for name in names if (state := self._remote_file(name))}
         if sum(state.size for state in shown.values()) > _MOST:
             raise DamagedError("its lists of branches are too large")
         lists = {name: chunk_ids(state.chunks) for name, state in shown.items()}
