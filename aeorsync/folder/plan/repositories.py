@@ -151,7 +151,7 @@ class _Meeting:
         """Write files for the branches that need one, and return the paths to replace."""
         ours = await bridge.run(self._our_branches)
         files = await self._theirs([_PACKED, *ours])
-        hidden = await bridge.run(self._as_agreed_there, ours)
+        hidden = await bridge.run(self._unchanged_remotely, ours)
         theirs = {name: tip for name, tip in _branches(files).items() if name not in hidden}
         differ = [name for name, tip in ours.items() if theirs.get(name, tip) != tip]
         logs = [f"logs/{name}" for name in ("HEAD", *differ)]
@@ -204,7 +204,7 @@ class _Meeting:
         state = remote.decode(self._rows.get(self._prefix + name, b""))
         return state if state is not None and state.kind == Kind.FILE else None
 
-    def _as_agreed_there(self, names: Iterable[str]) -> set[str]:
+    def _unchanged_remotely(self, names: Iterable[str]) -> set[str]:
         """Return the branches whose remote files are unchanged since the last sync. Blocking."""
         unreported = (name for name in names if self._prefix + name not in self._rows)
         return {name for name in unreported if self._context.ledger.agreed(self._prefix + name)}
