@@ -149,7 +149,7 @@ class _Meeting:
 
     async def decide(self, *, writes: bool) -> set[str]:
         """Write files for the branches that need one, and return the paths to replace."""
-        ours = await bridge.run(self._our_branches)
+        ours = await bridge.run(self._local_branches)
         files = await self._theirs([_PACKED, *ours])
         hidden = await bridge.run(self._unchanged_remotely, ours)
         theirs = {name: tip for name, tip in _branches(files).items() if name not in hidden}
@@ -209,7 +209,7 @@ class _Meeting:
         unreported = (name for name in names if self._prefix + name not in self._rows)
         return {name for name in unreported if self._context.ledger.agreed(self._prefix + name)}
 
-    def _our_branches(self) -> dict[str, str]:
+    def _local_branches(self) -> dict[str, str]:
         """Return the tips of the local branches and tags that need merging. Blocking."""
         names = [name for name in self._new if name == _PACKED or name.startswith("refs/")]
         return {
