@@ -155,7 +155,7 @@ class _Meeting:
         theirs = {name: tip for name, tip in _branches(files).items() if name not in hidden}
         differ = [name for name, tip in ours.items() if theirs.get(name, tip) != tip]
         logs = [f"logs/{name}" for name in ("HEAD", *differ)]
-        remote_logs, local_logs = await self._theirs(logs), await bridge.run(self._ours, ["HEAD", *logs])
+        remote_logs, local_logs = await self._theirs(logs), await bridge.run(self._read_local, ["HEAD", *logs])
         past = {name for name in differ if ours[name] in remote_logs.get(f"logs/{name}", "")}
         ahead = {name for name in differ if theirs[name] in local_logs[f"logs/{name}"]} - past
         behind = set(differ) - ahead
@@ -214,11 +214,11 @@ class _Meeting:
         names = [name for name in self._new if name == _PACKED or name.startswith("refs/")]
         return {
             name: tip
-            for name, tip in _branches(self._ours(names)).items()
+            for name, tip in _branches(self._read_local(names)).items()
             if name in self._new or not self._context.root.is_there(self._prefix + name)
         }
 
-    def _ours(self, names: Iterable[str]) -> dict[str, str]:
+    def _read_local(self, names: Iterable[str]) -> dict[str, str]:
         """Return the contents of local files, with empty text for missing ones. Blocking."""
         texts = dict.fromkeys(names, "")
         for name in texts:
