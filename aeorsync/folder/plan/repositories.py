@@ -150,12 +150,12 @@ class _Meeting:
     async def decide(self, *, writes: bool) -> set[str]:
         """Write files for the branches that need one, and return the paths to replace."""
         ours = await bridge.run(self._local_branches)
-        files = await self._theirs([_PACKED, *ours])
+        files = await self._read_remote([_PACKED, *ours])
         hidden = await bridge.run(self._unchanged_remotely, ours)
         theirs = {name: tip for name, tip in _branches(files).items() if name not in hidden}
         differ = [name for name, tip in ours.items() if theirs.get(name, tip) != tip]
         logs = [f"logs/{name}" for name in ("HEAD", *differ)]
-        remote_logs, local_logs = await self._theirs(logs), await bridge.run(self._read_local, ["HEAD", *logs])
+        remote_logs, local_logs = await self._read_remote(logs), await bridge.run(self._read_local, ["HEAD", *logs])
         past = {name for name in differ if ours[name] in remote_logs.get(f"logs/{name}", "")}
         ahead = {name for name in differ if theirs[name] in local_logs[f"logs/{name}"]} - past
         behind = set(differ) - ahead
@@ -231,7 +231,7 @@ class _Meeting:
                     texts[name] = _text(file.read(_MOST))
         return texts
 
-    async def _theirs(self, names: Iterable[str]) -> dict[str, str]:
+    async def _read_remote(self, names: Iterable[str]) -> dict[str, str]:
         """Return the contents of all listed remote files, or raise `DamagedError`."""
         shown = {name: state for name in names if (state := self._remote_file(name))}
         if sum(state.size for state in shown.values()) > _MOST:
