@@ -159,7 +159,7 @@ class _Meeting:
         past = {name for name in differ if ours[name] in remote_logs.get(f"logs/{name}", "")}
         ahead = {name for name in differ if theirs[name] in local_logs[f"logs/{name}"]} - past
         behind = set(differ) - ahead
-        past |= await self._once_there({name: ours[name] for name in behind - past})
+        past |= await self._former_remote_tips({name: ours[name] for name in behind - past})
         rescued = {
             name: f"{name}-rescued-{ours[name][:7]}"
             for name in behind - past
@@ -248,7 +248,7 @@ class _Meeting:
             }
         )
 
-    async def _once_there(self, tips: Mapping[str, str]) -> set[str]:
+    async def _former_remote_tips(self, tips: Mapping[str, str]) -> set[str]:
         """Return the branches that once had these tips on the server, for lack of a reflog."""
         names = {self._context.scope.absolute(self._prefix + name): name for name in tips}
         asked = {at: content_hash(f"{tips[name]}\n".encode()) for at, name in names.items()}
