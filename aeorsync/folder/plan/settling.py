@@ -70,7 +70,7 @@ class Settling:
                 wait = _seconds_to_wait(context, clock, top, entries, is_strict=is_strict)
                 if top in self._since and not is_whole(top):
                     wait = QUIET_S  # it may be growing elsewhere
-            if wait > 0 and not moves.end_in(entries):
+            if wait > 0 and not moves.any_moved_into(entries):
                 self._since.setdefault(top, now)
                 context.remaining.settling[top] = wait
                 postponed.update(entries)
@@ -93,7 +93,7 @@ class _Moves:
         }
         self._ids = set(map(directory_ids.id_of, synced.values())) - {directory_ids.UNKNOWN}
 
-    def end_in(self, entries: _Entries) -> bool:
+    def any_moved_into(self, entries: _Entries) -> bool:
         """Whether any of these new entries was synced under another path. Blocking."""
         folders = [path for path, fingerprint in entries.items() if is_folder(fingerprint)] if self._ids else []
         return any(
