@@ -83,7 +83,7 @@ class StaleCopies:
         self, context: PassContext, options: Options, local_changes: dict[str, LocalChange], waiting: Waiting
     ) -> None:
         """Prepare the search, which removes stale copies from ``local_changes``."""
-        self._work = context
+        self._context = context
         self._journal = context.ledger.journal
         self._options = options
         self._founds = local_changes
@@ -126,7 +126,7 @@ class StaleCopies:
         # A restore uploads what is here first, and then decides about it.
         if since_ms is None or self._options.restore is not None:
             return False, earlier, []
-        was_ignored = withheld.protection(self._work.ledger)
+        was_ignored = withheld.protection(self._context.ledger)
         has_tombstones = bool(journal.tombstones)
 
         def is_candidate(path: str, change: LocalChange) -> bool:
@@ -159,22 +159,22 @@ class StaleCopies:
         """Defer the bookkeeping files of a repository with a pending deletion to a later pass."""
         for path in list(filter(program_files.is_note, self._founds)):
             head = program_files.head_log(path).removesuffix("logs/HEAD") + "HEAD"
-            if head not in self._rows and self._work.ledger.change_of(head) == b"":
+            if head not in self._rows and self._context.ledger.change_of(head) == b"":
                 del self._founds[path]
                 self._rows.pop(path, None)
 
     # Asking the server
 
     async def _look_up(self, paths: Collection[str]) -> dict[str, DeletedPath]:
-        requested = {self._work.scope.absolute(path): path for path in paths}
-        reply = await self._work.server.deleted(TrashRequest(list(requested))) if requested else None
+        requested = {self._context.scope.absolute(path): path for path in paths}
+        reply = await self._context.server.deleted(TrashRequest(list(requested))) if requested else None
         return {requested[one.path]: one for one in reply.items if one.path in requested} if reply else {}
 
     async def _restorable(self, kept: Mapping[str, Kept]) -> dict[str, Kept]:
         if not kept:
             return {}
         versions = dict(kept.values())
-        reply = await self._work.server.deleted(TrashRequest(versions=versions))
+        reply = await self._context.server.deleted(TrashRequest(versions=versions))
         confirmed = {(at, versions[at]) for at in reply.restorable if at in versions}
         return {path: one for path, one in kept.items() if one in confirmed}
 
@@ -215,12 +215,12 @@ class StaleCopies:
             self._founds.pop(path, None)
         if not self._options.dry_run:
             await bridge.run(self._forget, lost)
-            self._work.remaining.needs_full_pass = True
+            self._context.remaining.needs_full_pass = True
 
     def _forget(self, paths: Collection[str]) -> None:
-        with self._work.ledger.transaction():
-            self._work.ledger.forget(paths)
-            self._work.ledger.clear_pending(paths)
+        with self._context.ledger.transaction():
+            self._context.ledger.forget(paths)
+            self._context.ledger.clear_pending(paths)
             self._journal.stale.remove(paths)
 
     # Comparing; all of it is blocking
@@ -243,12 +243,12 @@ class StaleCopies:
         files = {
             one.path: one for one in some if one.fingerprint and one.fingerprint.kind is Kind.FILE
         }
-        for path, content in read_contents(self._work, files).items():
+        for path, content in read_contents(self._context, files).items():
             self._founds[path] = replace(files[path], content=content, is_unread=False)
 
     def _repositories(self, paths: Iterable[str]) -> set[str]:
         """Return the git directories that some paths are in."""
-        is_there = self._work.root.is_there
+        is_there = self._context.root.is_there
         return {
             directory
             for directory in ("", *local.folders_above(paths))
@@ -284,7 +284,7 @@ class StaleCopies:
 
     def _apply(self, stale: Mapping[str, Kept]) -> None:
         """Record the stale copies and end the fresh start, unless the user has to decide."""
-        context, options = self._work, self._options
+        context, options = self._context, self._options
         files = {path for path in stale if _is_leaf(self._founds[path])}
         if counts := files and self._too_many(files):
             if options.direction is Direction.PUSH:
@@ -317,7 +317,7 @@ class StaleCopies:
         arriving = {state.content for path, state in shown.items() if path not in self._founds}
         count = sum(_agreed(self._founds[path]).content not in arriving for path in files)
         new = {path for path, one in self._founds.items() if not one.synced and _is_leaf(one)}
-        synced = self._work.ledger.count()
+        synced = self._context.ledger.count()
         has_shared = bool(synced or new & shown.keys()) or count < len(files)
         limit = self._options.max_delete
         # The limit of a folder that only uploads says nothing about deletions here.
@@ -339,8 +339,8 @@ class StaleCopies:
             (_PURGED_CONFLICT, ("--old-versions",), list(filter(self._rows.get, files))),
         ):
             if some:
-                command = "aeorsync", "purge", self._work.scope.absolute(some[0]), *flags
-                self._work.report(_notice(text, some, command))
+                command = "aeorsync", "purge", self._context.scope.absolute(some[0]), *flags
+                self._context.report(_notice(text, some, command))
 
 
 def report_removed(context: PassContext) -> None:
