@@ -86,7 +86,7 @@ class StaleCopies:
         self._context = context
         self._journal = context.ledger.journal
         self._options = options
-        self._founds = local_changes
+        self._local_changes = local_changes
         self._rows = dict(waiting)
         self._deletes = options.direction is not Direction.PUSH and options.delete_local
 
@@ -96,7 +96,7 @@ class StaleCopies:
         Raises:
             MassDeletionError: The folder may be a backup of an emptied server.
         """
-        if not (self._founds or self._rows or is_full):
+        if not (self._local_changes or self._rows or is_full):
             return []
         is_fresh, earlier, new = await bridge.run(self._prepare, is_full=is_full)
         if earlier:
@@ -104,7 +104,7 @@ class StaleCopies:
         # An edit of a deleted file is uploaded, but the file may have been purged.
         edited = [
             path
-            for path, change in self._founds.items()
+            for path, change in self._local_changes.items()
             if self._rows.get(path) == b"" and change.synced and _is_leaf(change)
         ]
         deleted = await self._look_up([*new, *edited, *(self._differing() if is_fresh else ())])
@@ -142,14 +142,14 @@ class StaleCopies:
         return (
             True,
             earlier,
-            [path for path, one in self._founds.items() if is_candidate(path, one)],
+            [path for path, one in self._local_changes.items() if is_candidate(path, one)],
         )
 
     def _differing(self) -> list[str]:
         """Return the new files that will be in conflict with a file on the server."""
         return [
             path
-            for path, change in self._founds.items()
+            for path, change in self._local_changes.items()
             if change.synced is None and change.copy is None and change.content and change.content.size
             if (remote_state := remote.decode(self._rows.get(path, b"")))
             and change.content.hash not in {remote_state.content, *(x.content for x in remote_state.losers)}
@@ -157,10 +157,10 @@ class StaleCopies:
 
     def _postpone_git_records(self) -> None:
         """Defer the bookkeeping files of a repository with a pending deletion to a later pass."""
-        for path in list(filter(program_files.is_note, self._founds)):
+        for path in list(filter(program_files.is_note, self._local_changes)):
             head = program_files.head_log(path).removesuffix("logs/HEAD") + "HEAD"
             if head not in self._rows and self._context.ledger.change_of(head) == b"":
-                del self._founds[path]
+                del self._local_changes[path]
                 self._rows.pop(path, None)
 
     # Asking the server
@@ -187,11 +187,11 @@ class StaleCopies:
         directories = {
             path
             for path, one in deleted.items()
-            if one.is_directory and is_folder(self._founds[path].fingerprint)
+            if one.is_directory and is_folder(self._local_changes[path].fingerprint)
         } - spared
         staying = (
             path
-            for path, change in self._founds.items()
+            for path, change in self._local_changes.items()
             if change.fingerprint and path not in stale and path not in directories
         )
         return stale | dict.fromkeys(directories - local.folders_above(staying), _NO_VERSION)
@@ -212,7 +212,7 @@ class StaleCopies:
         lost |= local.folders_above(lost) & earlier.keys()
         for path in lost:
             self._rows.pop(path, None)
-            self._founds.pop(path, None)
+            self._local_changes.pop(path, None)
         if not self._options.dry_run:
             await bridge.run(self._forget, lost)
             self._context.remaining.needs_full_pass = True
@@ -230,7 +230,7 @@ class StaleCopies:
         self._read(path for path, one in deleted.items() if one.versions)
         equal = {}
         for path, item in deleted.items():
-            change = self._founds[path]
+            change = self._local_changes[path]
             local_content = (change.content.hash.hex(), "") if change.content else ("", change.target)
             same = (one for one in item.versions if (one.content_hash, one.target) == local_content)
             if any(local_content) and (version := next(same, None)):
@@ -239,12 +239,12 @@ class StaleCopies:
 
     def _read(self, paths: Iterable[str]) -> None:
         """Add their contents to the files among some paths, unless they are changing."""
-        some = (self._founds[path] for path in paths)
+        some = (self._local_changes[path] for path in paths)
         files = {
             one.path: one for one in some if one.fingerprint and one.fingerprint.kind is Kind.FILE
         }
         for path, content in read_contents(self._context, files).items():
-            self._founds[path] = replace(files[path], content=content, is_unread=False)
+            self._local_changes[path] = replace(files[path], content=content, is_unread=False)
 
     def _repositories(self, paths: Iterable[str]) -> set[str]:
         """Return the git directories that some paths are in."""
@@ -262,18 +262,18 @@ class StaleCopies:
         objects. Commits that exist only locally may need them.
         """
         inside: dict[str, list[str]] = {one: [] for one in self._repositories(stale)}
-        for path, change in self._founds.items() if inside else ():
+        for path, change in self._local_changes.items() if inside else ():
             for directory in inside.keys() & _above(path) if change.fingerprint else ():
                 inside[directory].append(path)
         spared: set[str] = set()
         for directory, paths in inside.items():
-            others = {one for one in paths if one not in stale and _is_leaf(self._founds[one])}
+            others = {one for one in paths if one not in stale and _is_leaf(self._local_changes[one])}
             if local.join(directory, "HEAD") not in stale:
                 objects = local.join(directory, "objects")
                 spared.update(path for path in paths if local.is_inside(path, objects))
             elif all(map(program_files.is_note, others)):
                 self._read(others)
-                stale.update({one: _NO_VERSION for one in others if self._founds[one].content})
+                stale.update({one: _NO_VERSION for one in others if self._local_changes[one].content})
             else:
                 spared.update(paths)
         for path in spared:
@@ -285,7 +285,7 @@ class StaleCopies:
     def _apply(self, stale: Mapping[str, Kept]) -> None:
         """Record the stale copies and end the fresh start, unless the user has to decide."""
         context, options = self._context, self._options
-        files = {path for path in stale if _is_leaf(self._founds[path])}
+        files = {path for path in stale if _is_leaf(self._local_changes[path])}
         if counts := files and self._too_many(files):
             if options.direction is Direction.PUSH:
                 context.report(Noted("", _REFILLING.format_map(counts)))
@@ -297,7 +297,7 @@ class StaleCopies:
                     self._journal.held.update({"": False})  # the empty path stands for all
                     raise MassDeletionError(message, files)
                 context.report_problem("", ProblemReason.HELD, message)
-        synced = [(path, _agreed(self._founds.pop(path))) for path in sorted(stale)]
+        synced = [(path, _agreed(self._local_changes.pop(path))) for path in sorted(stale)]
         if options.dry_run:
             for path in sorted(stale) if self._deletes else ():
                 context.report(Planned(path, PlannedAction.DELETE_LOCAL))
@@ -314,9 +314,9 @@ class StaleCopies:
     def _too_many(self, files: Collection[str]) -> dict[str, int] | None:
         """Return the numbers for a message if the server looks emptied. Moves do not count."""
         shown = {path: state for path, row in self._rows.items() if (state := remote.decode(row))}
-        arriving = {state.content for path, state in shown.items() if path not in self._founds}
-        count = sum(_agreed(self._founds[path]).content not in arriving for path in files)
-        new = {path for path, one in self._founds.items() if not one.synced and _is_leaf(one)}
+        arriving = {state.content for path, state in shown.items() if path not in self._local_changes}
+        count = sum(_agreed(self._local_changes[path]).content not in arriving for path in files)
+        new = {path for path, one in self._local_changes.items() if not one.synced and _is_leaf(one)}
         synced = self._context.ledger.count()
         has_shared = bool(synced or new & shown.keys()) or count < len(files)
         limit = self._options.max_delete
@@ -333,7 +333,7 @@ class StaleCopies:
         return options.max_delete.is_unlimited or files <= options.confirmed_paths or is_released
 
     def _report_purged(self, paths: list[str]) -> None:
-        files = [path for path in paths if _is_leaf(self._founds.get(path))]
+        files = [path for path in paths if _is_leaf(self._local_changes.get(path))]
         for text, flags, some in (
             (_PURGED, (), [path for path in files if not self._rows.get(path)]),
             (_PURGED_CONFLICT, ("--old-versions",), list(filter(self._rows.get, files))),
