@@ -108,7 +108,7 @@ class StaleCopies:
             if self._rows.get(path) == b"" and change.synced and _is_leaf(change)
         ]
         deleted = await self._look_up([*new, *edited, *(self._differing() if is_fresh else ())])
-        stale = await self._prove({path: deleted[path] for path in new if path in deleted})
+        stale = await self._confirm_stale({path: deleted[path] for path in new if path in deleted})
         if is_fresh:
             await bridge.run(self._apply, stale)
         if self._options.direction is not Direction.PULL:
@@ -178,7 +178,7 @@ class StaleCopies:
         confirmed = {(at, versions[at]) for at in reply.restorable if at in versions}
         return {path: one for path, one in kept.items() if one in confirmed}
 
-    async def _prove(self, deleted: Mapping[str, DeletedPath]) -> dict[str, Kept]:
+    async def _confirm_stale(self, deleted: Mapping[str, DeletedPath]) -> dict[str, Kept]:
         """Return the stale copies among the entries at deleted paths."""
         if not deleted:
             return {}
