@@ -119,7 +119,7 @@ class StaleCopies:
         """Return whether this is a fresh start, what to confirm again, and what to look up."""
         journal = self._journal
         if not is_full:
-            self._postpone_git_records()
+            self._postpone_git_bookkeeping()
             return False, {}, []
         earlier = journal.stale.all() if self._deletes else {}
         since_ms = journal.fresh_start
@@ -155,7 +155,7 @@ class StaleCopies:
             and change.content.hash not in {remote_state.content, *(x.content for x in remote_state.losers)}
         ]
 
-    def _postpone_git_records(self) -> None:
+    def _postpone_git_bookkeeping(self) -> None:
         """Defer the bookkeeping files of a repository with a pending deletion to a later pass."""
         for path in list(filter(program_files.is_note, self._local_changes)):
             head = program_files.head_log(path).removesuffix("logs/HEAD") + "HEAD"
