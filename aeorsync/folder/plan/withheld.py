@@ -90,7 +90,7 @@ class Withholding:
         self, context: PassContext, options: Options, scan: Scan, local_changes: Mapping[str, LocalChange]
     ) -> None:
         """Take the last scan of the pass, and what it found."""
-        self._work = context
+        self._context = context
         self._journal = context.ledger.journal
         self._options = options
         self._unread = scan.unread.union(
@@ -124,7 +124,7 @@ class Withholding:
             if (covering := [ancestor for ancestor in local.path_and_ancestors(path) if ancestor in recorded])
         }
         if not self._options.dry_run:
-            with self._work.ledger.transaction():
+            with self._context.ledger.transaction():
                 self._journal.withheld.update({path: recorded[path] for path in added})
                 if is_full and "" not in self._unread:
                     self._accept(accepted)
@@ -147,7 +147,7 @@ class Withholding:
         for path in self._unread - {""}:
             if not loosened.isdisjoint(("", *local.path_and_ancestors(path))):
                 # Nobody knows what an unreadable directory contains, so all of it is withheld.
-                is_file = self._work.root.size(path) is not None
+                is_file = self._context.root.size(path) is not None
                 change.add(rules.outermost_ignored(path, is_folder=False) if is_file else path)
         return {path for path in change if path is not None}
 
@@ -162,12 +162,12 @@ class Withholding:
             return accepted
         texts = dict(accepted)
         before = _StoredRules(accepted, Ignore.parse(self._options.include, self._options.exclude))
-        ids = directory_ids.read_ids(self._work.root, changed)
+        ids = directory_ids.read_ids(self._context.root, changed)
         for folder in changed:
             path = local.join(folder, FILE_NAME)
             # Nobody else can have edited an ignore file that is not synced.
             is_own = path in self._founds or before.outermost_ignored(path, is_folder=False)
-            was = directory_ids.id_of(self._work.ledger.agreed(folder))
+            was = directory_ids.id_of(self._context.ledger.agreed(folder))
             now = ids.get(folder, directory_ids.UNKNOWN)
             is_other_directory = was != now and directory_ids.is_comparable(was, now)
             if is_other_directory or (is_own and folder in self._current):
@@ -184,7 +184,7 @@ class Withholding:
 
     def _parent_ids(self, paths: Iterable[str]) -> dict[str, int]:
         parents = {path: local.parent(path) for path in paths}
-        ids = directory_ids.read_ids(self._work.root, {*parents.values()}) if parents else {}
+        ids = directory_ids.read_ids(self._context.root, {*parents.values()}) if parents else {}
         return {path: ids.get(parent, directory_ids.UNKNOWN) for path, parent in parents.items()}
 
     def _accept(self, accepted: Texts) -> None:
@@ -194,7 +194,7 @@ class Withholding:
 
     def _ended(self, recorded: Iterable[str], in_use: AbstractSet[str]) -> list[str]:
         """Return the recorded paths that no longer protect anything."""
-        context, rules = self._work, _StoredRules(self._current)
+        context, rules = self._context, _StoredRules(self._current)
         above_unread = local.folders_above(self._unread)
         ended = []
         for path in recorded:
