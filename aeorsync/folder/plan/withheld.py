@@ -97,7 +97,7 @@ class Withholding:
             folder for folder, texts in scan.ignore_texts.items() if not texts
         )
         self._current = {folder: texts for folder, texts in scan.ignore_texts.items() if texts}
-        self._founds = local_changes
+        self._local_changes = local_changes
         self._new = {
             path: is_folder(change.fingerprint)
             for path, change in local_changes.items()
@@ -166,7 +166,7 @@ class Withholding:
         for folder in changed:
             path = local.join(folder, FILE_NAME)
             # Nobody else can have edited an ignore file that is not synced.
-            is_own = path in self._founds or before.outermost_ignored(path, is_folder=False)
+            is_own = path in self._local_changes or before.outermost_ignored(path, is_folder=False)
             was = directory_ids.id_of(self._context.ledger.agreed(folder))
             now = ids.get(folder, directory_ids.UNKNOWN)
             is_other_directory = was != now and directory_ids.is_comparable(was, now)
