@@ -70,7 +70,7 @@ class Observer:
     def __init__(self, context: PassContext, conflicted: set[str], *, sends: bool) -> None:
         """With ``sends``, versions that the server lost are re-uploaded. Else the user decides."""
         self._sends = sends
-        self._work = context
+        self._context = context
         self._ledger = context.ledger
         self._journal = context.ledger.journal
         self._conflicted = conflicted
@@ -86,10 +86,10 @@ class Observer:
         changed = await self._read_changes(await bridge.run(self._first_cursor))
         if self._has_lost_deletions:
             changed |= await self._read_changes(None, doubts=False)
-        if self._work.sent:
+        if self._context.sent:
             # All changes were read, so commits that were not recognized in them never arrived.
             await bridge.run(self._journal.sent.clear)
-            self._work.sent.clear()
+            self._context.sent.clear()
         return changed
 
     def _first_cursor(self) -> str | None:
@@ -104,7 +104,7 @@ class Observer:
         listed: set[str] | None = None
         is_new = await bridge.run(self._ledger.is_empty)
         is_doubtful = False
-        async for page in diff_pages(self._work.server.diff, cursor, self._work.scope.globs):
+        async for page in diff_pages(self._context.server.diff, cursor, self._context.scope.globs):
             if await self._needs_listing(page, cursor):
                 return await self._read_changes(None)
             if page.full and (listed is None or page.begins):
@@ -120,7 +120,7 @@ class Observer:
             if listed is not None:
                 listed.update(paths)
             cursor = page.root_hash
-            self._work.report(Progress(Phase.LISTING, len(changed), 0))
+            self._context.report(Progress(Phase.LISTING, len(changed), 0))
         changed.update(await bridge.run(self._note_end, listed, page.root_hash))
         return changed
 
@@ -151,8 +151,8 @@ class Observer:
         known = await bridge.run(self._known_cluster, cluster) if cluster else None
         is_renamed = known not in {None, cluster}
         if is_renamed:
-            if known not in (await self._work.server.blob_config()).formerly:
-                forget = forget_command(self._work.root.path)
+            if known not in (await self._context.server.blob_config()).formerly:
+                forget = forget_command(self._context.root.path)
                 raise OtherClusterError(_OTHER.format(forget))
             await bridge.run(self._rename, cluster)
         self._answers = cluster
@@ -187,7 +187,7 @@ class Observer:
         from a different server. ``resumes`` means that an interrupted pass can resume after this
         page.
         """
-        found = remote.read_page(page, self._work.scope)
+        found = remote.read_page(page, self._context.scope)
         new_changes: dict[str, bytes] = {}
         unchanged: list[str] = []
         # A power failure that undoes this also undoes the cursor, so the page is read again.
@@ -198,13 +198,13 @@ class Observer:
             self._note_top(page)
             for path, state in found.items():
                 self._former_etags.renew(path, state)
-                interrupted.recognise_sent(self._work, path, state)
+                interrupted.recognise_sent(self._context, path, state)
                 synced = None if is_new else self._ledger.agreed(path)
                 if state is None and synced is None:
-                    synced = self._work.placed.get(path)  # it was downloaded, and must be deleted
+                    synced = self._context.placed.get(path)  # it was downloaded, and must be deleted
                 if synced and state and has_pending and self._is_reborn(path, synced, state):
                     self._ledger.forget([path])
-                    self._work.recreated.add(path)
+                    self._context.recreated.add(path)
                     synced = None
                 if self._is_known(path, synced, state):
                     unchanged.append(path)
@@ -214,7 +214,7 @@ class Observer:
             if has_pending:
                 # When a pending change is cleared, so is its problem.
                 ended = [path for path in unchanged if self._ledger.change_of(path) is not None]
-                self._work.stats.synced_paths.update(ended)
+                self._context.stats.synced_paths.update(ended)
                 self._ledger.clear_pending(ended)
             self._ledger.postpone(new_changes)
             if is_doubtful:
@@ -225,7 +225,7 @@ class Observer:
 
     def _note_top(self, page: DiffReply) -> None:
         """Record whether a page reports the synced path itself as present or as deleted."""
-        top, changes = self._work.scope.prefix, page.changes
+        top, changes = self._context.scope.prefix, page.changes
         self._has_top |= not top or any(one.path == top for one in changes.directories_added)
         if any(one.path == top for one in changes.directories_deleted):
             self._journal.remote_gone = True
@@ -234,9 +234,9 @@ class Observer:
         self, path: str, synced: SyncedState | None, state: RemoteState | None
     ) -> None:
         """Record the permissions of an entry that an older client has synced."""
-        if synced and state and synced.permissions is None and path not in self._work.placed:
+        if synced and state and synced.permissions is None and path not in self._context.placed:
             known = replace(synced, permissions=state.permissions(None))
-            self._ledger.add_permissions(path, self._work.root.confirm_permissions(path, known))
+            self._ledger.add_permissions(path, self._context.root.confirm_permissions(path, known))
 
     def _is_reborn(self, path: str, synced: SyncedState, state: RemoteState) -> bool:
         """Whether a path exists again on the server after it was deleted on both sides.
@@ -248,7 +248,7 @@ class Observer:
         """
         if state.version and state.version == synced.version:
             return False
-        return self._ledger.change_of(path) == b"" and self._work.root.look(path) is None
+        return self._ledger.change_of(path) == b"" and self._context.root.look(path) is None
 
     def _is_known(self, path: str, synced: SyncedState | None, state: RemoteState | None) -> bool:
         """Whether the remote state is the synced one, as when the server reports our commits."""
@@ -279,20 +279,20 @@ class Observer:
         made = self._journal.made.all()
         for path, what in made.items():
             if what is ChangeKind.EDITED:
-                self._work.unreported_edits.add(path)
+                self._context.unreported_edits.add(path)
             elif what is ChangeKind.DELETED:
                 self._has_lost_deletions = True
             elif self._ledger.change_of(path) is None:
                 # Else it was reported before, as when the server had the same version already.
                 gone.append(path)
-        self._journal.made.remove(made.keys() - self._work.unreported_edits)
+        self._journal.made.remove(made.keys() - self._context.unreported_edits)
         self._ledger.postpone(dict.fromkeys(gone, b""))
         return gone
 
     def _note_missing(self, listed: set[str]) -> list[str]:
         """Store as deleted what a complete listing does not contain; return these paths."""
-        for path in self._work.sent.keys() - listed:
-            interrupted.recognise_sent(self._work, path, None)
+        for path in self._context.sent.keys() - listed:
+            interrupted.recognise_sent(self._context, path, None)
         gone = [path for path, _ in self._ledger.below() if path not in listed]
         stale = [path for path, _ in self._ledger.pending() if path not in listed]
         if gone and not (listed or self._has_top):
