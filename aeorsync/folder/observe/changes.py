@@ -76,7 +76,7 @@ class Observer:
         self._conflicted = conflicted
         self._former_etags = FormerETags(context.root, context.ledger)
         self._has_lost_deletions = False
-        self._answers = ""
+        self._cluster = ""
         self._is_sure = False
         self._has_top = False
         self.has_listed = False
@@ -126,7 +126,7 @@ class Observer:
 
     async def _needs_listing(self, page: DiffReply, cursor: str | None) -> bool:
         """Whether a full listing is needed, because the cluster or its policies changed."""
-        if page.cluster != self._answers and await self._begins_anew(page.cluster, cursor):
+        if page.cluster != self._cluster and await self._begins_anew(page.cluster, cursor):
             return True
         return await bridge.run(self._has_new_policies, page.policies) and cursor is not None
 
@@ -155,7 +155,7 @@ class Observer:
                 forget = forget_command(self._context.root.path)
                 raise OtherClusterError(_OTHER.format(forget))
             await bridge.run(self._rename, cluster)
-        self._answers = cluster
+        self._cluster = cluster
         self._is_sure = self._sends and known is not None
         if self._is_sure and await bridge.run(lambda: bool(self._journal.doubt)):
             await bridge.run(setattr, self._journal, "doubt", None)
