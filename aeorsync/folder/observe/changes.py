@@ -77,7 +77,7 @@ class Observer:
         self._former_etags = FormerETags(context.root, context.ledger)
         self._has_lost_deletions = False
         self._cluster = ""
-        self._is_sure = False
+        self._is_verified = False
         self._has_top = False
         self.has_listed = False
 
@@ -111,7 +111,7 @@ class Observer:
                 # A listing also restarts if the server was replaced in the middle of it.
                 listed, changed = set(), set()
                 self.has_listed, self._has_top = True, False
-                is_doubtful = doubts and not (is_new or self._is_sure)
+                is_doubtful = doubts and not (is_new or self._is_verified)
             resumes = listed is None and page.more
             paths, new_changes = await bridge.run(
                 self._note_page, page, is_new=is_new, is_doubtful=is_doubtful, resumes=resumes
@@ -156,8 +156,8 @@ class Observer:
                 raise OtherClusterError(_OTHER.format(forget))
             await bridge.run(self._rename, cluster)
         self._cluster = cluster
-        self._is_sure = self._sends and known is not None
-        if self._is_sure and await bridge.run(lambda: bool(self._journal.doubt)):
+        self._is_verified = self._sends and known is not None
+        if self._is_verified and await bridge.run(lambda: bool(self._journal.doubt)):
             await bridge.run(setattr, self._journal, "doubt", None)
             # The pending changes may have come from another server.
             return cursor is not None
