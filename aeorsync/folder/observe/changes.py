@@ -126,7 +126,7 @@ class Observer:
 
     async def _needs_listing(self, page: DiffReply, cursor: str | None) -> bool:
         """Whether a full listing is needed, because the cluster or its policies changed."""
-        if page.cluster != self._cluster and await self._begins_anew(page.cluster, cursor):
+        if page.cluster != self._cluster and await self._check_cluster(page.cluster, cursor):
             return True
         return await bridge.run(self._has_new_policies, page.policies) and cursor is not None
 
@@ -143,7 +143,7 @@ class Observer:
             self._journal.policies = policies or None
         return True
 
-    async def _begins_anew(self, cluster: str, cursor: str | None) -> bool:
+    async def _check_cluster(self, cluster: str, cursor: str | None) -> bool:
         """Identify the cluster. Return whether the changes read so far must be discarded.
 
         ``cluster`` is empty for an old server.
