@@ -114,7 +114,7 @@ class Observer:
                 is_doubtful = doubts and not (is_new or self._is_verified)
             resumes = listed is None and page.more
             paths, new_changes = await bridge.run(
-                self._note_page, page, is_new=is_new, is_doubtful=is_doubtful, resumes=resumes
+                self._store_page, page, is_new=is_new, is_doubtful=is_doubtful, resumes=resumes
             )
             changed.update(new_changes)
             if listed is not None:
@@ -178,7 +178,7 @@ class Observer:
             self._journal.tombstones.clear()
             self._journal.cursor, self._journal.cluster = None, name
 
-    def _note_page(
+    def _store_page(
         self, page: DiffReply, *, is_new: bool, is_doubtful: bool, resumes: bool
     ) -> tuple[list[str], list[str]]:
         """Store the changes of a page. Return all its paths, and those that have changed.
