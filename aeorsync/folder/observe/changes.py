@@ -195,7 +195,7 @@ class Observer:
             # Only a pending deletion can be reverted (`_is_recreated`).
             has_pending = self._ledger.has_pending()
             self._journal.made.remove(found)
-            self._note_top(page)
+            self._record_root_state(page)
             for path, state in found.items():
                 self._former_etags.renew(path, state)
                 interrupted.recognise_sent(self._context, path, state)
@@ -223,7 +223,7 @@ class Observer:
                 self._journal.cursor = page.root_hash
         return list(found), list(new_changes)
 
-    def _note_top(self, page: DiffReply) -> None:
+    def _record_root_state(self, page: DiffReply) -> None:
         """Record whether a page reports the synced path itself as present or as deleted."""
         top, changes = self._context.scope.prefix, page.changes
         self._has_top |= not top or any(one.path == top for one in changes.directories_added)
