@@ -202,7 +202,7 @@ class Observer:
                 synced = None if is_new else self._ledger.agreed(path)
                 if state is None and synced is None:
                     synced = self._context.placed.get(path)  # it was downloaded, and must be deleted
-                if synced and state and has_pending and self._is_reborn(path, synced, state):
+                if synced and state and has_pending and self._is_recreated(path, synced, state):
                     self._ledger.forget([path])
                     self._context.recreated.add(path)
                     synced = None
@@ -238,7 +238,7 @@ class Observer:
             known = replace(synced, permissions=state.permissions(None))
             self._ledger.add_permissions(path, self._context.root.confirm_permissions(path, known))
 
-    def _is_reborn(self, path: str, synced: SyncedState, state: RemoteState) -> bool:
+    def _is_recreated(self, path: str, synced: SyncedState, state: RemoteState) -> bool:
         """Whether a path exists again on the server after it was deleted on both sides.
 
         An earlier run may have deleted the local file and been killed before recording that. The
