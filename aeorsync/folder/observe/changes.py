@@ -206,7 +206,7 @@ class Observer:
                     self._ledger.forget([path])
                     self._context.recreated.add(path)
                     synced = None
-                if self._is_known(path, synced, state):
+                if self._is_unchanged(path, synced, state):
                     unchanged.append(path)
                     self._learn_permissions(path, synced, state)
                 else:
@@ -250,7 +250,7 @@ class Observer:
             return False
         return self._ledger.change_of(path) == b"" and self._context.root.look(path) is None
 
-    def _is_known(self, path: str, synced: SyncedState | None, state: RemoteState | None) -> bool:
+    def _is_unchanged(self, path: str, synced: SyncedState | None, state: RemoteState | None) -> bool:
         """Whether the remote state is the synced one, as when the server reports our commits."""
         if path in self._conflicted:
             return False
