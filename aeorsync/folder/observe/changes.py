@@ -121,7 +121,7 @@ class Observer:
                 listed.update(paths)
             cursor = page.root_hash
             self._context.report(Progress(Phase.LISTING, len(changed), 0))
-        changed.update(await bridge.run(self._note_end, listed, page.root_hash))
+        changed.update(await bridge.run(self._store_final_cursor, listed, page.root_hash))
         return changed
 
     async def _needs_listing(self, page: DiffReply, cursor: str | None) -> bool:
@@ -260,7 +260,7 @@ class Observer:
             return False
         return (state.version, state.base) == (synced.version, synced.base)
 
-    def _note_end(self, listed: set[str] | None, cursor: str) -> list[str]:
+    def _store_final_cursor(self, listed: set[str] | None, cursor: str) -> list[str]:
         """Store the last cursor, and return the paths that turned out to be gone."""
         with self._ledger.transaction():
             gone = self._note_unreported() if listed is None else self._note_missing(listed)
