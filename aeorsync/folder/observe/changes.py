@@ -263,13 +263,13 @@ class Observer:
     def _store_final_cursor(self, listed: set[str] | None, cursor: str) -> list[str]:
         """Store the last cursor, and return the paths that turned out to be gone."""
         with self._ledger.transaction():
-            gone = self._note_unreported() if listed is None else self._note_missing(listed)
+            gone = self._record_unreported() if listed is None else self._note_missing(listed)
             # If we are killed before everything is listed, the next pass begins with the listing.
             has_to_list = listed is None and self._has_lost_deletions
             self._journal.cursor = None if has_to_list else cursor
         return gone
 
-    def _note_unreported(self) -> list[str]:
+    def _record_unreported(self) -> list[str]:
         """Find the commits since the cursor that the server does not report.
 
         A new file counts as deleted. An edit stays recorded until the server has confirmed whether
