@@ -263,7 +263,7 @@ class Observer:
     def _store_final_cursor(self, listed: set[str] | None, cursor: str) -> list[str]:
         """Store the last cursor, and return the paths that turned out to be gone."""
         with self._ledger.transaction():
-            gone = self._record_unreported() if listed is None else self._note_missing(listed)
+            gone = self._record_unreported() if listed is None else self._record_missing(listed)
             # If we are killed before everything is listed, the next pass begins with the listing.
             has_to_list = listed is None and self._has_lost_deletions
             self._journal.cursor = None if has_to_list else cursor
@@ -289,7 +289,7 @@ class Observer:
         self._ledger.postpone(dict.fromkeys(gone, b""))
         return gone
 
-    def _note_missing(self, listed: set[str]) -> list[str]:
+    def _record_missing(self, listed: set[str]) -> list[str]:
         """Store as deleted what a complete listing does not contain; return these paths."""
         for path in self._context.sent.keys() - listed:
             interrupted.recognise_sent(self._context, path, None)
