@@ -26,7 +26,7 @@ from aeorsync.wire.limits import KIB, MIB
 
 IN_FLIGHT: Final = 3
 """Number of pieces that are transferred concurrently in each direction."""
-AIM_S: Final = 0.5
+TARGET_REQUEST_S: Final = 0.5
 """Target duration of one request."""
 LEAST: Final = 256 * KIB
 MOST: Final = 8 * MIB
@@ -54,7 +54,7 @@ class Line:
         """Adjust the request size after a request that transferred ``size`` bytes."""
         if size < self.request_bytes // 2:
             return
-        wanted = int(size * AIM_S / max(self._clock.monotonic() - began, 0.001))
+        wanted = int(size * TARGET_REQUEST_S / max(self._clock.monotonic() - began, 0.001))
         wanted = min(max(wanted, self.request_bytes // 4), self.request_bytes * 2)
         self.request_bytes = min(max(wanted, LEAST), MOST)
 
