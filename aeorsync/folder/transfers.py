@@ -28,7 +28,7 @@ IN_FLIGHT: Final = 3
 """Number of pieces that are transferred concurrently in each direction."""
 TARGET_REQUEST_S: Final = 0.5
 """Target duration of one request."""
-LEAST: Final = 256 * KIB
+MIN_REQUEST_BYTES: Final = 256 * KIB
 MOST: Final = 8 * MIB
 FIRST: Final = MIB
 _GIVE_WAY_S: Final = 1.0
@@ -56,7 +56,7 @@ class Line:
             return
         wanted = int(size * TARGET_REQUEST_S / max(self._clock.monotonic() - began, 0.001))
         wanted = min(max(wanted, self.request_bytes // 4), self.request_bytes * 2)
-        self.request_bytes = min(max(wanted, LEAST), MOST)
+        self.request_bytes = min(max(wanted, MIN_REQUEST_BYTES), MOST)
 
 
 class Transfer(Protocol):
