@@ -29,7 +29,7 @@ IN_FLIGHT: Final = 3
 TARGET_REQUEST_S: Final = 0.5
 """Target duration of one request."""
 MIN_REQUEST_BYTES: Final = 256 * KIB
-MOST: Final = 8 * MIB
+MAX_REQUEST_BYTES: Final = 8 * MIB
 FIRST: Final = MIB
 _GIVE_WAY_S: Final = 1.0
 """Maximum time that a piece waits for a pass that is transferring small files."""
@@ -56,7 +56,7 @@ class Line:
             return
         wanted = int(size * TARGET_REQUEST_S / max(self._clock.monotonic() - began, 0.001))
         wanted = min(max(wanted, self.request_bytes // 4), self.request_bytes * 2)
-        self.request_bytes = min(max(wanted, MIN_REQUEST_BYTES), MOST)
+        self.request_bytes = min(max(wanted, MIN_REQUEST_BYTES), MAX_REQUEST_BYTES)
 
 
 class Transfer(Protocol):

@@ -490,7 +490,7 @@ class Comparison:
     def _may_wait(self, name: str, was: SyncedState | None, now: Fingerprint) -> bool:
         """Whether the upload may read a file: it certainly changed, or it is large."""
         is_alike = was is not None and (was.kind, was.fingerprint.size) == (now.kind, now.size)
-        if is_alike and now.size <= transfers.MOST:
+        if is_alike and now.size <= transfers.MAX_REQUEST_BYTES:
             return False
         return os.access(name, os.R_OK, dir_fd=self._folder.handle, effective_ids=True)
 
