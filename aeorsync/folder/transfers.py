@@ -30,7 +30,7 @@ TARGET_REQUEST_S: Final = 0.5
 """Target duration of one request."""
 MIN_REQUEST_BYTES: Final = 256 * KIB
 MAX_REQUEST_BYTES: Final = 8 * MIB
-FIRST: Final = MIB
+INITIAL_REQUEST_BYTES: Final = MIB
 _GIVE_WAY_S: Final = 1.0
 """Maximum time that a piece waits for a pass that is transferring small files."""
 
@@ -44,7 +44,7 @@ class Line:
 
     def __init__(self, clock: WallClock) -> None:
         self._clock = clock
-        self.request_bytes = FIRST
+        self.request_bytes = INITIAL_REQUEST_BYTES
 
     def start_time(self) -> float:
         """Return the start time to pass to `record_request`."""

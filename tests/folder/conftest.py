@@ -74,7 +74,7 @@ def c(person: Make) -> Person:
 @pytest.fixture
 def big(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> bytes:
     """Bytes that no node has yet, and limits so low that they travel in many pieces."""
-    monkeypatch.setattr(transfers, "FIRST", 256 * KIB)
+    monkeypatch.setattr(transfers, "INITIAL_REQUEST_BYTES", 256 * KIB)
     monkeypatch.setattr(transfers, "MAX_REQUEST_BYTES", 512 * KIB)
     monkeypatch.setattr("aeorsync.folder.disk.file_content._PIECE", 512 * KIB)
     monkeypatch.setattr("aeorsync.folder.download.large_files._PIECE", 512 * KIB)

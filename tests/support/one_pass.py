@@ -26,7 +26,7 @@ def stop_half_way(name: str) -> None:
         if next(count) == PIECES:
             signal.raise_signal(signal.Signals[name])
 
-    transfers.FIRST = transfers.MIN_REQUEST_BYTES
+    transfers.INITIAL_REQUEST_BYTES = transfers.MIN_REQUEST_BYTES
     transfers.Line.record_request = took
 
 
