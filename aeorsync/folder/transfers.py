@@ -31,7 +31,7 @@ TARGET_REQUEST_S: Final = 0.5
 MIN_REQUEST_BYTES: Final = 256 * KIB
 MAX_REQUEST_BYTES: Final = 8 * MIB
 INITIAL_REQUEST_BYTES: Final = MIB
-_GIVE_WAY_S: Final = 1.0
+_MAX_YIELD_S: Final = 1.0
 """Maximum time that a piece waits for a pass that is transferring small files."""
 
 
@@ -220,7 +220,7 @@ class Lane(Generic[T]):
     async def _transfer_piece(self, slot: _Slot[T]) -> None:
         """Transfer one piece, and end the transfer after the last piece."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(_GIVE_WAY_S):
+            async with asyncio.timeout(_MAX_YIELD_S):
                 await self._clear.wait()
         try:
             try:
