@@ -15,7 +15,7 @@ from aeorsync.folder.model.events import Outcome, Phase, Problem, ProblemReason,
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.remote import RemoteScope, Server, is_folder
 from aeorsync.folder.model.steps import SentChange
-from aeorsync.folder.transfers import Line, Traffic
+from aeorsync.folder.transfers import RequestSizer, Traffic
 from aeorsync.wire.blobs import CommitReply
 
 MAX_TRIES: Final = 5
@@ -167,7 +167,7 @@ class PassContext(msgspec.Struct):
     unreported_edits: set[str] = msgspec.field(default_factory=set)
 
     @property
-    def request_sizer(self) -> Line:
+    def request_sizer(self) -> RequestSizer:
         """How many bytes one request carries."""
         return self.traffic.request_sizer
 

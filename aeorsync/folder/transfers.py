@@ -35,7 +35,7 @@ _MAX_YIELD_S: Final = 1.0
 """Maximum time that a piece waits for a pass that is transferring small files."""
 
 
-class Line:
+class RequestSizer:
     """Estimates how many bytes one request can transfer in `TARGET_REQUEST_S`.
 
     Attributes:
@@ -265,7 +265,7 @@ class Traffic:
     """
 
     def __init__(self, clock: WallClock) -> None:
-        self.request_sizer = Line(clock)
+        self.request_sizer = RequestSizer(clock)
         self._clear = asyncio.Event()
         self._clear.set()
         self._ready: set[str] = set()

@@ -27,7 +27,7 @@ def stop_half_way(name: str) -> None:
             signal.raise_signal(signal.Signals[name])
 
     transfers.INITIAL_REQUEST_BYTES = transfers.MIN_REQUEST_BYTES
-    transfers.Line.record_request = took
+    transfers.RequestSizer.record_request = took
 
 
 async def main(url: str, key: str, root: str, remote: str, ledger: str, stop: str = "") -> None:
