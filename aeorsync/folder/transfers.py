@@ -103,7 +103,7 @@ class _Slot(msgspec.Struct, Generic[T], eq=False):
     has_ended: bool = False
 
 
-class Lane(Generic[T]):
+class TransferQueue(Generic[T]):
     """The large transfers of one direction. Use it from a single event loop."""
 
     def __init__(self, clear: asyncio.Event, on_end: Callable[[str], None]) -> None:
@@ -271,8 +271,8 @@ class Traffic:
         self._ready: set[str] = set()
         self.wakeup = asyncio.Event()
         # `LargeUpload` and `LargeDownload`, whose modules import this one.
-        self.uploads: Lane[Any] = Lane(self._clear, self._on_finished)
-        self.downloads: Lane[Any] = Lane(self._clear, self._on_finished)
+        self.uploads: TransferQueue[Any] = TransferQueue(self._clear, self._on_finished)
+        self.downloads: TransferQueue[Any] = TransferQueue(self._clear, self._on_finished)
 
     @property
     def is_idle(self) -> bool:
