@@ -15,7 +15,7 @@ from aeorsync.folder.model.events import Outcome, Phase, Problem, ProblemReason,
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.remote import RemoteScope, Server, is_folder
 from aeorsync.folder.model.steps import SentChange
-from aeorsync.folder.transfers import RequestSizer, Traffic
+from aeorsync.folder.transfers import RequestSizer, TransferManager
 from aeorsync.wire.blobs import CommitReply
 
 MAX_TRIES: Final = 5
@@ -154,7 +154,7 @@ class PassContext(msgspec.Struct):
     scope: RemoteScope
     report: Report
     began_ns: int
-    traffic: Traffic
+    traffic: TransferManager
     stats: PassStats = msgspec.field(default_factory=PassStats)
     urgency: Urgency = msgspec.field(default_factory=Urgency)
     tries: dict[str, int] = msgspec.field(default_factory=dict)

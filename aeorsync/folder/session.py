@@ -52,7 +52,7 @@ from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.observe.renewal import generation_key
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.sync_pass import ScanScope, SyncPair, SyncPass
-from aeorsync.folder.transfers import Traffic
+from aeorsync.folder.transfers import TransferManager
 from aeorsync.folder.watch.confirmations import poll_confirmations
 from aeorsync.folder.watch.progress import ProgressMeter
 from aeorsync.folder.watch.reasons import Reasons, hear_folder, hear_server, watch_over
@@ -441,7 +441,7 @@ class FolderSync:
         chunking = PLAIN if self._private is None else self._private.key
         root = SafeRoot(self.root, tag, identity.known(ledger), chunking)
         scope = RemoteScope.of(self.remote_path)
-        traffic = Traffic(self._clock)
+        traffic = TransferManager(self._clock)
         # A dry run writes nothing, not even the file that is used to read the disk's clock.
         clock = self._clock if self.options.dry_run else DiskClock(root, self._clock)
         return SyncPair(

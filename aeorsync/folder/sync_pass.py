@@ -69,7 +69,7 @@ from aeorsync.folder.plan.plan import UNTOLD, Planner
 from aeorsync.folder.plan.settling import Settling
 from aeorsync.folder.scan.ignore import Ignore, Selection
 from aeorsync.folder.scan.scan import Scan
-from aeorsync.folder.transfers import Traffic
+from aeorsync.folder.transfers import TransferManager
 from aeorsync.folder.upload.push import push
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
@@ -123,7 +123,7 @@ class SyncPair(msgspec.Struct):
     scope: RemoteScope
     options: Options
     clock: WallClock
-    traffic: Traffic
+    traffic: TransferManager
     private: "PrivateServer | None" = None
     private_folders: PrivateFolders = msgspec.field(default_factory=PrivateFolders)
     is_watching: bool = False

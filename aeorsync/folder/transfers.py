@@ -257,7 +257,7 @@ class TransferQueue(Generic[T]):
             self._cancelled.remove(slot)
 
 
-class Traffic:
+class TransferManager:
     """The large uploads and downloads of one folder. Use it from a single event loop.
 
     Attributes:

@@ -22,7 +22,7 @@ from aeorsync.folder.model.local import TIMESTAMP_RESOLUTION_NS
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.scan.ignore import Ignore
 from aeorsync.folder.scan.scan import Scan
-from aeorsync.folder.transfers import Traffic
+from aeorsync.folder.transfers import TransferManager
 from aeorsync.folder.upload import large_files, push
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.disk import mounts
@@ -276,7 +276,7 @@ def test_a_commit_is_recorded_while_the_next_is_under_way_and_whatever_becomes_o
     a.sync()
     monkeypatch.setattr(push, "MAX_CHANGES", 2)
     a.make(*numbered("file", 8))
-    commit, record, close = SyncCalls.commit, PassContext.record_commit, Traffic.close
+    commit, record, close = SyncCalls.commit, PassContext.record_commit, TransferManager.close
     begun = [threading.Event() for _ in range(3)]
     recorded, recorded_at_end, under_way = [], [], []
 
@@ -297,13 +297,13 @@ def test_a_commit_is_recorded_while_the_next_is_under_way_and_whatever_becomes_o
         record(*given, **how)
         recorded.append(given)
 
-    async def noted_end(traffic: Traffic) -> None:
+    async def noted_end(traffic: TransferManager) -> None:
         recorded_at_end.append(len(recorded))
         await close(traffic)
 
     monkeypatch.setattr(SyncCalls, "commit", counted_commit)
     monkeypatch.setattr(PassContext, "record_commit", late_record)
-    monkeypatch.setattr(Traffic, "close", noted_end)
+    monkeypatch.setattr(TransferManager, "close", noted_end)
     with pytest.raises(UnavailableError):
         a.sync()
     assert recorded_at_end == [2]

@@ -34,7 +34,7 @@ from aeorsync.folder.model.events import Downloaded, Event, Progress, Uploaded
 from aeorsync.folder.model.local import parent
 from aeorsync.folder.model.remote import RemoteScope, RemoteState, Server, read_page
 from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.transfers import Traffic
+from aeorsync.folder.transfers import TransferManager
 from aeorsync.folder.watch.progress import ProgressMeter
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
@@ -89,7 +89,7 @@ class BatchTransfer:
         self._clock = SystemClock()
         self._folders: set[str] = set()
         self._done = self._steps = 0
-        self._traffic = Traffic(self._clock)
+        self._traffic = TransferManager(self._clock)
 
     async def carry(self, act: Act, planner: Planner) -> None:
         """Carry out the whole plan; files that cannot be transferred are listed in the report.

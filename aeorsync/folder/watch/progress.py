@@ -21,7 +21,7 @@ from aeorsync.folder.model.events import (
     Report,
     Waiting,
 )
-from aeorsync.folder.transfers import Traffic, Transfer
+from aeorsync.folder.transfers import TransferManager, Transfer
 from aeorsync.runtime.concurrency.task_group import end
 
 EVERY_S: Final = 0.25
@@ -37,7 +37,7 @@ class ProgressMeter:
 
     def __init__(
         self,
-        traffic: Traffic,
+        traffic: TransferManager,
         report: Report,
         reasons: Sized = (),
         written: Callable[[], Collection[str]] = tuple,
