@@ -14,7 +14,7 @@ from aeorsync.folder.model.steps import DeleteLocal, DeleteRemote, Download, Pla
 from aeorsync.folder.scan.program_files import GIT, is_note
 
 
-def delete_git_records(plan: Plan, kept: Collection[str]) -> None:
+def delete_git_bookkeeping(plan: Plan, kept: Collection[str]) -> None:
     """Replace transfers of bookkeeping files in deleted repositories with deletions.
 
     ``kept`` are paths that were deleted on the server but stay locally because of the options.

@@ -42,7 +42,7 @@ from aeorsync.folder.model.steps import (
     Plan,
     Upload,
 )
-from aeorsync.folder.plan.deleted_repositories import delete_git_records
+from aeorsync.folder.plan.deleted_repositories import delete_git_bookkeeping
 from aeorsync.folder.plan.mode_changes import decide_mode, keep_mode
 from aeorsync.folder.scan import program_files
 
@@ -207,7 +207,7 @@ class Planner:
     def finish(self) -> Plan:
         """Return the plan, keeping the directories whose contents still need them."""
         self._choose_git_bookkeeping()
-        delete_git_records(self._plan, self._kept)
+        delete_git_bookkeeping(self._plan, self._kept)
         _report_replaced_folders(self._plan)
         _keep_needed_folders(self._plan)
         return self._plan
