@@ -19,8 +19,8 @@ def delete_git_bookkeeping(plan: Plan, kept: Collection[str]) -> None:
 
     ``kept`` are paths that were deleted on the server but stay locally because of the options.
     """
-    gone = _only_records(plan.uploads, (step.path for step in plan.local_deletes))
-    skipped = _only_records(plan.uploads, kept)
+    gone = _bookkeeping_only(plan.uploads, (step.path for step in plan.local_deletes))
+    skipped = _bookkeeping_only(plan.uploads, kept)
     if gone or skipped:
         plan.local_deletes += [
             DeleteLocal(upload.path, upload.fingerprint) for upload in plan.uploads if upload.path in gone
@@ -29,7 +29,7 @@ def delete_git_bookkeeping(plan: Plan, kept: Collection[str]) -> None:
         plan.uploads = [
             upload for upload in plan.uploads if not (upload.path in gone or upload.path in skipped)
         ]
-    if gone := _only_records(plan.downloads, (step.path for step in plan.remote_deletes)):
+    if gone := _bookkeeping_only(plan.downloads, (step.path for step in plan.remote_deletes)):
         plan.remote_deletes += [
             _remote_deletion(download) for download in plan.downloads if download.path in gone
         ]
@@ -37,7 +37,7 @@ def delete_git_bookkeeping(plan: Plan, kept: Collection[str]) -> None:
         plan.downloads = [download for download in plan.downloads if download.path not in gone]
 
 
-def _only_records(transfers: Iterable[Upload | Download], deleted: Iterable[str]) -> set[str]:
+def _bookkeeping_only(transfers: Iterable[Upload | Download], deleted: Iterable[str]) -> set[str]:
     """Return the transferred paths in deleted repositories with only bookkeeping changes."""
     heads = (path for path in deleted if f"/{path}".endswith(f"/{GIT}/HEAD"))
     changed: dict[str, list[Upload | Download]] = {local.parent(path): [] for path in heads}
