@@ -601,7 +601,7 @@ class DeletionGuard:
         return replace(hold, count=count, total=total, limit=limit, directory=directory)
 
     async def _versions(self, paths: Iterable[str]) -> dict[str, Held]:
-        return await bridge.run(holds.agreed_versions, self._ledger, self._context.scope, paths)
+        return await bridge.run(holds.synced_versions, self._ledger, self._context.scope, paths)
 
     def _record(self, decisions: list[_Decision], summaries: list[Hold], *, stops: bool) -> None:
         """Store the holds and, unless the pass ``stops``, what it is about to do. Blocking."""

@@ -49,7 +49,7 @@ def open_holds(ledger: Ledger) -> list[Hold]:
     return [replace(hold, count=counts[hold.side]) for hold in holds if hold.side in counts]
 
 
-def agreed_versions(ledger: Ledger, scope: RemoteScope, paths: Iterable[str]) -> dict[str, Held]:
+def synced_versions(ledger: Ledger, scope: RemoteScope, paths: Iterable[str]) -> dict[str, Held]:
     """Return the last synced version of the given files, by server path."""
     states = ((x, ledger.agreed(x) or ledger.journal.tombstones.get(x)) for x in paths)
     return {

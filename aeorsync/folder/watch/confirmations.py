@@ -37,7 +37,7 @@ async def poll_confirmations(pair: SyncPair, reasons: Reasons) -> None:
                 continue
             queue = queue or await bridge.run(_unreleased_paths, pair.ledger)
             batch, queue = queue[:MAX_PATHS], queue[MAX_PATHS:]
-            versions = await bridge.run(holds.agreed_versions, pair.ledger, pair.scope, batch)
+            versions = await bridge.run(holds.synced_versions, pair.ledger, pair.scope, batch)
             reply = await pair.server.seen(versions)
             confirmed = {(x, versions[x].version) for x in versions.keys() & reply.confirmed}
             if not confirmed <= noticed:
