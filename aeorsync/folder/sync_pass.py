@@ -655,7 +655,7 @@ class SyncPass:
         plan = planner.finish()
         if self._options.restore is not None:
             restoring.restrict(self._context, self._options.restore, plan)
-        if not self._options.dry_run and ignore_files_first.put_first(plan, self._ledger):
+        if not self._options.dry_run and ignore_files_first.prioritize(plan, self._ledger):
             self._ledger.journal.cursor = None
             self._context.remaining.needs_full_pass = True
         if plan.uploads:

@@ -49,7 +49,7 @@ def has_new_rules(
     return True
 
 
-def put_first(plan: Plan, ledger: Ledger) -> bool:
+def prioritize(plan: Plan, ledger: Ledger) -> bool:
     """Remove the steps that must wait for ignore files. Return whether any of those change."""
     incoming = [download.path for download in plan.downloads]
     incoming += [upload.path for upload in plan.uploads if upload.is_conflict]
