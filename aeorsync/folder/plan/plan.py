@@ -47,11 +47,11 @@ from aeorsync.folder.plan.mode_changes import decide_mode, keep_mode
 from aeorsync.folder.scan import program_files
 
 
-class _Untold:
+class _Unchanged:
     """The server reported no change, so it still has the synced version."""
 
 
-UNTOLD: Final = _Untold()
+UNTOLD: Final = _Unchanged()
 _TEXTS: Final = {
     Reason.NOT_SEEN: (
         ProblemReason.DISK,
@@ -102,7 +102,7 @@ class Planner:
         path: str,
         synced: SyncedState | None,
         change: LocalChange | None,
-        reported: RemoteState | _Untold | None = UNTOLD,
+        reported: RemoteState | _Unchanged | None = UNTOLD,
         *,
         is_unseen: bool = False,
     ) -> None:
@@ -116,7 +116,7 @@ class Planner:
             reported = self._without_losers(path, reported)
         before = None if synced is None else synced.state
         local_state = before if change is None else change.state
-        known = None if isinstance(reported, _Untold) else reported
+        known = None if isinstance(reported, _Unchanged) else reported
         remote_state = known.state if known else before if reported is UNTOLD else None
         if is_unseen:
             decision = restate(local_state, remote_state, self._policy)
