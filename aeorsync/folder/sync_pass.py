@@ -65,7 +65,7 @@ from aeorsync.folder.plan import (
 )
 from aeorsync.folder.plan.deletion_limit import DeletionGuard
 from aeorsync.folder.plan.dry_run import report_plan
-from aeorsync.folder.plan.plan import UNTOLD, Planner
+from aeorsync.folder.plan.plan import UNCHANGED, Planner
 from aeorsync.folder.plan.settling import Settling
 from aeorsync.folder.scan.ignore import Ignore, Selection
 from aeorsync.folder.scan.scan import Scan
@@ -604,7 +604,7 @@ class SyncPass:
                 self._skipped.add(path)
         self._pair.waiting -= self._skipped
         for path, found in local_changes.items():
-            planner.add(path, found.synced or response.ended.get(path), found, UNTOLD)
+            planner.add(path, found.synced or response.ended.get(path), found, UNCHANGED)
         plan = self._finish(planner)
         if not self._context.remaining.needs_full_pass:  # else the next pass reports them
             withheld.report(

@@ -17,7 +17,7 @@ from aeorsync.folder.model.local import FOLDER as FOLDER_LOOK
 from aeorsync.folder.model.local import Content, Fingerprint, LocalChange, SyncedState
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.model.steps import DeleteLocal, DeleteRemote, Download, Plan, Upload
-from aeorsync.folder.plan.plan import UNTOLD, Planner
+from aeorsync.folder.plan.plan import UNCHANGED, Planner
 
 Tree = dict[str, State]
 
@@ -117,7 +117,7 @@ class Client:
             found = self._found(path, agreed, here)
             is_known = self._is_known(agreed, told)
             if found is not None or not is_known:
-                planner.add(path, agreed, found, UNTOLD if is_known else told)
+                planner.add(path, agreed, found, UNCHANGED if is_known else told)
         plan = planner.finish()
         self.clashes = {problem.path for problem in plan.problems}
         return plan

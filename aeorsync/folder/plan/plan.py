@@ -51,7 +51,7 @@ class _Unchanged:
     """The server reported no change, so it still has the synced version."""
 
 
-UNTOLD: Final = _Unchanged()
+UNCHANGED: Final = _Unchanged()
 _TEXTS: Final = {
     Reason.NOT_SEEN: (
         ProblemReason.DISK,
@@ -102,7 +102,7 @@ class Planner:
         path: str,
         synced: SyncedState | None,
         change: LocalChange | None,
-        reported: RemoteState | _Unchanged | None = UNTOLD,
+        reported: RemoteState | _Unchanged | None = UNCHANGED,
         *,
         is_unseen: bool = False,
     ) -> None:
@@ -117,7 +117,7 @@ class Planner:
         before = None if synced is None else synced.state
         local_state = before if change is None else change.state
         known = None if isinstance(reported, _Unchanged) else reported
-        remote_state = known.state if known else before if reported is UNTOLD else None
+        remote_state = known.state if known else before if reported is UNCHANGED else None
         if is_unseen:
             decision = restate(local_state, remote_state, self._policy)
         else:
@@ -141,7 +141,7 @@ class Planner:
         is_shown = path in self._conflicted or (known is not None and bool(known.losers))
         # After an upload the server has more to report. A skipped change stays pending.
         is_done = is_shown and decision.verb not in {Verb.UPLOAD, Verb.KEEP}
-        if is_done and not (is_deleted or reported is UNTOLD):
+        if is_done and not (is_deleted or reported is UNCHANGED):
             self._plan.conflict_updates[path] = known
 
     def _is_deleted(self, path: str, reported: RemoteState | None) -> bool:

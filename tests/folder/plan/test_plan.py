@@ -7,7 +7,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import ConflictCopy, Fingerprint, LocalChange, SyncedState
 from aeorsync.folder.model.remote import RemoteState
-from aeorsync.folder.plan.plan import UNTOLD, Planner
+from aeorsync.folder.plan.plan import UNCHANGED, Planner
 
 LOOK = Fingerprint(Kind.FILE, 3, 1, 1, 1)
 AGREED = SyncedState(LOOK, 1, b"old", b"", "etag", "v1")
@@ -26,7 +26,7 @@ def test_a_version_that_was_deleted_here_as_a_copy_does_not_come_back_as_the_fil
 def test_only_what_the_disk_was_asked_for_by_its_name_is_deleted(*, was_asked_for: bool) -> None:
     planner = Planner(Policy())
     gone = LocalChange("plan", None, AGREED, was_looked_up=was_asked_for)
-    planner.add("plan", AGREED, gone, UNTOLD)
+    planner.add("plan", AGREED, gone, UNCHANGED)
     plan = planner.finish()
     assert [drop.path for drop in plan.remote_deletes] == ["plan"] * was_asked_for
     assert [one.why for one in plan.problems] == [ProblemReason.DISK] * (not was_asked_for)
