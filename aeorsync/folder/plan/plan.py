@@ -52,7 +52,7 @@ class _Unchanged:
 
 
 UNCHANGED: Final = _Unchanged()
-_TEXTS: Final = {
+_PROBLEM_MESSAGES: Final = {
     Reason.NOT_SEEN: (
         ProblemReason.DISK,
         "it is missing locally, but no deletion was detected; the server keeps it",
@@ -231,7 +231,7 @@ class Planner:
                 plan.remote_deletes.append(states.drop(path, decision))
             case Verb.KEEP:
                 assert decision.reason is not None, "a KEEP decision must have a reason"  # noqa: S101
-                plan.problems.append(Problem(path, *_TEXTS[decision.reason]))
+                plan.problems.append(Problem(path, *_PROBLEM_MESSAGES[decision.reason]))
 
 
 def _was_deleted(
@@ -349,7 +349,7 @@ def _report_replaced_folders(plan: Plan) -> None:
         plan.uploads = [
             upload for upload in plan.uploads if clashes.isdisjoint(path_and_ancestors(upload.path))
         ]
-        plan.problems += [Problem(path, *_TEXTS[Reason.CLASH]) for path in sorted(clashes)]
+        plan.problems += [Problem(path, *_PROBLEM_MESSAGES[Reason.CLASH]) for path in sorted(clashes)]
 
 
 def _keep_needed_folders(plan: Plan) -> None:
