@@ -93,7 +93,7 @@ class Planner:
         self._policy = policy
         self._conflicted = conflicted
         self._deleted: set[tuple[str, str]] = set()
-        self._git_bookkeeping: dict[str, _Facts] = {}
+        self._git_bookkeeping: dict[str, _PathStates] = {}
         self._kept: set[str] = set()
         self._plan = Plan()
 
@@ -133,9 +133,9 @@ class Planner:
         if decision.reason is Reason.REMOTE_CHANGE and remote_state is None:
             self._kept.add(path)
         if decision.is_conflict and program_files.is_note(path):
-            self._git_bookkeeping[path] = _Facts(synced, change, known)
+            self._git_bookkeeping[path] = _PathStates(synced, change, known)
             return
-        self._add_step(path, decision, _Facts(synced, change, known))
+        self._add_step(path, decision, _PathStates(synced, change, known))
         if decision.verb is Verb.DOWNLOAD and known is not None:
             known = self._without_deleted(path, synced, change, known)
         is_shown = path in self._conflicted or (known is not None and bool(known.losers))
@@ -212,7 +212,7 @@ class Planner:
         _keep_needed_folders(self._plan)
         return self._plan
 
-    def _add_step(self, path: str, decision: Decision, states: "_Facts") -> None:
+    def _add_step(self, path: str, decision: Decision, states: "_PathStates") -> None:
         plan = self._plan
         match decision.verb:
             case Verb.NOTHING | Verb.RECORD:
@@ -246,7 +246,7 @@ def _was_deleted(
     return is_deletion(was_asked_for=was_asked_for, is_same_version=is_same_version)
 
 
-class _Facts(NamedTuple):
+class _PathStates(NamedTuple):
     """The known states of a path. See `Planner.add`. ``reported`` is None if unchanged."""
 
     synced: SyncedState | None
