@@ -48,7 +48,7 @@ _HASH: Final = r"[0-9a-f]{40}(?:[0-9a-f]{24})?"
 _LINE: Final = re.compile(rf"^({_HASH}) (refs(?:/[^/.\s][^/\s]*)+)$", re.MULTILINE)
 _TIP: Final = re.compile(rf"({_HASH})\s*")
 _PART: Final = re.compile(r"/(?=refs/|(?:packed-refs|logs/HEAD|index)\Z)")
-_MOST: Final = 64 * MIB
+_MAX_READ_BYTES: Final = 64 * MIB
 """Maximum number of bytes read at once from the files of one repository."""
 
 
@@ -224,17 +224,17 @@ class _Meeting:
         for name in texts:
             path = self._prefix + name
             size = self._context.root.size(path) or 0
-            if size > _MOST:
+            if size > _MAX_READ_BYTES:
                 raise DiskError(f"{name} is too large")
             if size:
                 with self._context.root.at(path) as (at, own), os.fdopen(at.open(own), "rb") as file:
-                    texts[name] = _text(file.read(_MOST))
+                    texts[name] = _text(file.read(_MAX_READ_BYTES))
         return texts
 
     async def _read_remote(self, names: Iterable[str]) -> dict[str, str]:
         """Return the contents of all listed remote files, or raise `DamagedError`."""
         shown = {name: state for name in names if (state := self._remote_file(name))}
-        if sum(state.size for state in shown.values()) > _MOST:
+        if sum(state.size for state in shown.values()) > _MAX_READ_BYTES:
             raise DamagedError("its lists of branches are too large")
         lists = {name: chunk_ids(state.chunks) for name, state in shown.items()}
         wanted = {one for ids in lists.values() for one in ids}
