@@ -308,7 +308,7 @@ class SyncPass:
         remote_changes = await stale.find(is_full=self._scan_scope.paths is None)
         if self._options.direction is Direction.BOTH:
             writes = not self._options.dry_run
-            remote_changes = await repositories.meet(
+            remote_changes = await repositories.merge_repositories(
                 self._context, local_changes, remote_changes, is_rolled_back=pair.is_rolled_back, writes=writes
             )
         if pair.is_rolled_back:

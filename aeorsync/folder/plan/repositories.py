@@ -52,7 +52,7 @@ _MAX_READ_BYTES: Final = 64 * MIB
 """Maximum number of bytes read at once from the files of one repository."""
 
 
-async def meet(
+async def merge_repositories(
     context: PassContext,
     local_changes: dict[str, LocalChange],
     remote_changes: list[tuple[str, bytes]],
