@@ -69,7 +69,7 @@ async def merge_repositories(
     if not (local_changes and remote_changes):
         return remote_changes
     rows = dict(remote_changes)
-    prefixes = await bridge.run(_find, context, local_changes, rows, is_rolled_back=is_rolled_back)
+    prefixes = await bridge.run(_find_repositories, context, local_changes, rows, is_rolled_back=is_rolled_back)
     for prefix in prefixes:
         try:
             older = await _Meeting(context, prefix, local_changes, rows).decide(writes=writes)
@@ -89,7 +89,7 @@ async def merge_repositories(
     return sorted(rows.items()) if prefixes else remote_changes
 
 
-def _find(
+def _find_repositories(
     context: PassContext,
     local_changes: Mapping[str, LocalChange],
     rows: Mapping[str, bytes],
