@@ -106,7 +106,7 @@ def _find_repositories(
             at.removesuffix("HEAD") for at, one in synced.items() if not (one and one.version)
         }
     for path in rows.keys() & local_changes.keys():
-        if local.name(path) == _PACKED and _is_changed_twice(local_changes[path], rows[path]):
+        if local.name(path) == _PACKED and _changed_on_both_sides(local_changes[path], rows[path]):
             prefixes.add(path.removesuffix(_PACKED))
     is_there = context.root.is_there
     return sorted(
@@ -116,7 +116,7 @@ def _find_repositories(
     )
 
 
-def _is_changed_twice(change: LocalChange, row: bytes) -> bool:
+def _changed_on_both_sides(change: LocalChange, row: bytes) -> bool:
     shown, synced = remote.decode(row), change.synced
     if shown is None or synced is None:
         return shown is not None
