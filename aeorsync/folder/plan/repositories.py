@@ -72,7 +72,7 @@ async def merge_repositories(
     prefixes = await bridge.run(_find_repositories, context, local_changes, rows, is_rolled_back=is_rolled_back)
     for prefix in prefixes:
         try:
-            older = await _Meeting(context, prefix, local_changes, rows).decide(writes=writes)
+            older = await _RepositoryMerge(context, prefix, local_changes, rows).decide(writes=writes)
         except (StaleError, DiskError, BadNameError, DamagedError) as error:
             why = (
                 ProblemReason.MISSING_CONTENT
@@ -124,7 +124,7 @@ def _changed_on_both_sides(change: LocalChange, row: bytes) -> bool:
     return is_edited and shown.content != synced.content
 
 
-class _Meeting:
+class _RepositoryMerge:
     """Merges one repository. Names are relative to it, such as ``refs/heads/main``."""
 
     def __init__(
