@@ -63,7 +63,7 @@ def restrict(context: PassContext, restore: RestorePass, plan: Plan) -> None:
     else:
         _keep_downloads(restore, plan)
     # Recording such a path as equal would drop the server's change before its copies are updated.
-    postponed = {path for path in plan.conflict_updates if not _shows(restore, path)}
+    postponed = {path for path in plan.conflict_updates if not _updates_copies(restore, path)}
     plan.state_updates = {
         path: one for path, one in plan.state_updates.items() if path not in postponed
     }
@@ -132,7 +132,7 @@ def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
     ]
 
 
-def _shows(restore: RestorePass, path: str) -> bool:
+def _updates_copies(restore: RestorePass, path: str) -> bool:
     """Whether this restore step updates the conflict copies of a path."""
     return (_has_rules if restore.step is RestoreStep.SAVE else _covers)(restore, path)
 
