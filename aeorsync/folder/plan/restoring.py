@@ -110,7 +110,7 @@ def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
     ]
     # The server's ignore files come first, as in every pass. Nothing else is replaced yet: this
     # disk may have the last good copy of a file.
-    rules = {step.path for step in plan.downloads if _has_rules(restore, step.path)}
+    rules = {step.path for step in plan.downloads if _is_relevant_ignore_file(restore, step.path)}
     rules |= local.folders_above(rules)
     plan.downloads = [step for step in plan.downloads if step.path in rules]
     plan.local_deletes = []
@@ -134,7 +134,7 @@ def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
 
 def _updates_copies(restore: RestorePass, path: str) -> bool:
     """Whether this restore step updates the conflict copies of a path."""
-    return (_has_rules if restore.step is RestoreStep.SAVE else _covers)(restore, path)
+    return (_is_relevant_ignore_file if restore.step is RestoreStep.SAVE else _covers)(restore, path)
 
 
 def _covers(restore: RestorePass, path: str) -> bool:
@@ -146,7 +146,7 @@ def _needs(restore: RestorePass, path: str) -> bool:
     return _covers(restore, path) or restore.path.startswith(f"{path}/")
 
 
-def _has_rules(restore: RestorePass, path: str) -> bool:
+def _is_relevant_ignore_file(restore: RestorePass, path: str) -> bool:
     """Whether a path is an ignore file that applies to something that is restored."""
     if local.name(path) != FILE_NAME or path in restore.spared:
         return False
