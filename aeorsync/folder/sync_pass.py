@@ -66,7 +66,7 @@ from aeorsync.folder.plan import (
 from aeorsync.folder.plan.deletion_limit import DeletionGuard
 from aeorsync.folder.plan.dry_run import report_plan
 from aeorsync.folder.plan.plan import UNCHANGED, Planner
-from aeorsync.folder.plan.settling import Settling
+from aeorsync.folder.plan.settling import GrowingDirectories
 from aeorsync.folder.scan.ignore import Ignore, Selection
 from aeorsync.folder.scan.scan import Scan
 from aeorsync.folder.transfers import TransferManager
@@ -134,7 +134,7 @@ class SyncPair(msgspec.Struct):
     tries: dict[str, int] = msgspec.field(default_factory=dict)
     problem_paths: set[str] = msgspec.field(default_factory=set)
     waiting: set[str] = msgspec.field(default_factory=set)
-    settling: Settling = msgspec.field(default_factory=Settling)
+    settling: GrowingDirectories = msgspec.field(default_factory=GrowingDirectories)
 
 
 class SyncPass:

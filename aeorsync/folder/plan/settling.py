@@ -37,7 +37,7 @@ _NS: Final = 1_000_000_000
 _Entries = dict[str, Fingerprint]
 
 
-class Settling:
+class GrowingDirectories:
     """Remembers which new directories of one folder are waiting. For one thread at a time."""
 
     def __init__(self) -> None:
