@@ -49,7 +49,7 @@ from aeorsync.runtime import bridge
 from aeorsync.wire.deleted import DeletedPath, TrashRequest
 from aeorsync.wire.headers import NS_PER_MS
 
-Waiting = list[tuple[str, bytes]]
+PendingChanges = list[tuple[str, bytes]]
 Kept = tuple[str, str]
 """Where the server keeps the content of a stale copy: the path there, and the version's id."""
 
@@ -80,7 +80,7 @@ class StaleCopies:
     """The search for stale copies in one pass."""
 
     def __init__(
-        self, context: PassContext, options: Options, local_changes: dict[str, LocalChange], waiting: Waiting
+        self, context: PassContext, options: Options, local_changes: dict[str, LocalChange], waiting: PendingChanges
     ) -> None:
         """Prepare the search, which removes stale copies from ``local_changes``."""
         self._context = context
@@ -90,7 +90,7 @@ class StaleCopies:
         self._rows = dict(waiting)
         self._deletes = options.direction is not Direction.PUSH and options.delete_local
 
-    async def find(self, *, is_full: bool) -> Waiting:
+    async def find(self, *, is_full: bool) -> PendingChanges:
         """Return the pending changes, with the deletions of stale copies.
 
         Raises:
