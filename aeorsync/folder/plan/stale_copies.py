@@ -50,10 +50,10 @@ from aeorsync.wire.deleted import DeletedPath, TrashRequest
 from aeorsync.wire.headers import NS_PER_MS
 
 PendingChanges = list[tuple[str, bytes]]
-Kept = tuple[str, str]
+TrashedVersion = tuple[str, str]
 """Where the server keeps the content of a stale copy: the path there, and the version's id."""
 
-_NO_VERSION: Final[Kept] = "", ""
+_NO_VERSION: Final[TrashedVersion] = "", ""
 """Used for directories, and for git's bookkeeping files in a deleted repository."""
 _TOO_MANY: Final = (
     "{count} of {known} files in this folder were deleted or moved on the server. Nothing was"
@@ -115,7 +115,7 @@ class StaleCopies:
             self._report_purged(sorted(path for path, one in deleted.items() if one.is_purged))
         return sorted(self._rows.items())
 
-    def _prepare(self, *, is_full: bool) -> tuple[bool, dict[str, Kept], list[str]]:
+    def _prepare(self, *, is_full: bool) -> tuple[bool, dict[str, TrashedVersion], list[str]]:
         """Return whether this is a fresh start, what to confirm again, and what to look up."""
         journal = self._journal
         if not is_full:
@@ -170,7 +170,7 @@ class StaleCopies:
         reply = await self._context.server.deleted(TrashRequest(list(requested))) if requested else None
         return {requested[one.path]: one for one in reply.items if one.path in requested} if reply else {}
 
-    async def _restorable(self, kept: Mapping[str, Kept]) -> dict[str, Kept]:
+    async def _restorable(self, kept: Mapping[str, TrashedVersion]) -> dict[str, TrashedVersion]:
         if not kept:
             return {}
         versions = dict(kept.values())
@@ -178,7 +178,7 @@ class StaleCopies:
         confirmed = {(at, versions[at]) for at in reply.restorable if at in versions}
         return {path: one for path, one in kept.items() if one in confirmed}
 
-    async def _confirm_stale(self, deleted: Mapping[str, DeletedPath]) -> dict[str, Kept]:
+    async def _confirm_stale(self, deleted: Mapping[str, DeletedPath]) -> dict[str, TrashedVersion]:
         """Return the stale copies among the entries at deleted paths."""
         if not deleted:
             return {}
@@ -196,7 +196,7 @@ class StaleCopies:
         )
         return stale | dict.fromkeys(directories - local.folders_above(staying), _NO_VERSION)
 
-    async def _confirm_again(self, earlier: Mapping[str, Kept]) -> None:
+    async def _confirm_again(self, earlier: Mapping[str, TrashedVersion]) -> None:
         """Upload the stale copies whose versions the server can no longer restore."""
         waiting = {
             path: kept
@@ -225,7 +225,7 @@ class StaleCopies:
 
     # Comparing; all of it is blocking
 
-    def _compare(self, deleted: Mapping[str, DeletedPath]) -> dict[str, Kept]:
+    def _compare(self, deleted: Mapping[str, DeletedPath]) -> dict[str, TrashedVersion]:
         """Return the files and symlinks that equal a kept version."""
         self._read(path for path, one in deleted.items() if one.versions)
         equal = {}
@@ -255,7 +255,7 @@ class StaleCopies:
             if all(is_there(local.join(directory, name)) for name in ("HEAD", "objects"))
         }
 
-    def _keep_repositories_whole(self, stale: dict[str, Kept]) -> set[str]:
+    def _keep_repositories_whole(self, stale: dict[str, TrashedVersion]) -> set[str]:
         """Adjust ``stale`` so that no repository is left broken. Return the paths to keep.
 
         A repository is either deleted as a whole, including its bookkeeping files, or keeps its
@@ -282,7 +282,7 @@ class StaleCopies:
 
     # Deciding; all of it is blocking
 
-    def _apply(self, stale: Mapping[str, Kept]) -> None:
+    def _apply(self, stale: Mapping[str, TrashedVersion]) -> None:
         """Record the stale copies and end the fresh start, unless the user has to decide."""
         context, options = self._context, self._options
         files = {path for path in stale if _is_leaf(self._local_changes[path])}
