@@ -304,7 +304,7 @@ class SyncPass:
                 self._context, local_changes, remote_changes, is_behind=pair.is_rolled_back
             )
             remote_changes = sorted([*remote_changes, *gone.items()])
-        stale = stale_copies.StaleCopies(self._context, self._options, local_changes, remote_changes)
+        stale = stale_copies.StaleCopyFinder(self._context, self._options, local_changes, remote_changes)
         remote_changes = await stale.find(is_full=self._scan_scope.paths is None)
         if self._options.direction is Direction.BOTH:
             writes = not self._options.dry_run

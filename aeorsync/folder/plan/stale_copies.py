@@ -76,7 +76,7 @@ _PURGED_CONFLICT: Final = (
 )
 
 
-class StaleCopies:
+class StaleCopyFinder:
     """The search for stale copies in one pass."""
 
     def __init__(
