@@ -297,7 +297,7 @@ class StaleCopyFinder:
                     self._journal.held.update({"": False})  # the empty path stands for all
                     raise MassDeletionError(message, files)
                 context.report_problem("", ProblemReason.HELD, message)
-        synced = [(path, _agreed(self._local_changes.pop(path))) for path in sorted(stale)]
+        synced = [(path, _synced_state(self._local_changes.pop(path))) for path in sorted(stale)]
         if options.dry_run:
             for path in sorted(stale) if self._deletes else ():
                 context.report(Planned(path, PlannedAction.DELETE_LOCAL))
@@ -315,7 +315,7 @@ class StaleCopyFinder:
         """Return the numbers for a message if the server looks emptied. Moves do not count."""
         shown = {path: state for path, row in self._rows.items() if (state := remote.decode(row))}
         arriving = {state.content for path, state in shown.items() if path not in self._local_changes}
-        count = sum(_agreed(self._local_changes[path]).content not in arriving for path in files)
+        count = sum(_synced_state(self._local_changes[path]).content not in arriving for path in files)
         new = {path for path, one in self._local_changes.items() if not one.synced and _is_leaf(one)}
         synced = self._context.ledger.count()
         has_shared = bool(synced or new & shown.keys()) or count < len(files)
@@ -376,7 +376,7 @@ def _is_leaf(change: LocalChange | None) -> bool:
     return change is not None and change.fingerprint is not None and not is_folder(change.fingerprint)
 
 
-def _agreed(change: LocalChange) -> SyncedState:
+def _synced_state(change: LocalChange) -> SyncedState:
     if change.content is not None:
         return as_agreed(change, change.content)
     return SyncedState(change.fingerprint or FOLDER, change.mtime_ns, change.target.encode())
