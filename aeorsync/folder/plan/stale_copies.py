@@ -126,7 +126,7 @@ class StaleCopyFinder:
         # A restore uploads what is here first, and then decides about it.
         if since_ms is None or self._options.restore is not None:
             return False, earlier, []
-        was_ignored = withheld.protection(self._context.ledger)
+        was_ignored = withheld.withheld_predicate(self._context.ledger)
         has_tombstones = bool(journal.tombstones)
 
         def is_candidate(path: str, change: LocalChange) -> bool:

@@ -70,7 +70,7 @@ class _StoredRules:
             self._rules[folder] = rules.with_texts(self._texts.get(folder, ()))
 
 
-def protection(ledger: Ledger) -> Callable[[str, bool], bool]:
+def withheld_predicate(ledger: Ledger) -> Callable[[str, bool], bool]:
     """Return a test of whether a new file or directory is withheld, or about to be. Blocking."""
     recorded, accepted = ledger.journal.withheld.all(), ledger.journal.accepted_rules.all()
     rules = _StoredRules(accepted)
