@@ -617,7 +617,7 @@ class SyncPass:
     ) -> tuple[dict[str, str], set[str]]:
         """Return the withheld paths with their notes, and the paths in growing directories."""
         pair, context, scanned = self._pair, self._context, self._scan_scope.paths
-        withholding = withheld.Withholding(context, self._options, self._last_scan, local_changes)
+        withholding = withheld.WithheldFinder(context, self._options, self._last_scan, local_changes)
         notes = withholding.find(is_full=scanned is None)
         if self._options.dry_run or not self._sends:
             return notes, set()

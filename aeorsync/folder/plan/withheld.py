@@ -83,7 +83,7 @@ def withheld_predicate(ledger: Ledger) -> Callable[[str, bool], bool]:
     return is_protected
 
 
-class Withholding:
+class WithheldFinder:
     """Finds the withheld paths among the local changes of one pass. Blocking."""
 
     def __init__(
