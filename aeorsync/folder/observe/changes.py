@@ -52,7 +52,7 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.wire.sync import DiffReply, Held
 
-_SOME: Final = 200
+_SAMPLE_SIZE: Final = 200
 _OTHER: Final = (
     "this address now belongs to another cluster than the one this folder was synced with. "
     "Nothing was changed. If the old cluster was replaced permanently, run `{}`. Then sync "
@@ -327,7 +327,7 @@ async def is_known_by(server: Server, scope: RemoteScope, ledger: Path, name: st
 def _some_held(ledger: Path) -> dict[str, Held]:
     with suppress(CorruptError, UnavailableError), Ledger(ledger) as opened:
         found = (pair for pair in opened.below() if pair[1].version and pair[1].base)
-        return {path: Held(one.version, one.base) for path, one in islice(found, _SOME)}
+        return {path: Held(one.version, one.base) for path, one in islice(found, _SAMPLE_SIZE)}
     return {}
 
 
