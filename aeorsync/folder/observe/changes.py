@@ -53,7 +53,7 @@ from aeorsync.runtime.command_lines import forget_command
 from aeorsync.wire.sync import DiffReply, Held
 
 _SAMPLE_SIZE: Final = 200
-_OTHER: Final = (
+_OTHER_CLUSTER_MESSAGE: Final = (
     "this address now belongs to another cluster than the one this folder was synced with. "
     "Nothing was changed. If the old cluster was replaced permanently, run `{}`. Then sync "
     "again; both sides will be merged, and nothing is lost"
@@ -153,7 +153,7 @@ class Observer:
         if is_renamed:
             if known not in (await self._context.server.blob_config()).formerly:
                 forget = forget_command(self._context.root.path)
-                raise OtherClusterError(_OTHER.format(forget))
+                raise OtherClusterError(_OTHER_CLUSTER_MESSAGE.format(forget))
             await bridge.run(self._rename, cluster)
         self._cluster = cluster
         self._is_verified = self._sends and known is not None
