@@ -45,7 +45,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.observe import interrupted, places, renewal, stand_ins
-from aeorsync.folder.observe.changes import Observer
+from aeorsync.folder.observe.changes import RemoteChangeReader
 from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.observe.renewal import Age
 from aeorsync.folder.observe.unseen import (
@@ -274,7 +274,7 @@ class SyncPass:
         # The scan forgets newly ignored paths; only then does a listing store them as pending.
         scans_first = self._needs_listing and not await bridge.run(self._ledger.is_empty)
         local_changes = await bridge.run(self._scan) if scans_first else None
-        observer = Observer(self._context, self._conflicted, sends=self._sends)
+        observer = RemoteChangeReader(self._context, self._conflicted, sends=self._sends)
         observing = asyncio.create_task(observer.run())
         try:
             local_changes = (

@@ -60,7 +60,7 @@ _OTHER_CLUSTER_MESSAGE: Final = (
 )
 
 
-class Observer:
+class RemoteChangeReader:
     """Reads the server's changes once.
 
     Attributes:
