@@ -14,7 +14,7 @@ from aeorsync.config.folders import SyncFolder
 from aeorsync.folder.disk import identity
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
 from aeorsync.folder.model.remote import RemoteScope
-from aeorsync.folder.observe.changes import is_known_by
+from aeorsync.folder.observe.changes import server_recognizes_ledger
 from aeorsync.runtime import bridge
 
 
@@ -39,7 +39,7 @@ async def look_up_cluster(
         else:
             is_it = note.is_at(url)
             if server.cluster and place.ledger.exists() and not note.is_private:
-                is_it |= await is_known_by(
+                is_it |= await server_recognizes_ledger(
                     client, RemoteScope.of(path), place.ledger, server.cluster
                 )
         if is_it:

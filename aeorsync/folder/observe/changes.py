@@ -309,7 +309,7 @@ class OtherClusterError(ConflictError):
     code = "OTHER_CLUSTER"
 
 
-async def is_known_by(server: Server, scope: RemoteScope, ledger: Path, name: str) -> bool:
+async def server_recognizes_ledger(server: Server, scope: RemoteScope, ledger: Path, name: str) -> bool:
     """Whether a server accepts the ETags of a ledger. If so, store the cluster's name.
 
     This identifies the cluster of a ledger that predates cluster names, even at another address.
