@@ -314,7 +314,7 @@ async def server_recognizes_ledger(server: Server, scope: RemoteScope, ledger: P
 
     This identifies the cluster of a ledger that predates cluster names, even at another address.
     """
-    held = await bridge.run(_some_held, ledger)
+    held = await bridge.run(_sample_versions, ledger)
     if not held:
         return False
     reply = await server.seen({scope.absolute(path): one for path, one in held.items()})
@@ -324,7 +324,7 @@ async def server_recognizes_ledger(server: Server, scope: RemoteScope, ledger: P
     return False
 
 
-def _some_held(ledger: Path) -> dict[str, Held]:
+def _sample_versions(ledger: Path) -> dict[str, Held]:
     with suppress(CorruptError, UnavailableError), Ledger(ledger) as opened:
         found = (pair for pair in opened.below() if pair[1].version and pair[1].base)
         return {path: Held(one.version, one.base) for path, one in islice(found, _SAMPLE_SIZE)}
