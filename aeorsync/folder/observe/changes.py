@@ -319,7 +319,7 @@ async def server_recognizes_ledger(server: Server, scope: RemoteScope, ledger: P
         return False
     reply = await server.seen({scope.absolute(path): one for path, one in held.items()})
     if reply.stands or reply.past:
-        await bridge.run(_name, ledger, name)
+        await bridge.run(_store_cluster_name, ledger, name)
         return True
     return False
 
@@ -331,6 +331,6 @@ def _sample_versions(ledger: Path) -> dict[str, Held]:
     return {}
 
 
-def _name(ledger: Path, name: str) -> None:
+def _store_cluster_name(ledger: Path, name: str) -> None:
     with Ledger(ledger) as opened:
         opened.journal.cluster = name
