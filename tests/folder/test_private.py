@@ -31,7 +31,7 @@ LONG = "é" * 127
 
 @pytest.fixture
 def diary(node, tmp_path, monkeypatch):
-    monkeypatch.setattr(forgeries, "PAUSE_S", 0)
+    monkeypatch.setattr(forgeries, "RECHECK_DELAY_S", 0)
     with randomness.drawn_from(random.Random(tmp_path.name)):
         yield Diary(node, f"/{tmp_path.name}", tmp_path)
 

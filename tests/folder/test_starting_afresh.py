@@ -352,7 +352,7 @@ def test_a_deleted_branch_stays_deleted_and_its_objects_stay(a: Person, b: Perso
 
 @pytest.fixture
 def diary(node: NodeProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Diary:
-    monkeypatch.setattr(forgeries, "PAUSE_S", 0)
+    monkeypatch.setattr(forgeries, "RECHECK_DELAY_S", 0)
     return Diary(node, f"/{tmp_path.name}", tmp_path)
 
 

@@ -36,7 +36,7 @@ def nodes(base):
 @pytest.fixture(autouse=True)
 def _seeded(monkeypatch, request):
     if "honest" not in request.node.name:  # only there one node waits for another
-        monkeypatch.setattr(forgeries, "PAUSE_S", 0)
+        monkeypatch.setattr(forgeries, "RECHECK_DELAY_S", 0)
     with randomness.drawn_from(random.Random(request.node.name)):
         yield
 

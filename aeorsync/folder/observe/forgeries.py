@@ -34,7 +34,7 @@ from aeorsync.folder.observe.unseen import SeenAnswer
 from aeorsync.runtime import bridge
 from aeorsync.wire.sync import FileAdded, LinkAdded
 
-PAUSE_S: Final = 0.5
+RECHECK_DELAY_S: Final = 0.5
 """Delay between the first check and the second."""
 _UNLIKE_ALL: Final = b"\0"
 """A content value that matches no file or symlink."""
@@ -80,7 +80,7 @@ async def set_aside(
     context.remaining.retry_paths |= first | released
     if first:
         context.remaining.has_remote_changes = True
-        await asyncio.sleep(PAUSE_S)
+        await asyncio.sleep(RECHECK_DELAY_S)
     # Deleting or replacing a parent directory would also remove the files that must stay.
     above = {path for path in local.folders_above(forged) if not is_folder(remote_states.get(path))}
     return replace(response, late=response.late | forged.keys() | above)
