@@ -36,7 +36,7 @@ from aeorsync.wire.sync import FileAdded, LinkAdded
 
 RECHECK_DELAY_S: Final = 0.5
 """Delay between the first check and the second."""
-_UNLIKE_ALL: Final = b"\0"
+_IMPOSSIBLE_CONTENT: Final = b"\0"
 """A content value that matches no file or symlink."""
 _DROPPED: Final = "it is gone on the node, and nobody with the key deleted it"
 _OLDER: Final = "the node has dropped a version of it that nobody with the key replaced"
@@ -210,7 +210,7 @@ def _take_releases(
             base = str(Marked(text, history))
             fingerprint = FOLDER if is_folder(state) else UNKNOWN_FINGERPRINT
             ledger.record(
-                [(path, SyncedState(fingerprint, content=_UNLIKE_ALL, base=base, is_racy=True))]
+                [(path, SyncedState(fingerprint, content=_IMPOSSIBLE_CONTENT, base=base, is_racy=True))]
             )
             ledger.clear_pending([path])
     return released
