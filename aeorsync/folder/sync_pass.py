@@ -321,7 +321,7 @@ class SyncPass:
             from aeorsync.folder.observe import forgeries  # noqa: PLC0415  # loads the ciphers
 
             sends = self._sends and not self._options.dry_run
-            response = await forgeries.set_aside(
+            response = await forgeries.defer_forged_paths(
                 self._context, pair.private, remote_changes, response, sends=sends
             )
         return local_changes, remote_changes, response

@@ -43,7 +43,7 @@ _OLDER: Final = "the node has dropped a version of it that nobody with the key r
 _ADVICE: Final = "Nothing was changed here. To put back what is here: {}"
 
 
-async def set_aside(
+async def defer_forged_paths(
     context: PassContext,
     server: PrivateServer,
     remote_changes: Iterable[tuple[str, bytes]],
