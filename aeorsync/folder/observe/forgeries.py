@@ -63,7 +63,7 @@ async def defer_forged_paths(
     absolute = context.scope.absolute
     await server.notes.read()
     deleted = {path: gone for path in remote_states if (gone := server.notes.deleted(absolute(path)))}
-    exempt = await bridge.run(_excused, context, remote_states, response)
+    exempt = await bridge.run(_exempt_paths, context, remote_states, response)
     forged = await bridge.run(_judge, context.ledger, remote_states, deleted, exempt)
     await _look_closer(context, server, forged, remote_states, deleted)
     released = await bridge.run(_take_releases, context, forged, remote_states, sends=sends)
@@ -86,7 +86,7 @@ async def defer_forged_paths(
     return replace(response, late=response.late | forged.keys() | above)
 
 
-def _excused(
+def _exempt_paths(
     context: PassContext, remote_states: Mapping[str, RemoteState | None], response: SeenAnswer
 ) -> frozenset[str]:
     """Return the paths that will not change locally, according to the response. Blocking."""
