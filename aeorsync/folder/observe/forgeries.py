@@ -64,7 +64,7 @@ async def defer_forged_paths(
     await server.notes.read()
     deleted = {path: gone for path in remote_states if (gone := server.notes.deleted(absolute(path)))}
     exempt = await bridge.run(_exempt_paths, context, remote_states, response)
-    forged = await bridge.run(_judge, context.ledger, remote_states, deleted, exempt)
+    forged = await bridge.run(_find_forged, context.ledger, remote_states, deleted, exempt)
     await _look_closer(context, server, forged, remote_states, deleted)
     released = await bridge.run(_take_releases, context, forged, remote_states, sends=sends)
     first = await bridge.run(_note, context.ledger, forged, remote_states, released)
@@ -101,7 +101,7 @@ def _exempt_paths(
     return response.late.union(response.hidden, response.stands, unseen)
 
 
-def _judge(
+def _find_forged(
     ledger: Ledger,
     remote_states: Mapping[str, RemoteState | None],
     deleted: Mapping[str, History],
