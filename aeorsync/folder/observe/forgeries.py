@@ -65,7 +65,7 @@ async def defer_forged_paths(
     deleted = {path: gone for path in remote_states if (gone := server.notes.deleted(absolute(path)))}
     exempt = await bridge.run(_exempt_paths, context, remote_states, response)
     forged = await bridge.run(_find_forged, context.ledger, remote_states, deleted, exempt)
-    await _look_closer(context, server, forged, remote_states, deleted)
+    await _recheck_with_server(context, server, forged, remote_states, deleted)
     released = await bridge.run(_take_releases, context, forged, remote_states, sends=sends)
     first = await bridge.run(_note, context.ledger, forged, remote_states, released)
     release = shlex.join(["aeorsync", "sync", "release", str(context.root.path)])
@@ -135,7 +135,7 @@ def _find_forged(
     return forged
 
 
-async def _look_closer(
+async def _recheck_with_server(
     context: PassContext,
     server: PrivateServer,
     forged: dict[str, str],
