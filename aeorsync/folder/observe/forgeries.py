@@ -67,7 +67,7 @@ async def defer_forged_paths(
     forged = await bridge.run(_find_forged, context.ledger, remote_states, deleted, exempt)
     await _recheck_with_server(context, server, forged, remote_states, deleted)
     released = await bridge.run(_take_releases, context, forged, remote_states, sends=sends)
-    first = await bridge.run(_note, context.ledger, forged, remote_states, released)
+    first = await bridge.run(_record_forged, context.ledger, forged, remote_states, released)
     release = shlex.join(["aeorsync", "sync", "release", str(context.root.path)])
     advice = _ADVICE.format(local.printable(release))
     for path in sorted(forged.keys() - first - released):
@@ -163,7 +163,7 @@ async def _recheck_with_server(
                 context.remaining.retry_paths.add(path)
 
 
-def _note(
+def _record_forged(
     ledger: Ledger, forged: Iterable[str], remote_states: Iterable[str], released: set[str]
 ) -> set[str]:
     """Record which paths are forged, and return the newly recorded ones. Blocking."""
