@@ -66,7 +66,7 @@ async def defer_forged_paths(
     exempt = await bridge.run(_exempt_paths, context, remote_states, response)
     forged = await bridge.run(_find_forged, context.ledger, remote_states, deleted, exempt)
     await _recheck_with_server(context, server, forged, remote_states, deleted)
-    released = await bridge.run(_take_releases, context, forged, remote_states, sends=sends)
+    released = await bridge.run(_apply_releases, context, forged, remote_states, sends=sends)
     first = await bridge.run(_record_forged, context.ledger, forged, remote_states, released)
     release = shlex.join(["aeorsync", "sync", "release", str(context.root.path)])
     advice = _ADVICE.format(local.printable(release))
@@ -177,7 +177,7 @@ def _record_forged(
     return now - before
 
 
-def _take_releases(
+def _apply_releases(
     context: PassContext,
     forged: Mapping[str, str],
     remote_states: Mapping[str, RemoteState | None],
