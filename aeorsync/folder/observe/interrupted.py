@@ -46,7 +46,7 @@ from aeorsync.folder.model.steps import Download, SentChange
 from aeorsync.runtime import bridge, randomness
 
 
-def note_commit(context: PassContext, sent: list[SentChange]) -> str:
+def log_commit(context: PassContext, sent: list[SentChange]) -> str:
     """Durably log the changes about to be sent, and return the commit's ID. Blocking.
 
     IDs sort in commit order, and the latest commit of a path takes precedence.

@@ -313,7 +313,7 @@ class _Push:
         while batch.count:
             rows = _sent(batch)
             self._work.urgency.touched.update(row.path for row in rows)
-            op = await bridge.run(interrupted.note_commit, self._work, rows)
+            op = await bridge.run(interrupted.log_commit, self._work, rows)
             whole = [give for give in batch.gives if give.path in self._whole]
             stated = self._origins.of([row.path for row in rows], (g.path for g in batch.gives))
             origins = self._origins.for_request(stated, self._work.scope)
