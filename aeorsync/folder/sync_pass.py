@@ -264,7 +264,7 @@ class SyncPass:
         if not self._scan_scope.remote:
             return await bridge.run(self._scan), set()
         # This must precede the scan, which compares the disk with the synced state.
-        await interrupted.ask_about_commits(self._context)
+        await interrupted.recover_commits(self._context)
         if self._scan_scope.paths is None:
             await look_at_hidden(self._context)
         if (

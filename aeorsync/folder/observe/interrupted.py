@@ -57,7 +57,7 @@ def log_commit(context: PassContext, sent: list[SentChange]) -> str:
     return op
 
 
-async def ask_about_commits(context: PassContext) -> None:
+async def recover_commits(context: PassContext) -> None:
     """Query commits that got no response. Unknown ones are kept in `PassContext.sent`."""
     for op, rows in (await bridge.run(context.ledger.journal.sent.all)).items():
         try:
