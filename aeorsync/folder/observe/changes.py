@@ -198,7 +198,7 @@ class RemoteChangeReader:
             self._record_root_state(page)
             for path, state in found.items():
                 self._former_etags.renew(path, state)
-                interrupted.recognise_sent(self._context, path, state)
+                interrupted.match_sent_change(self._context, path, state)
                 synced = None if is_new else self._ledger.agreed(path)
                 if state is None and synced is None:
                     synced = self._context.placed.get(path)  # it was downloaded, and must be deleted
@@ -292,7 +292,7 @@ class RemoteChangeReader:
     def _record_missing(self, listed: set[str]) -> list[str]:
         """Store as deleted what a complete listing does not contain; return these paths."""
         for path in self._context.sent.keys() - listed:
-            interrupted.recognise_sent(self._context, path, None)
+            interrupted.match_sent_change(self._context, path, None)
         gone = [path for path, _ in self._ledger.below() if path not in listed]
         stale = [path for path, _ in self._ledger.pending() if path not in listed]
         if gone and not (listed or self._has_top):

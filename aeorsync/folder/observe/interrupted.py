@@ -69,7 +69,7 @@ async def recover_commits(context: PassContext) -> None:
         await bridge.run(context.record_commit, op, rows, reply)
 
 
-def recognise_sent(context: PassContext, path: str, remote_state: RemoteState | None) -> None:
+def match_sent_change(context: PassContext, path: str, remote_state: RemoteState | None) -> None:
     """Record a remote version as synced if it matches a commit without response. Blocking.
 
     The synced state is dropped if this client deleted the path, the server has another version or
