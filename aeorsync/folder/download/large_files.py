@@ -164,7 +164,7 @@ class _Download:
         with disk_errors(take.path):
             finish(folder, take, file)
             file.sync()
-            interrupted.note_placing(self.work.ledger, [take])
+            interrupted.log_replacements(self.work.ledger, [take])
             agreed = placer.place(folder, take, file, local.pack(writing.places))
             self._folders.sync()
         return agreed

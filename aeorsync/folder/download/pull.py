@@ -110,7 +110,7 @@ class _Pull:
     async def _step(self, act: Callable[[list[Download]], Settled], takes: list[Download]) -> None:
         for at in range(0, len(takes), MAX_FILES):
             some = takes[at : at + MAX_FILES]
-            await bridge.run(interrupted.note_placing, self._work.ledger, some)
+            await bridge.run(interrupted.log_replacements, self._work.ledger, some)
             await self._record(some, await bridge.run(act, some))
 
     # Moves
@@ -248,7 +248,7 @@ class _Pull:
             async with self._stages:
                 await bridge.run(writing.stage, chunks, on_disk)
             async with self._writes:
-                await bridge.run(interrupted.note_placing, work.ledger, batch)
+                await bridge.run(interrupted.log_replacements, work.ledger, batch)
                 await self._put(writing)
         finally:
             await bridge.run_surely(writing.close)

@@ -96,7 +96,7 @@ def match_sent_change(context: PassContext, path: str, remote_state: RemoteState
                 return
 
 
-def note_placing(ledger: Ledger, downloads: Iterable[Download]) -> None:
+def log_replacements(ledger: Ledger, downloads: Iterable[Download]) -> None:
     """Log the paths whose synced versions are about to be replaced. Blocking."""
     paths = [download.path for download in downloads if download.synced is not None and not download.has_same_content]
     ledger.journal.placing.update(dict.fromkeys(paths, True))
