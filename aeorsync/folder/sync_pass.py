@@ -270,7 +270,7 @@ class SyncPass:
         if (
             self._scan_scope.all_pending or not self._pair.temps_cleaned
         ) and not self._options.dry_run:
-            self._context.placed = await bridge.run(interrupted.find_placed, self._context)
+            self._context.placed = await bridge.run(interrupted.find_unrecorded_downloads, self._context)
         # The scan forgets newly ignored paths; only then does a listing store them as pending.
         scans_first = self._needs_listing and not await bridge.run(self._ledger.is_empty)
         local_changes = await bridge.run(self._scan) if scans_first else None

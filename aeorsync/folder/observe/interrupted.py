@@ -102,7 +102,7 @@ def log_replacements(ledger: Ledger, downloads: Iterable[Download]) -> None:
     ledger.journal.placing.update(dict.fromkeys(paths, True))
 
 
-def find_placed(context: PassContext) -> dict[str, SyncedState]:
+def find_unrecorded_downloads(context: PassContext) -> dict[str, SyncedState]:
     """Return the states of files that an earlier run downloaded but did not record. Blocking.
 
     These are paths whose local entry exactly matches a pending remote change. They must be
