@@ -109,7 +109,7 @@ def find_unrecorded_downloads(context: PassContext) -> dict[str, SyncedState]:
     recorded before a newer change replaces the pending one, or they would conflict with it. The
     change stays pending, since its conflict copies may be missing.
     """
-    states = dict(_untaken(context.ledger))
+    states = dict(_unapplied_changes(context.ledger))
     fingerprints = {path: _placed(context.root, path, state) for path, state in states.items()}
     files = {path: fingerprint for path, fingerprint in fingerprints.items() if fingerprint and fingerprint.kind is Kind.FILE}
     contents = read_fresh(context.root, files, keeps=False).contents
@@ -122,7 +122,7 @@ def find_unrecorded_downloads(context: PassContext) -> dict[str, SyncedState]:
     return found
 
 
-def _untaken(ledger: Ledger) -> Iterator[tuple[str, RemoteState]]:
+def _unapplied_changes(ledger: Ledger) -> Iterator[tuple[str, RemoteState]]:
     for path, row in ledger.pending():
         state, synced = remote.decode(row), ledger.agreed(path)
         # Unless the parent is synced, the file system may have matched another directory.
