@@ -110,7 +110,7 @@ def find_unrecorded_downloads(context: PassContext) -> dict[str, SyncedState]:
     change stays pending, since its conflict copies may be missing.
     """
     states = dict(_unapplied_changes(context.ledger))
-    fingerprints = {path: _placed(context.root, path, state) for path, state in states.items()}
+    fingerprints = {path: _downloaded_fingerprint(context.root, path, state) for path, state in states.items()}
     files = {path: fingerprint for path, fingerprint in fingerprints.items() if fingerprint and fingerprint.kind is Kind.FILE}
     contents = read_fresh(context.root, files, keeps=False).contents
     found: dict[str, SyncedState] = {}
@@ -141,7 +141,7 @@ def _is_chmod(synced: SyncedState, state: RemoteState) -> bool:
     )
 
 
-def _placed(root: SafeRoot, path: str, state: RemoteState) -> Fingerprint | None:
+def _downloaded_fingerprint(root: SafeRoot, path: str, state: RemoteState) -> Fingerprint | None:
     """Return the fingerprint of an entry if a download may have created it."""
     if names.flaw(path) is not None:
         return None
