@@ -49,7 +49,7 @@ RECHECKED: Final = _KEY_FILES | {LINK, PRIVATE}
 """The kinds of exclusions that each pass checks again."""
 _PRIVATE: Final = "is a private folder, so this sync skips it. To sync it here too: {}"
 _OLD_TEXT: Final = " is on another file system; sync that on its own"
-_KEYS: Final = (
+_REMOTE_KEYS_MESSAGE: Final = (
     "on the server belongs to aeorsync itself ({}) and contains keys, so it is not "
     "downloaded; delete it on the server, or move it out of this path"
 )
@@ -200,7 +200,7 @@ def _beginning(rows: Mapping[str, bytes], name: str) -> bytes:
 def problems_there(found: Mapping[str, str]) -> list[Problem]:
     """Return a problem for each directory from `find_remote_own_data`."""
     return [
-        _problem(path, ProblemReason.REMOTE_CHANGE, _KEYS.format(kind))
+        _problem(path, ProblemReason.REMOTE_CHANGE, _REMOTE_KEYS_MESSAGE.format(kind))
         for path, kind in found.items()
     ]
 
