@@ -53,7 +53,7 @@ _REMOTE_KEYS_MESSAGE: Final = (
     "on the server belongs to aeorsync itself ({}) and contains keys, so it is not "
     "downloaded; delete it on the server, or move it out of this path"
 )
-_OUT: Final = (
+_OUTSIDE_LINK_MESSAGE: Final = (
     "is a link to a location outside this folder, but a folder on other machines. The link "
     "stays here, and the other machines keep their files. Sync the link's target separately, "
     "or replace the link with a folder"
@@ -214,7 +214,7 @@ def problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -> list
         if not selection.takes(path, is_folder=True):
             continue
         if kind == LINK:
-            problems.append(_problem(path, ProblemReason.CLASH, _OUT))
+            problems.append(_problem(path, ProblemReason.CLASH, _OUTSIDE_LINK_MESSAGE))
         elif kind == PRIVATE:
             unmark = shlex.join(["aeorsync", "private", "unmark", str(root.path / path)])
             problems.append(
