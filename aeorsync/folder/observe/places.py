@@ -62,7 +62,7 @@ _MOUNTED: Final = (
     "is on another file system, or mounted there; sync that on its own. Nothing there is read,"
     " written or deleted from here"
 )
-_AWAY: Final = (
+_UNMOUNTED_MESSAGE: Final = (
     "was on a separate disk that is not mounted now. Nothing is read, written or deleted "
     "there. To sync it as a plain folder from now on: {}, then sync again; nothing is lost"
 )
@@ -225,7 +225,7 @@ def problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -> list
         elif kind == DISK:
             is_there = path in mounted or root.is_elsewhere(path)
             forget = forget_command(root.path)
-            text = _MOUNTED if is_there else _AWAY.format(local.printable(forget))
+            text = _MOUNTED if is_there else _UNMOUNTED_MESSAGE.format(local.printable(forget))
             problems.append(_problem(path, ProblemReason.SPECIAL, text))
         elif root.look(path) is not None:
             problems.append(_own(path, kind))
