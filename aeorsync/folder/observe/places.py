@@ -66,7 +66,7 @@ _UNMOUNTED_MESSAGE: Final = (
     "was on a separate disk that is not mounted now. Nothing is read, written or deleted "
     "there. To sync it as a plain folder from now on: {}, then sync again; nothing is lost"
 )
-_SIGN: Final = content_hash(SIGN)
+_MARKER_HASH: Final = content_hash(SIGN)
 _NOW_PRIVATE: Final = (
     "the server has a private folder of this name, so nothing in this directory is uploaded. Move"
     " it out of the synced folder, then copy its files into the private folder. Do not just rename"
@@ -271,12 +271,12 @@ def withhold_at_signs(context: PassContext, plan: Plan) -> None:
     The server would reject most of them, but only after receiving the names and contents.
     """
     ledger = context.ledger
-    markers = {path for path, _ in ledger.by_content(_SIGN)}
+    markers = {path for path, _ in ledger.by_content(_MARKER_HASH)}
     clashes = {problem.path for problem in plan.problems if problem.why is ProblemReason.CLASH}
     if ledger.has_pending():
         for folder in clashes | local.folders_above(upload.path for upload in plan.uploads):
             state = remote.decode(ledger.change_of(folder) or b"")
-            if state is not None and state.content == _SIGN:
+            if state is not None and state.content == _MARKER_HASH:
                 markers.add(folder)
     if not markers:
         return
