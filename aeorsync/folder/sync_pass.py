@@ -414,7 +414,7 @@ class SyncPass:
         private_folders.refresh()
         if self._pair.private is None:
             private_folders.require_outside(self._pair.root.path)
-        self._excluded_subtrees = places.look(
+        self._excluded_subtrees = places.refresh(
             self._pair.root, self._ledger, private_folders.is_private
         )
         rules = replace(self._rules, is_private=private_folders.is_private)

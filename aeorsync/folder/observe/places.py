@@ -74,7 +74,7 @@ _NOW_PRIVATE: Final = (
 )
 
 
-def look(
+def refresh(
     root: SafeRoot, ledger: Ledger, is_private: Callable[[int], bool] = private_marker.is_marked
 ) -> dict[str, str]:
     """Record new mount points, remove ended exclusions and return all exclusions. Blocking."""
