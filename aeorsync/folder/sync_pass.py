@@ -464,7 +464,7 @@ class SyncPass:
         found = self._new_excluded_subtrees | places.recognise(
             self._pair.root, self._ledger, local_changes.values()
         )
-        places.note(self._ledger, found)
+        places.record(self._ledger, found)
         if self._has_new_placeholders:
             self._ledger.journal.cursor = None
         files, paths, is_anew = self._rules.files, self._scan_scope.paths, self._needs_listing

@@ -86,7 +86,7 @@ def refresh(
         # File systems that an older release reported may be unmounted by now.
         problems = journal.problems or []
         found |= {path: DISK for path, _, text in problems if text == path + _OLD_TEXT}
-    note(ledger, {path: kind for path, kind in found.items() if path not in known})
+    record(ledger, {path: kind for path, kind in found.items() if path not in known})
     journal.knows_places = True
     back = [path for path, kind in known.items() if _has_ended(root, path, kind, is_private)]
     if back:
@@ -129,7 +129,7 @@ def _key_in(data: bytes) -> Own | None:
     return own_files.of_content(data[: own_files.HEAD])
 
 
-def note(ledger: Ledger, found: Mapping[str, str]) -> None:
+def record(ledger: Ledger, found: Mapping[str, str]) -> None:
     """Record exclusions and drop their synced state, so they never look deleted. Blocking."""
     if not found:
         return
@@ -163,7 +163,7 @@ def keep_back(ledger: Ledger, read: Mapping[str, bytes]) -> list[Problem]:
     """Exclude files about to be uploaded that contain a key, whatever their name. Blocking."""
     found = {path: _key_in(data) for path, data in read.items()}
     excluded = {path: own.value for path, own in found.items() if own is not None}
-    note(ledger, excluded)
+    record(ledger, excluded)
     return [_own(path, kind) for path, kind in excluded.items()]
 
 
