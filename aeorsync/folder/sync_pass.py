@@ -461,7 +461,7 @@ class SyncPass:
 
         Newly found excluded subtrees are recorded, and the next pass compares without them.
         """
-        found = self._new_excluded_subtrees | places.recognise(
+        found = self._new_excluded_subtrees | places.find_outside_links(
             self._pair.root, self._ledger, local_changes.values()
         )
         places.record(self._ledger, found)

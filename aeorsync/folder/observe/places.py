@@ -139,7 +139,7 @@ def record(ledger: Ledger, found: Mapping[str, str]) -> None:
             ledger.forget_below(path)
 
 
-def recognise(root: SafeRoot, ledger: Ledger, local_changes: Iterable[LocalChange]) -> dict[str, str]:
+def find_outside_links(root: SafeRoot, ledger: Ledger, local_changes: Iterable[LocalChange]) -> dict[str, str]:
     """Return the links that replace a synced directory and lead out of the folder. Blocking."""
     links = [one for one in local_changes if one.fingerprint and one.fingerprint.kind is Kind.SYMLINK]
     return {
