@@ -500,7 +500,7 @@ class SyncPass:
         found = {found.path: found for found in local_changes}
         self._new_excluded_subtrees, self._last_scan = scan.apart, scan
         self._context.stats.unscanned |= scan.unread
-        places.keep_above(self._ledger, self._excluded_subtrees, found)
+        places.keep_parent_directories(self._ledger, self._excluded_subtrees, found)
         self._has_new_placeholders |= stand_ins.set_aside(self._pair.root, self._ledger, found)
         return scan, found
 

@@ -149,7 +149,7 @@ def find_outside_links(root: SafeRoot, ledger: Ledger, local_changes: Iterable[L
     }
 
 
-def keep_above(ledger: Ledger, excluded: Iterable[str], local_changes: dict[str, LocalChange]) -> None:
+def keep_parent_directories(ledger: Ledger, excluded: Iterable[str], local_changes: dict[str, LocalChange]) -> None:
     """Do not sync the deletion of directories that contain excluded paths. Blocking."""
     gone = {path for path, found in local_changes.items() if found.fingerprint is None}
     kept = gone & local.folders_above(excluded) if gone else gone
