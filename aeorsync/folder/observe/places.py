@@ -159,7 +159,7 @@ def keep_parent_directories(ledger: Ledger, excluded: Iterable[str], local_chang
         ledger.forget(kept)
 
 
-def keep_back(ledger: Ledger, read: Mapping[str, bytes]) -> list[Problem]:
+def exclude_key_files(ledger: Ledger, read: Mapping[str, bytes]) -> list[Problem]:
     """Exclude files about to be uploaded that contain a key, whatever their name. Blocking."""
     found = {path: _key_in(data) for path, data in read.items()}
     excluded = {path: own.value for path, own in found.items() if own is not None}

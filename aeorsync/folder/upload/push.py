@@ -296,7 +296,7 @@ class _Push:
     def _read(self, unread: list[Upload]) -> tuple[Fresh, list[Problem]]:
         """Read files, and find the keys among them that must not travel."""
         fresh = read_fresh(self._work.root, {give.path: give.fingerprint for give in unread})
-        return fresh, places.keep_back(self._work.ledger, fresh.data)
+        return fresh, places.exclude_key_files(self._work.ledger, fresh.data)
 
     def _without(self, batch: Batch, spoiled: Mapping[str, AeorError]) -> Batch:
         for path, error in spoiled.items():
