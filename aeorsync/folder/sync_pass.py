@@ -546,7 +546,7 @@ class SyncPass:
         selection = Selection(self._pair.root, self._rules)
         elsewhere = stand_ins.StandIns(self._pair.root)
         is_all = self._scan_scope.paths is None or self._scan_scope.all_pending
-        self._remote_excluded_subtrees = places.own_there(
+        self._remote_excluded_subtrees = places.find_remote_own_data(
             self._ledger, dict(remote_changes), is_all=is_all
         )
         is_new = self._ledger.is_empty()

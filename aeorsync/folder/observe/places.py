@@ -167,7 +167,7 @@ def exclude_key_files(ledger: Ledger, read: Mapping[str, bytes]) -> list[Problem
     return [_own(path, kind) for path, kind in excluded.items()]
 
 
-def own_there(ledger: Ledger, pending: Mapping[str, bytes], *, is_all: bool) -> dict[str, str]:
+def find_remote_own_data(ledger: Ledger, pending: Mapping[str, bytes], *, is_all: bool) -> dict[str, str]:
     """Return the remote directories with aeorsync's own data, by names and sizes. Blocking.
 
     Older clients uploaded such directories. They contain keys, so they are not downloaded and
