@@ -184,14 +184,14 @@ def find_remote_own_data(ledger: Ledger, pending: Mapping[str, bytes], *, is_all
         paths = {name: local.join(folder, name) for name in own_files.MEMBERS}
         change_of = pending.get if is_all else ledger.change_of
         rows = {name: row for name, path in paths.items() if (row := change_of(path))}
-        own = own_files.of_folder(rows, partial(_beginning, rows)) if len(rows) > 1 else None
+        own = own_files.of_folder(rows, partial(_presumed_header, rows)) if len(rows) > 1 else None
         if own is not None:
             found[folder] = own.value
             within.add(folder)
     return found
 
 
-def _beginning(rows: Mapping[str, bytes], name: str) -> bytes:
+def _presumed_header(rows: Mapping[str, bytes], name: str) -> bytes:
     """Return the presumed header of a remote file that is named like a database."""
     state = remote.decode(rows[name])
     return own_files.SQLITE if state is not None and state.size >= own_files.HEAD else b""
