@@ -336,7 +336,7 @@ class SyncPass:
                 places.problems, self._pair.root, self._excluded_subtrees, rules
             )
             self._context.report_problems(
-                here + places.problems_there(self._remote_excluded_subtrees)
+                here + places.remote_problems(self._remote_excluded_subtrees)
             )
 
     def _plan_deleted_directories(self, plan: Plan) -> None:

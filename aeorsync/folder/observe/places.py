@@ -197,7 +197,7 @@ def _presumed_header(rows: Mapping[str, bytes], name: str) -> bytes:
     return own_files.SQLITE if state is not None and state.size >= own_files.HEAD else b""
 
 
-def problems_there(found: Mapping[str, str]) -> list[Problem]:
+def remote_problems(found: Mapping[str, str]) -> list[Problem]:
     """Return a problem for each directory from `find_remote_own_data`."""
     return [
         _problem(path, ProblemReason.REMOTE_CHANGE, _REMOTE_KEYS_MESSAGE.format(kind))
