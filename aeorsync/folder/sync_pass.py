@@ -333,7 +333,7 @@ class SyncPass:
         if self._scan_scope.paths is None:
             rules = self._rules.without(())
             here = await bridge.run(
-                places.problems, self._pair.root, self._excluded_subtrees, rules
+                places.local_problems, self._pair.root, self._excluded_subtrees, rules
             )
             self._context.report_problems(
                 here + places.remote_problems(self._remote_excluded_subtrees)

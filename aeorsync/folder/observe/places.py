@@ -205,7 +205,7 @@ def remote_problems(found: Mapping[str, str]) -> list[Problem]:
     ]
 
 
-def problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -> list[Problem]:
+def local_problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -> list[Problem]:
     """Return a problem for each exclusion that the user's rules do not ignore. Blocking."""
     mounted = root.mounted() if excluded else frozenset()
     selection = Selection(root, rules)
