@@ -145,7 +145,7 @@ def find_outside_links(root: SafeRoot, ledger: Ledger, local_changes: Iterable[L
     return {
         link.path: LINK
         for link in links
-        if _is_folder_for_others(ledger, link) and root.leads_out(link.path)
+        if _is_directory_remotely(ledger, link) and root.leads_out(link.path)
     }
 
 
@@ -232,7 +232,7 @@ def local_problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -
     return problems
 
 
-def _is_folder_for_others(ledger: Ledger, link: LocalChange) -> bool:
+def _is_directory_remotely(ledger: Ledger, link: LocalChange) -> bool:
     """Whether a local symlink is a directory in the synced or the remote state."""
     return is_folder(link.synced or remote.decode(ledger.change_of(link.path) or b""))
 
