@@ -164,7 +164,7 @@ def exclude_key_files(ledger: Ledger, read: Mapping[str, bytes]) -> list[Problem
     found = {path: _key_in(data) for path, data in read.items()}
     excluded = {path: own.value for path, own in found.items() if own is not None}
     record(ledger, excluded)
-    return [_own(path, kind) for path, kind in excluded.items()]
+    return [_own_data_problem(path, kind) for path, kind in excluded.items()]
 
 
 def find_remote_own_data(ledger: Ledger, pending: Mapping[str, bytes], *, is_all: bool) -> dict[str, str]:
@@ -228,7 +228,7 @@ def local_problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -
             text = _MOUNTED if is_there else _UNMOUNTED_MESSAGE.format(local.printable(forget))
             problems.append(_problem(path, ProblemReason.SPECIAL, text))
         elif root.look(path) is not None:
-            problems.append(_own(path, kind))
+            problems.append(_own_data_problem(path, kind))
     return problems
 
 
@@ -237,7 +237,7 @@ def _is_directory_remotely(ledger: Ledger, link: LocalChange) -> bool:
     return is_folder(link.synced or remote.decode(ledger.change_of(link.path) or b""))
 
 
-def _own(path: str, kind: str) -> Problem:
+def _own_data_problem(path: str, kind: str) -> Problem:
     text = (
         f"belongs to aeorsync itself ({kind}), so it stays here and is never uploaded. If you "
         "need it, keep a copy elsewhere"
