@@ -270,7 +270,9 @@ class SyncPass:
         if (
             self._scan_scope.all_pending or not self._pair.temps_cleaned
         ) and not self._options.dry_run:
-            self._context.placed = await bridge.run(interrupted.find_unrecorded_downloads, self._context)
+            self._context.placed = await bridge.run(
+                interrupted.find_unrecorded_downloads, self._context
+            )
         # The scan forgets newly ignored paths; only then does a listing store them as pending.
         scans_first = self._needs_listing and not await bridge.run(self._ledger.is_empty)
         local_changes = await bridge.run(self._scan) if scans_first else None
@@ -304,12 +306,18 @@ class SyncPass:
                 self._context, local_changes, remote_changes, is_behind=pair.is_rolled_back
             )
             remote_changes = sorted([*remote_changes, *gone.items()])
-        stale = stale_copies.StaleCopyFinder(self._context, self._options, local_changes, remote_changes)
+        stale = stale_copies.StaleCopyFinder(
+            self._context, self._options, local_changes, remote_changes
+        )
         remote_changes = await stale.find(is_full=self._scan_scope.paths is None)
         if self._options.direction is Direction.BOTH:
             writes = not self._options.dry_run
             remote_changes = await repositories.merge_repositories(
-                self._context, local_changes, remote_changes, is_rolled_back=pair.is_rolled_back, writes=writes
+                self._context,
+                local_changes,
+                remote_changes,
+                is_rolled_back=pair.is_rolled_back,
+                writes=writes,
             )
         if pair.is_rolled_back:
             pair.is_rolled_back = pair.is_generation_current = False
@@ -617,7 +625,9 @@ class SyncPass:
     ) -> tuple[dict[str, str], set[str]]:
         """Return the withheld paths with their notes, and the paths in growing directories."""
         pair, context, scanned = self._pair, self._context, self._scan_scope.paths
-        withholding = withheld.WithheldFinder(context, self._options, self._last_scan, local_changes)
+        withholding = withheld.WithheldFinder(
+            context, self._options, self._last_scan, local_changes
+        )
         notes = withholding.find(is_full=scanned is None)
         if self._options.dry_run or not self._sends:
             return notes, set()
@@ -661,7 +671,7 @@ class SyncPass:
         if plan.uploads:
             withhold_hidden(self._context, plan)
         if plan.uploads or plan.problems:
-            places.withhold_at_signs(self._context, plan)
+            places.block_uploads_to_private_folders(self._context, plan)
         return plan
 
     def _pending(

@@ -170,7 +170,9 @@ class TransferQueue(Generic[T]):
             if not slot.in_flight:
                 self._start(self._close_cancelled(slot))
 
-    def cancel_except(self, wanted: AbstractSet[str], seen: AbstractSet[str] | None = None) -> None:
+    def cancel_except(
+        self, wanted: AbstractSet[str], seen: AbstractSet[str] | None = None
+    ) -> None:
         """Cancel the transfers that are not ``wanted``.
 
         If ``seen`` is given, only transfers at or below those paths are cancelled.
@@ -198,7 +200,9 @@ class TransferQueue(Generic[T]):
         while len(self._tasks) < IN_FLIGHT:
             taken = {slot.transfer.path for slot in self._cancelled}
             open_ = [
-                slot for path, slot in self._slots.items() if not (slot.is_exhausted or path in taken)
+                slot
+                for path, slot in self._slots.items()
+                if not (slot.is_exhausted or path in taken)
             ]
             if not open_:
                 return

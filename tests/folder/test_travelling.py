@@ -179,7 +179,9 @@ async def test_a_film_that_has_travelled_is_not_read_again_because_its_commit_fa
 async def test_nobody_hears_that_nothing_waits_while_a_pass_has_it_in_hand() -> None:
     heard: list[Event] = []
     reasons = Reasons()
-    async with ProgressMeter(TransferManager(SystemClock()), heard.append, reasons).running() as report:
+    async with ProgressMeter(
+        TransferManager(SystemClock()), heard.append, reasons
+    ).running() as report:
         reasons.local(["a", "b"])
         await until(lambda: heard)
         assert reasons.next(0) is not None

@@ -201,7 +201,9 @@ class RemoteChangeReader:
                 interrupted.match_sent_change(self._context, path, state)
                 synced = None if is_new else self._ledger.agreed(path)
                 if state is None and synced is None:
-                    synced = self._context.placed.get(path)  # it was downloaded, and must be deleted
+                    synced = self._context.placed.get(
+                        path
+                    )  # it was downloaded, and must be deleted
                 if synced and state and has_pending and self._is_recreated(path, synced, state):
                     self._ledger.forget([path])
                     self._context.recreated.add(path)
@@ -250,7 +252,9 @@ class RemoteChangeReader:
             return False
         return self._ledger.change_of(path) == b"" and self._context.root.look(path) is None
 
-    def _is_unchanged(self, path: str, synced: SyncedState | None, state: RemoteState | None) -> bool:
+    def _is_unchanged(
+        self, path: str, synced: SyncedState | None, state: RemoteState | None
+    ) -> bool:
         """Whether the remote state is the synced one, as when the server reports our commits."""
         if path in self._conflicted:
             return False
@@ -309,7 +313,9 @@ class OtherClusterError(ConflictError):
     code = "OTHER_CLUSTER"
 
 
-async def server_recognizes_ledger(server: Server, scope: RemoteScope, ledger: Path, name: str) -> bool:
+async def server_recognizes_ledger(
+    server: Server, scope: RemoteScope, ledger: Path, name: str
+) -> bool:
     """Whether a server accepts the ETags of a ledger. If so, store the cluster's name.
 
     This identifies the cluster of a ledger that predates cluster names, even at another address.

@@ -62,7 +62,9 @@ async def defer_forged_paths(
         return response
     absolute = context.scope.absolute
     await server.notes.read()
-    deleted = {path: gone for path in remote_states if (gone := server.notes.deleted(absolute(path)))}
+    deleted = {
+        path: gone for path in remote_states if (gone := server.notes.deleted(absolute(path)))
+    }
     exempt = await bridge.run(_exempt_paths, context, remote_states, response)
     forged = await bridge.run(_find_forged, context.ledger, remote_states, deleted, exempt)
     await _recheck_with_server(context, server, forged, remote_states, deleted)
@@ -82,7 +84,9 @@ async def defer_forged_paths(
         context.remaining.has_remote_changes = True
         await asyncio.sleep(RECHECK_DELAY_S)
     # Deleting or replacing a parent directory would also remove the files that must stay.
-    above = {path for path in local.folders_above(forged) if not is_folder(remote_states.get(path))}
+    above = {
+        path for path in local.folders_above(forged) if not is_folder(remote_states.get(path))
+    }
     return replace(response, late=response.late | forged.keys() | above)
 
 
@@ -144,7 +148,9 @@ async def _recheck_with_server(
 ) -> None:
     """Request missing authentication data again, and files that lost to a directory."""
     absolute = context.scope.absolute
-    paths = [path for path, why in forged.items() if why == NO_SEAL or is_folder(remote_states[path])]
+    paths = [
+        path for path, why in forged.items() if why == NO_SEAL or is_folder(remote_states[path])
+    ]
     there = await server.look_up(map(absolute, paths))
     for path in paths:
         entry = there.get(absolute(path))
@@ -154,7 +160,9 @@ async def _recheck_with_server(
             synced = await bridge.run(context.ledger.agreed, path)
             beside = (Marked.parse(one.version).history for one in entry.losers)
             held = Marked.parse(synced.version if synced else "").history
-            if is_folder(remote_states[path]) and covers(joined((*beside, deleted.get(path, {}))), held):
+            if is_folder(remote_states[path]) and covers(
+                joined((*beside, deleted.get(path, {}))), held
+            ):
                 del forged[path]
         elif forged[path] == NO_SEAL:
             state = remote.state_of(entry)
@@ -210,7 +218,14 @@ def _apply_releases(
             base = str(Marked(text, history))
             fingerprint = FOLDER if is_folder(state) else UNKNOWN_FINGERPRINT
             ledger.record(
-                [(path, SyncedState(fingerprint, content=_IMPOSSIBLE_CONTENT, base=base, is_racy=True))]
+                [
+                    (
+                        path,
+                        SyncedState(
+                            fingerprint, content=_IMPOSSIBLE_CONTENT, base=base, is_racy=True
+                        ),
+                    )
+                ]
             )
             ledger.clear_pending([path])
     return released

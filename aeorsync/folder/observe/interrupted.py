@@ -98,7 +98,11 @@ def match_sent_change(context: PassContext, path: str, remote_state: RemoteState
 
 def log_replacements(ledger: Ledger, downloads: Iterable[Download]) -> None:
     """Log the paths whose synced versions are about to be replaced. Blocking."""
-    paths = [download.path for download in downloads if download.synced is not None and not download.has_same_content]
+    paths = [
+        download.path
+        for download in downloads
+        if download.synced is not None and not download.has_same_content
+    ]
     ledger.journal.placing.update(dict.fromkeys(paths, True))
 
 
@@ -110,8 +114,14 @@ def find_unrecorded_downloads(context: PassContext) -> dict[str, SyncedState]:
     change stays pending, since its conflict copies may be missing.
     """
     states = dict(_unapplied_changes(context.ledger))
-    fingerprints = {path: _downloaded_fingerprint(context.root, path, state) for path, state in states.items()}
-    files = {path: fingerprint for path, fingerprint in fingerprints.items() if fingerprint and fingerprint.kind is Kind.FILE}
+    fingerprints = {
+        path: _downloaded_fingerprint(context.root, path, state) for path, state in states.items()
+    }
+    files = {
+        path: fingerprint
+        for path, fingerprint in fingerprints.items()
+        if fingerprint and fingerprint.kind is Kind.FILE
+    }
     contents = read_fresh(context.root, files, keeps=False).contents
     found: dict[str, SyncedState] = {}
     for path, fingerprint in fingerprints.items():
@@ -147,11 +157,23 @@ def _downloaded_fingerprint(root: SafeRoot, path: str, state: RemoteState) -> Fi
         return None
     with suppress(AeorError), root.at(path) as (folder, name):
         fingerprint = folder.look(name)
-        if fingerprint is not None and fingerprint.kind == state.kind and not is_misnamed(folder.handle, name):
+        if (
+            fingerprint is not None
+            and fingerprint.kind == state.kind
+            and not is_misnamed(folder.handle, name)
+        ):
             if fingerprint.kind is Kind.SYMLINK:
-                return fingerprint if content_of(folder, name, fingerprint.kind) == state.content else None
+                return (
+                    fingerprint
+                    if content_of(folder, name, fingerprint.kind) == state.content
+                    else None
+                )
             wanted = state.size, state.mtime_ns, state.executable
-            return fingerprint if (fingerprint.size, fingerprint.mtime_ns, fingerprint.executable) == wanted else None
+            return (
+                fingerprint
+                if (fingerprint.size, fingerprint.mtime_ns, fingerprint.executable) == wanted
+                else None
+            )
     return None
 
 

@@ -139,9 +139,13 @@ def record(ledger: Ledger, found: Mapping[str, str]) -> None:
             ledger.forget_below(path)
 
 
-def find_outside_links(root: SafeRoot, ledger: Ledger, local_changes: Iterable[LocalChange]) -> dict[str, str]:
+def find_outside_links(
+    root: SafeRoot, ledger: Ledger, local_changes: Iterable[LocalChange]
+) -> dict[str, str]:
     """Return the links that replace a synced directory and lead out of the folder. Blocking."""
-    links = [one for one in local_changes if one.fingerprint and one.fingerprint.kind is Kind.SYMLINK]
+    links = [
+        one for one in local_changes if one.fingerprint and one.fingerprint.kind is Kind.SYMLINK
+    ]
     return {
         link.path: LINK
         for link in links
@@ -149,7 +153,9 @@ def find_outside_links(root: SafeRoot, ledger: Ledger, local_changes: Iterable[L
     }
 
 
-def keep_parent_directories(ledger: Ledger, excluded: Iterable[str], local_changes: dict[str, LocalChange]) -> None:
+def keep_parent_directories(
+    ledger: Ledger, excluded: Iterable[str], local_changes: dict[str, LocalChange]
+) -> None:
     """Do not sync the deletion of directories that contain excluded paths. Blocking."""
     gone = {path for path, found in local_changes.items() if found.fingerprint is None}
     kept = gone & local.folders_above(excluded) if gone else gone
@@ -167,7 +173,9 @@ def exclude_key_files(ledger: Ledger, read: Mapping[str, bytes]) -> list[Problem
     return [_own_data_problem(path, kind) for path, kind in excluded.items()]
 
 
-def find_remote_own_data(ledger: Ledger, pending: Mapping[str, bytes], *, is_all: bool) -> dict[str, str]:
+def find_remote_own_data(
+    ledger: Ledger, pending: Mapping[str, bytes], *, is_all: bool
+) -> dict[str, str]:
     """Return the remote directories with aeorsync's own data, by names and sizes. Blocking.
 
     Older clients uploaded such directories. They contain keys, so they are not downloaded and
@@ -255,7 +263,9 @@ async def require_not_converted(context: PassContext) -> None:
 
     The server would reject the files, but only after receiving their names and contents.
     """
-    if not context.scope.prefix or not await bridge.run(lambda: context.ledger.journal.remote_gone):
+    if not context.scope.prefix or not await bridge.run(
+        lambda: context.ledger.journal.remote_gone
+    ):
         return
     top = TreePath(context.scope.absolute(""))
     roots = {f"{path}{SUFFIX}/{KDF}": path for path in (top, *ancestors(top)) if path != "/"}
@@ -265,7 +275,7 @@ async def require_not_converted(context: PassContext) -> None:
                 raise BadRequestError(f"{root} is a private folder now: sync it with --private")
 
 
-def withhold_at_signs(context: PassContext, plan: Plan) -> None:
+def block_uploads_to_private_folders(context: PassContext, plan: Plan) -> None:
     """Remove unencrypted uploads into remote private folders from a plan. Blocking.
 
     The server would reject most of them, but only after receiving the names and contents.
@@ -285,7 +295,9 @@ def withhold_at_signs(context: PassContext, plan: Plan) -> None:
     )
     blocked |= markers & clashes
     plan.uploads = [
-        upload for upload in plan.uploads if blocked.isdisjoint(local.path_and_ancestors(upload.path))
+        upload
+        for upload in plan.uploads
+        if blocked.isdisjoint(local.path_and_ancestors(upload.path))
     ]
     plan.problems = [problem for problem in plan.problems if problem.path not in blocked]
     for path in sorted(blocked):

@@ -62,7 +62,9 @@ def in_moved_stores(local_changes: Mapping[str, LocalChange], pending: Iterable[
     }
     if not markers:
         return set()
-    new = [one.fingerprint for one in local_changes.values() if one.fingerprint and one.synced is None]
+    new = [
+        one.fingerprint for one in local_changes.values() if one.fingerprint and one.synced is None
+    ]
     moved = {
         store
         for store, marker in markers.items()
@@ -97,7 +99,9 @@ def plan_remote(ledger: Ledger, selection: Selection, plan: Plan) -> None:
     kept = local.folders_above(others)
     plan.remote_deletes = [delete for delete in plan.remote_deletes if delete.path not in kept]
     deleted = directories - kept
-    plan.remote_deletes += [delete for delete in system_files if local.parent(delete.path) in deleted]
+    plan.remote_deletes += [
+        delete for delete in system_files if local.parent(delete.path) in deleted
+    ]
 
 
 def plan_local(root: SafeRoot, ledger: Ledger, selection: Selection, plan: Plan) -> None:

@@ -23,11 +23,15 @@ def delete_git_bookkeeping(plan: Plan, kept: Collection[str]) -> None:
     skipped = _bookkeeping_only(plan.uploads, kept)
     if gone or skipped:
         plan.local_deletes += [
-            DeleteLocal(upload.path, upload.fingerprint) for upload in plan.uploads if upload.path in gone
+            DeleteLocal(upload.path, upload.fingerprint)
+            for upload in plan.uploads
+            if upload.path in gone
         ]
         plan.local_deletes.sort(key=lambda step: step.path)
         plan.uploads = [
-            upload for upload in plan.uploads if not (upload.path in gone or upload.path in skipped)
+            upload
+            for upload in plan.uploads
+            if not (upload.path in gone or upload.path in skipped)
         ]
     if gone := _bookkeeping_only(plan.downloads, (step.path for step in plan.remote_deletes)):
         plan.remote_deletes += [
@@ -59,4 +63,8 @@ def _kind(step: Upload | Download) -> int:
 def _remote_deletion(download: Download) -> DeleteRemote:
     remote_state = download.remote
     fingerprint = local.Fingerprint(Kind(remote_state.kind), remote_state.size)
-    return DeleteRemote(download.path, remote_state.to_synced_state(fingerprint, None), remote_state.etag or remote_state.base)
+    return DeleteRemote(
+        download.path,
+        remote_state.to_synced_state(fingerprint, None),
+        remote_state.etag or remote_state.base,
+    )

@@ -393,14 +393,19 @@ class DeletionGuard:
     def _deleted(self, side: Side) -> dict[str, bytes]:
         """Return the content of each file or symlink that the plan deletes on a side, by path."""
         if side is Side.REMOTE:
-            deletes = (delete for delete in self._plan.remote_deletes if delete.kind is not Kind.DIRECTORY)
+            deletes = (
+                delete for delete in self._plan.remote_deletes if delete.kind is not Kind.DIRECTORY
+            )
             return {delete.path: delete.synced.content for delete in deletes}
         paths = (
             step.path
             for step in self._plan.local_deletes
             if step.fingerprint.kind is not Kind.DIRECTORY
         )
-        return {path: synced.content if (synced := self._ledger.agreed(path)) else b"" for path in paths}
+        return {
+            path: synced.content if (synced := self._ledger.agreed(path)) else b""
+            for path in paths
+        }
 
     def _written(self, side: Side) -> list[str]:
         """Return the paths that the plan writes on a side."""
@@ -412,10 +417,14 @@ class DeletionGuard:
     def _added(self, side: Side) -> list[str]:
         """Return the new files that the plan writes on a side, and the packs that it replaces."""
         if side is Side.LOCAL:
-            steps = [(download.path, download.synced, download.remote.kind) for download in self._plan.downloads]
+            steps = [
+                (download.path, download.synced, download.remote.kind)
+                for download in self._plan.downloads
+            ]
         else:
             steps = [
-                (upload.path, upload.synced, upload.fingerprint.kind) for upload in self._plan.uploads
+                (upload.path, upload.synced, upload.fingerprint.kind)
+                for upload in self._plan.uploads
             ]
         return [
             path
@@ -429,7 +438,9 @@ class DeletionGuard:
         if side is Side.LOCAL:
             arriving = {download.remote.content: download.path for download in plan.downloads}
         else:
-            arriving = {upload.content.hash: upload.path for upload in plan.uploads if upload.content}
+            arriving = {
+                upload.content.hash: upload.path for upload in plan.uploads if upload.content
+            }
         changing = self._planned_paths().union(*self._held.values())
         return routine_deletions.find_moves(self._ledger, deleted, arriving, changing)
 
@@ -507,7 +518,11 @@ class DeletionGuard:
 
         A key for just that path cannot tell a rename from a deletion, so the user decides.
         """
-        options, deleted, held_flags = self._options, self._deleted(Side.LOCAL), self._held[Side.LOCAL]
+        options, deleted, held_flags = (
+            self._options,
+            self._deleted(Side.LOCAL),
+            self._held[Side.LOCAL],
+        )
         files = deleted.keys() - self._moves(Side.LOCAL, deleted).keys()
         if options.max_delete.is_unlimited or all(
             x in options.confirmed_paths or held_flags.get(x) for x in files
@@ -546,7 +561,9 @@ class DeletionGuard:
                 for download in self._plan.downloads
                 if download.path in unseen and not download.has_same_content
             ]
-            replaced = [download.path for download in downloads if download.fingerprint is not None]
+            replaced = [
+                download.path for download in downloads if download.fingerprint is not None
+            ]
             paths = {*gone, *replaced}
             if not paths <= options.confirmed_paths:
                 if not options.dry_run:

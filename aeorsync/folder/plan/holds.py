@@ -53,7 +53,9 @@ def synced_versions(ledger: Ledger, scope: RemoteScope, paths: Iterable[str]) ->
     """Return the last synced version of the given files, by server path."""
     states = ((x, ledger.agreed(x) or ledger.journal.tombstones.get(x)) for x in paths)
     return {
-        scope.absolute(x): Held(synced.version, synced.base) for x, synced in states if synced and synced.base
+        scope.absolute(x): Held(synced.version, synced.base)
+        for x, synced in states
+        if synced and synced.base
     }
 
 
@@ -72,7 +74,9 @@ def release_forged(ledger: Ledger) -> int:
     """Release the forged paths that are not released yet; return their number."""
     with ledger.transaction():
         ledger.hear_others()
-        paths = [path for path, is_released in ledger.journal.forged.all().items() if not is_released]
+        paths = [
+            path for path, is_released in ledger.journal.forged.all().items() if not is_released
+        ]
         if paths:
             ledger.journal.forged.update(dict.fromkeys(paths, True))
             ledger.journal.released = True

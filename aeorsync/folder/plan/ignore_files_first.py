@@ -19,7 +19,11 @@ from aeorsync.folder.scan.ignore import FILE_NAME
 
 
 def has_new_rules(
-    ledger: Ledger, files: Mapping[str, str], paths: AbstractSet[str] | None, *, needs_listing: bool
+    ledger: Ledger,
+    files: Mapping[str, str],
+    paths: AbstractSet[str] | None,
+    *,
+    needs_listing: bool,
 ) -> bool:
     """Whether ignore files changed, so that everything must first be compared again.
 
@@ -54,7 +58,9 @@ def prioritize(plan: Plan, ledger: Ledger) -> bool:
     incoming = [download.path for download in plan.downloads]
     incoming += [upload.path for upload in plan.uploads if upload.is_conflict]
     incoming += [
-        path for path, remote_state in plan.conflict_updates.items() if _lacks_copies(ledger, path, remote_state)
+        path
+        for path, remote_state in plan.conflict_updates.items()
+        if _lacks_copies(ledger, path, remote_state)
     ]
     folders = {local.parent(path) for path in incoming if _is_ignore_file(path)}
     if not folders:
@@ -76,7 +82,9 @@ def prioritize(plan: Plan, ledger: Ledger) -> bool:
         path: one for path, one in plan.state_updates.items() if path not in postponed
     }
     plan.conflict_updates = {
-        path: remote_state for path, remote_state in plan.conflict_updates.items() if path not in postponed
+        path: remote_state
+        for path, remote_state in plan.conflict_updates.items()
+        if path not in postponed
     }
     return True
 

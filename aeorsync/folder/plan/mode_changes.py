@@ -27,7 +27,11 @@ def decide_mode(
     if synced is None or synced.permissions is None or synced.kind is not Kind.FILE:
         return None
     remote_permissions = reported and reported.permissions(synced)
-    if remote_permissions and remote_permissions.shared != synced.permissions.shared and direction is not Direction.PUSH:
+    if (
+        remote_permissions
+        and remote_permissions.shared != synced.permissions.shared
+        and direction is not Direction.PUSH
+    ):
         return Decision(Verb.DOWNLOAD)
     if change is not None and change.has_new_mode and direction is not Direction.PULL:
         return Decision(Verb.UPLOAD, Base.AGREED if reported is None else Base.REMOTE)
@@ -41,9 +45,16 @@ def keep_mode(
 
     A local change that may not be uploaded is accepted as the normal mode of this copy.
     """
-    if new_state is None or previous is None or previous.permissions is None or previous.kind is not new_state.kind:
+    if (
+        new_state is None
+        or previous is None
+        or previous.permissions is None
+        or previous.kind is not new_state.kind
+    ):
         return new_state
     if change is None or change.fingerprint is None or not change.has_new_mode:
         return replace(new_state, permissions=previous.permissions)
-    accepted = Permissions(previous.permissions.shared, READ)  # recording reduces it to the disk's bits
+    accepted = Permissions(
+        previous.permissions.shared, READ
+    )  # recording reduces it to the disk's bits
     return replace(new_state, fingerprint=change.fingerprint, permissions=accepted, is_racy=False)

@@ -188,11 +188,14 @@ class Planner:
     def _choose_git_bookkeeping(self) -> None:
         """Choose one version of each git record: ours if HEAD moved here, else the server's."""
         uploaded = (
-            {upload.path for upload in self._plan.uploads} | self._git_bookkeeping.keys() if self._git_bookkeeping else ()
+            {upload.path for upload in self._plan.uploads} | self._git_bookkeeping.keys()
+            if self._git_bookkeeping
+            else ()
         )
         for path, states in self._git_bookkeeping.items():
             ours = (
-                program_files.head_log(path) in uploaded or self._policy.direction is Direction.PUSH
+                program_files.head_log(path) in uploaded
+                or self._policy.direction is Direction.PUSH
             )
             verb = Verb.UPLOAD if ours else Verb.DOWNLOAD
             self._add_step(path, Decision(verb, Base.REMOTE), states)
@@ -216,7 +219,9 @@ class Planner:
         plan = self._plan
         match decision.verb:
             case Verb.NOTHING | Verb.RECORD:
-                plan.state_updates[path] = keep_mode(states.new_synced_state(), states.synced, states.change)
+                plan.state_updates[path] = keep_mode(
+                    states.new_synced_state(), states.synced, states.change
+                )
             case Verb.FORGET:
                 plan.state_updates[path] = None
             case Verb.DOWNLOAD:
@@ -285,7 +290,11 @@ class _PathStates(NamedTuple):
         reported = self.reported
         assert reported is not None, "the plan downloads a remote entry that does not exist"  # noqa: S101
         held = (
-            self.change.content if self.change else self.synced.file_content if self.synced else None
+            self.change.content
+            if self.change
+            else self.synced.file_content
+            if self.synced
+            else None
         )
         return Download(path, reported, self.fingerprint, self.synced, held)
 
@@ -347,9 +356,13 @@ def _report_replaced_folders(plan: Plan) -> None:
     if clashes:
         plan.downloads = [download for download in plan.downloads if download.path not in clashes]
         plan.uploads = [
-            upload for upload in plan.uploads if clashes.isdisjoint(path_and_ancestors(upload.path))
+            upload
+            for upload in plan.uploads
+            if clashes.isdisjoint(path_and_ancestors(upload.path))
         ]
-        plan.problems += [Problem(path, *_PROBLEM_MESSAGES[Reason.CLASH]) for path in sorted(clashes)]
+        plan.problems += [
+            Problem(path, *_PROBLEM_MESSAGES[Reason.CLASH]) for path in sorted(clashes)
+        ]
 
 
 def _keep_needed_folders(plan: Plan) -> None:
@@ -364,7 +377,9 @@ def _keep_needed_folders(plan: Plan) -> None:
             plan.uploads.append(Upload(remove.path, remove.fingerprint, None, "", "", None))
     downloaded = {download.path for download in plan.downloads}
     uploaded = {upload.path for upload in plan.uploads}
-    plan.remote_deletes = [delete for delete in plan.remote_deletes if delete.path not in downloaded]
+    plan.remote_deletes = [
+        delete for delete in plan.remote_deletes if delete.path not in downloaded
+    ]
     plan.local_deletes = [remove for remove in plan.local_deletes if remove.path not in uploaded]
     plan.downloads.sort(key=_path)
     plan.uploads.sort(key=_path)

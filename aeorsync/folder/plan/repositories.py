@@ -69,10 +69,14 @@ async def merge_repositories(
     if not (local_changes and remote_changes):
         return remote_changes
     rows = dict(remote_changes)
-    prefixes = await bridge.run(_find_repositories, context, local_changes, rows, is_rolled_back=is_rolled_back)
+    prefixes = await bridge.run(
+        _find_repositories, context, local_changes, rows, is_rolled_back=is_rolled_back
+    )
     for prefix in prefixes:
         try:
-            older = await _RepositoryMerge(context, prefix, local_changes, rows).decide(writes=writes)
+            older = await _RepositoryMerge(context, prefix, local_changes, rows).decide(
+                writes=writes
+            )
         except (StaleError, DiskError, BadNameError, DamagedError) as error:
             why = (
                 ProblemReason.MISSING_CONTENT
@@ -98,7 +102,9 @@ def _find_repositories(
 ) -> list[str]:
     """Return the path prefix of each repository that needs a merge. Blocking."""
     if is_rolled_back:
-        prefixes = {path[: at.start()] for path in local_changes for at in _PART.finditer(f"/{path}")}
+        prefixes = {
+            path[: at.start()] for path in local_changes for at in _PART.finditer(f"/{path}")
+        }
     else:
         named = (path for path in rows if local.name(path) == "HEAD" and rows[path])
         synced = {path: context.ledger.agreed(path) for path in named}
@@ -112,7 +118,8 @@ def _find_repositories(
     return sorted(
         prefix
         for prefix in prefixes
-        if is_there(f"{prefix}HEAD") and (is_there(f"{prefix}objects") or is_there(f"{prefix}commondir"))
+        if is_there(f"{prefix}HEAD")
+        and (is_there(f"{prefix}objects") or is_there(f"{prefix}commondir"))
     )
 
 
@@ -155,7 +162,10 @@ class _RepositoryMerge:
         theirs = {name: tip for name, tip in _branches(files).items() if name not in hidden}
         differ = [name for name, tip in ours.items() if theirs.get(name, tip) != tip]
         logs = [f"logs/{name}" for name in ("HEAD", *differ)]
-        remote_logs, local_logs = await self._read_remote(logs), await bridge.run(self._read_local, ["HEAD", *logs])
+        remote_logs, local_logs = (
+            await self._read_remote(logs),
+            await bridge.run(self._read_local, ["HEAD", *logs]),
+        )
         past = {name for name in differ if ours[name] in remote_logs.get(f"logs/{name}", "")}
         ahead = {name for name in differ if theirs[name] in local_logs[f"logs/{name}"]} - past
         behind = set(differ) - ahead
@@ -227,7 +237,10 @@ class _RepositoryMerge:
             if size > _MAX_READ_BYTES:
                 raise DiskError(f"{name} is too large")
             if size:
-                with self._context.root.at(path) as (at, own), os.fdopen(at.open(own), "rb") as file:
+                with (
+                    self._context.root.at(path) as (at, own),
+                    os.fdopen(at.open(own), "rb") as file,
+                ):
                     texts[name] = _text(file.read(_MAX_READ_BYTES))
         return texts
 
@@ -243,7 +256,9 @@ class _RepositoryMerge:
             raise DamagedError("the server does not have all of it yet")
         return await bridge.run(
             lambda: {
-                name: _text(b"".join(unpack(chunks[one], self._context.root.chunking) for one in ids))
+                name: _text(
+                    b"".join(unpack(chunks[one], self._context.root.chunking) for one in ids)
+                )
                 for name, ids in lists.items()
             }
         )
@@ -270,7 +285,9 @@ class _RepositoryMerge:
                 staged.sync()
                 placed = folder.place(staged, own, None)
             synced = self._context.ledger.agreed(path)
-            self._local_changes[path] = LocalChange(path, placed, synced, is_racy=True, is_unread=True)
+            self._local_changes[path] = LocalChange(
+                path, placed, synced, is_racy=True, is_unread=True
+            )
         if tips:
             root.sync()
 

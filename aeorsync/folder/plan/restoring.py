@@ -81,7 +81,9 @@ def keep_unseen(context: PassContext, plan: Plan, unseen: Container[str]) -> Non
     if not context.ledger.journal.doubt:
         return
     replaced = [
-        download.path for download in plan.downloads if download.fingerprint and not download.has_same_content
+        download.path
+        for download in plan.downloads
+        if download.fingerprint and not download.has_same_content
     ]
     kept = {
         path for path in (*replaced, *(one.path for one in plan.local_deletes)) if path in unseen
@@ -134,7 +136,9 @@ def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
 
 def _updates_copies(restore: RestorePass, path: str) -> bool:
     """Whether this restore step updates the conflict copies of a path."""
-    return (_is_relevant_ignore_file if restore.step is RestoreStep.SAVE else _covers)(restore, path)
+    return (_is_relevant_ignore_file if restore.step is RestoreStep.SAVE else _covers)(
+        restore, path
+    )
 
 
 def _covers(restore: RestorePass, path: str) -> bool:

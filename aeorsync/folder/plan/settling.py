@@ -58,7 +58,9 @@ class GrowingDirectories:
         """
 
         def is_whole(top: str) -> bool:
-            return scanned is None or any(ancestor in scanned for ancestor in local.path_and_ancestors(top))
+            return scanned is None or any(
+                ancestor in scanned for ancestor in local.path_and_ancestors(top)
+            )
 
         directories = _by_new_directory(context.ledger, local_changes)
         moves = _Moves(context.root, local_changes if directories else {})
@@ -84,7 +86,11 @@ class _Moves:
     """Recognizes synced files and directories under new paths."""
 
     def __init__(self, root: SafeRoot, local_changes: Mapping[str, LocalChange]) -> None:
-        synced = {path: change.synced for path, change in local_changes.items() if change.synced is not None}
+        synced = {
+            path: change.synced
+            for path, change in local_changes.items()
+            if change.synced is not None
+        }
         self._root = root
         self._files = {
             state.fingerprint.inode: (path, state.fingerprint)
@@ -95,7 +101,11 @@ class _Moves:
 
     def any_moved_into(self, entries: _Entries) -> bool:
         """Whether any of these new entries was synced under another path. Blocking."""
-        folders = [path for path, fingerprint in entries.items() if is_folder(fingerprint)] if self._ids else []
+        folders = (
+            [path for path, fingerprint in entries.items() if is_folder(fingerprint)]
+            if self._ids
+            else []
+        )
         return any(
             is_same_file(self._root, old=self._files[fingerprint.inode], new=(path, fingerprint))
             for path, fingerprint in entries.items()
@@ -103,7 +113,9 @@ class _Moves:
         ) or not self._ids.isdisjoint(directory_ids.read_ids(self._root, folders).values())
 
 
-def _by_new_directory(ledger: Ledger, local_changes: Mapping[str, LocalChange]) -> dict[str, _Entries]:
+def _by_new_directory(
+    ledger: Ledger, local_changes: Mapping[str, LocalChange]
+) -> dict[str, _Entries]:
     """Return the new entries of each outermost new directory, the directory itself included."""
     tops: dict[str, str] = {"": ""}
     directories: dict[str, _Entries] = defaultdict(dict)
@@ -113,7 +125,9 @@ def _by_new_directory(ledger: Ledger, local_changes: Mapping[str, LocalChange]) 
         folder = path if is_folder(change.fingerprint) else local.parent(path)
         for ancestor in () if folder in tops else sorted(local.path_and_ancestors(folder)):
             if ancestor not in tops:
-                tops[ancestor] = tops[local.parent(ancestor)] or ("" if ledger.has_entries(ancestor) else ancestor)
+                tops[ancestor] = tops[local.parent(ancestor)] or (
+                    "" if ledger.has_entries(ancestor) else ancestor
+                )
         if top := tops[folder]:
             directories[top][path] = change.fingerprint
     return directories
@@ -127,7 +141,8 @@ def _seconds_to_wait(
     Without ``is_strict``, only changes since the pass began count.
     """
     folders = {top}.union(
-        path if is_folder(fingerprint) else local.parent(path) for path, fingerprint in entries.items()
+        path if is_folder(fingerprint) else local.parent(path)
+        for path, fingerprint in entries.items()
     )
     changed = []
     with context.root.folder() as root:

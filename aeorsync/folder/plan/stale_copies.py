@@ -80,7 +80,11 @@ class StaleCopyFinder:
     """The search for stale copies in one pass."""
 
     def __init__(
-        self, context: PassContext, options: Options, local_changes: dict[str, LocalChange], waiting: PendingChanges
+        self,
+        context: PassContext,
+        options: Options,
+        local_changes: dict[str, LocalChange],
+        waiting: PendingChanges,
     ) -> None:
         """Prepare the search, which removes stale copies from ``local_changes``."""
         self._context = context
@@ -150,9 +154,13 @@ class StaleCopyFinder:
         return [
             path
             for path, change in self._local_changes.items()
-            if change.synced is None and change.copy is None and change.content and change.content.size
+            if change.synced is None
+            and change.copy is None
+            and change.content
+            and change.content.size
             if (remote_state := remote.decode(self._rows.get(path, b"")))
-            and change.content.hash not in {remote_state.content, *(x.content for x in remote_state.losers)}
+            and change.content.hash
+            not in {remote_state.content, *(x.content for x in remote_state.losers)}
         ]
 
     def _postpone_git_bookkeeping(self) -> None:
@@ -167,8 +175,16 @@ class StaleCopyFinder:
 
     async def _look_up(self, paths: Collection[str]) -> dict[str, DeletedPath]:
         requested = {self._context.scope.absolute(path): path for path in paths}
-        reply = await self._context.server.deleted(TrashRequest(list(requested))) if requested else None
-        return {requested[one.path]: one for one in reply.items if one.path in requested} if reply else {}
+        reply = (
+            await self._context.server.deleted(TrashRequest(list(requested)))
+            if requested
+            else None
+        )
+        return (
+            {requested[one.path]: one for one in reply.items if one.path in requested}
+            if reply
+            else {}
+        )
 
     async def _restorable(self, kept: Mapping[str, TrashedVersion]) -> dict[str, TrashedVersion]:
         if not kept:
@@ -178,7 +194,9 @@ class StaleCopyFinder:
         confirmed = {(at, versions[at]) for at in reply.restorable if at in versions}
         return {path: one for path, one in kept.items() if one in confirmed}
 
-    async def _confirm_stale(self, deleted: Mapping[str, DeletedPath]) -> dict[str, TrashedVersion]:
+    async def _confirm_stale(
+        self, deleted: Mapping[str, DeletedPath]
+    ) -> dict[str, TrashedVersion]:
         """Return the stale copies among the entries at deleted paths."""
         if not deleted:
             return {}
@@ -231,8 +249,12 @@ class StaleCopyFinder:
         equal = {}
         for path, item in deleted.items():
             change = self._local_changes[path]
-            local_content = (change.content.hash.hex(), "") if change.content else ("", change.target)
-            same = (one for one in item.versions if (one.content_hash, one.target) == local_content)
+            local_content = (
+                (change.content.hash.hex(), "") if change.content else ("", change.target)
+            )
+            same = (
+                one for one in item.versions if (one.content_hash, one.target) == local_content
+            )
             if any(local_content) and (version := next(same, None)):
                 equal[path] = item.kept_at, version.version
         return equal
@@ -267,13 +289,17 @@ class StaleCopyFinder:
                 inside[directory].append(path)
         spared: set[str] = set()
         for directory, paths in inside.items():
-            others = {one for one in paths if one not in stale and _is_leaf(self._local_changes[one])}
+            others = {
+                one for one in paths if one not in stale and _is_leaf(self._local_changes[one])
+            }
             if local.join(directory, "HEAD") not in stale:
                 objects = local.join(directory, "objects")
                 spared.update(path for path in paths if local.is_inside(path, objects))
             elif all(map(program_files.is_note, others)):
                 self._read(others)
-                stale.update({one: _NO_VERSION for one in others if self._local_changes[one].content})
+                stale.update(
+                    {one: _NO_VERSION for one in others if self._local_changes[one].content}
+                )
             else:
                 spared.update(paths)
         for path in spared:
@@ -314,9 +340,15 @@ class StaleCopyFinder:
     def _too_many(self, files: Collection[str]) -> dict[str, int] | None:
         """Return the numbers for a message if the server looks emptied. Moves do not count."""
         shown = {path: state for path, row in self._rows.items() if (state := remote.decode(row))}
-        arriving = {state.content for path, state in shown.items() if path not in self._local_changes}
-        count = sum(_synced_state(self._local_changes[path]).content not in arriving for path in files)
-        new = {path for path, one in self._local_changes.items() if not one.synced and _is_leaf(one)}
+        arriving = {
+            state.content for path, state in shown.items() if path not in self._local_changes
+        }
+        count = sum(
+            _synced_state(self._local_changes[path]).content not in arriving for path in files
+        )
+        new = {
+            path for path, one in self._local_changes.items() if not one.synced and _is_leaf(one)
+        }
         synced = self._context.ledger.count()
         has_shared = bool(synced or new & shown.keys()) or count < len(files)
         limit = self._options.max_delete
@@ -356,7 +388,9 @@ def report_removed(context: PassContext) -> None:
     ]
     if removed:
         at, version = ended[removed[0]]
-        context.report(_notice(_REMOVED, removed, ("aeorsync", "restore", at, "--version", version)))
+        context.report(
+            _notice(_REMOVED, removed, ("aeorsync", "restore", at, "--version", version))
+        )
 
 
 def _notice(text: str, paths: list[str], command: Iterable[str]) -> Noted:
@@ -373,7 +407,9 @@ def _above(path: str) -> tuple[str, ...]:
 
 def _is_leaf(change: LocalChange | None) -> bool:
     """Whether a file or symlink is there."""
-    return change is not None and change.fingerprint is not None and not is_folder(change.fingerprint)
+    return (
+        change is not None and change.fingerprint is not None and not is_folder(change.fingerprint)
+    )
 
 
 def _synced_state(change: LocalChange) -> SyncedState:

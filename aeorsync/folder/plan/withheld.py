@@ -87,7 +87,11 @@ class WithheldFinder:
     """Finds the withheld paths among the local changes of one pass. Blocking."""
 
     def __init__(
-        self, context: PassContext, options: Options, scan: Scan, local_changes: Mapping[str, LocalChange]
+        self,
+        context: PassContext,
+        options: Options,
+        scan: Scan,
+        local_changes: Mapping[str, LocalChange],
     ) -> None:
         """Take the last scan of the pass, and what it found."""
         self._context = context
@@ -121,7 +125,11 @@ class WithheldFinder:
         withheld = {
             path: covering[-1]
             for path in (self._new if recorded else ())
-            if (covering := [ancestor for ancestor in local.path_and_ancestors(path) if ancestor in recorded])
+            if (
+                covering := [
+                    ancestor for ancestor in local.path_and_ancestors(path) if ancestor in recorded
+                ]
+            )
         }
         if not self._options.dry_run:
             with self._context.ledger.transaction():

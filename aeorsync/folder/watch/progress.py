@@ -21,7 +21,7 @@ from aeorsync.folder.model.events import (
     Report,
     Waiting,
 )
-from aeorsync.folder.transfers import TransferManager, Transfer
+from aeorsync.folder.transfers import Transfer, TransferManager
 from aeorsync.runtime.concurrency.task_group import end
 
 EVERY_S: Final = 0.25

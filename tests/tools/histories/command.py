@@ -57,7 +57,9 @@ def main() -> int:
     parser.add_argument("--json", action="store_true", help="print the result as JSON")
     options = parser.parse_args()
     if options.large:
-        transfers.INITIAL_REQUEST_BYTES = transfers.MIN_REQUEST_BYTES = transfers.MAX_REQUEST_BYTES = 1  # type: ignore[misc]
+        transfers.INITIAL_REQUEST_BYTES = transfers.MIN_REQUEST_BYTES = (
+            transfers.MAX_REQUEST_BYTES
+        ) = 1  # type: ignore[misc]
     first = options.seed if options.seed is not None else random.randrange(10**6)
     began = time.monotonic()
     place = MEMORY if MEMORY.is_dir() else None
