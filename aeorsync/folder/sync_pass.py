@@ -57,8 +57,8 @@ from aeorsync.folder.observe.unseen import (
 )
 from aeorsync.folder.plan import (
     deleted_directories,
+    git_merge,
     ignore_files_first,
-    repositories,
     restoring,
     stale_copies,
     withheld,
@@ -312,7 +312,7 @@ class SyncPass:
         remote_changes = await stale.find(is_full=self._scan_scope.paths is None)
         if self._options.direction is Direction.BOTH:
             writes = not self._options.dry_run
-            remote_changes = await repositories.merge_repositories(
+            remote_changes = await git_merge.merge_repositories(
                 self._context,
                 local_changes,
                 remote_changes,
