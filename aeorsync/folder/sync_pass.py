@@ -44,7 +44,7 @@ from aeorsync.folder.model.local import Content, LocalChange
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.observe import interrupted, places, renewal, stand_ins
+from aeorsync.folder.observe import exclusions, interrupted, renewal, stand_ins
 from aeorsync.folder.observe.changes import RemoteChangeReader
 from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.observe.renewal import Age
@@ -217,7 +217,7 @@ class SyncPass:
         await bridge.run(self._prepare)
         local_changes, new_remote_paths = await self._collect_changes()
         if self._pair.private is None:
-            await places.require_not_converted(self._context)
+            await exclusions.require_not_converted(self._context)
         if await bridge.run(self._selection_changed, local_changes) or await bridge.run(
             restoring.forget_missing, self._ledger, self._options.restore, local_changes.values()
         ):
@@ -341,10 +341,10 @@ class SyncPass:
         if self._scan_scope.paths is None:
             rules = self._rules.without(())
             here = await bridge.run(
-                places.local_problems, self._pair.root, self._excluded_subtrees, rules
+                exclusions.local_problems, self._pair.root, self._excluded_subtrees, rules
             )
             self._context.report_problems(
-                here + places.remote_problems(self._remote_excluded_subtrees)
+                here + exclusions.remote_problems(self._remote_excluded_subtrees)
             )
 
     def _plan_deleted_directories(self, plan: Plan) -> None:
@@ -422,7 +422,7 @@ class SyncPass:
         private_folders.refresh()
         if self._pair.private is None:
             private_folders.require_outside(self._pair.root.path)
-        self._excluded_subtrees = places.refresh(
+        self._excluded_subtrees = exclusions.refresh(
             self._pair.root, self._ledger, private_folders.is_private
         )
         rules = replace(self._rules, is_private=private_folders.is_private)
@@ -469,10 +469,10 @@ class SyncPass:
 
         Newly found excluded subtrees are recorded, and the next pass compares without them.
         """
-        found = self._new_excluded_subtrees | places.find_outside_links(
+        found = self._new_excluded_subtrees | exclusions.find_outside_links(
             self._pair.root, self._ledger, local_changes.values()
         )
-        places.record(self._ledger, found)
+        exclusions.record(self._ledger, found)
         if self._has_new_placeholders:
             self._ledger.journal.cursor = None
         files, paths, is_anew = self._rules.files, self._scan_scope.paths, self._needs_listing
@@ -508,7 +508,7 @@ class SyncPass:
         found = {found.path: found for found in local_changes}
         self._new_excluded_subtrees, self._last_scan = scan.apart, scan
         self._context.stats.unscanned |= scan.unread
-        places.keep_parent_directories(self._ledger, self._excluded_subtrees, found)
+        exclusions.keep_parent_directories(self._ledger, self._excluded_subtrees, found)
         self._has_new_placeholders |= stand_ins.set_aside(self._pair.root, self._ledger, found)
         return scan, found
 
@@ -554,7 +554,7 @@ class SyncPass:
         selection = Selection(self._pair.root, self._rules)
         elsewhere = stand_ins.StandIns(self._pair.root)
         is_all = self._scan_scope.paths is None or self._scan_scope.all_pending
-        self._remote_excluded_subtrees = places.find_remote_own_data(
+        self._remote_excluded_subtrees = exclusions.find_remote_own_data(
             self._ledger, dict(remote_changes), is_all=is_all
         )
         is_new = self._ledger.is_empty()
@@ -671,7 +671,7 @@ class SyncPass:
         if plan.uploads:
             withhold_hidden(self._context, plan)
         if plan.uploads or plan.problems:
-            places.block_uploads_to_private_folders(self._context, plan)
+            exclusions.block_uploads_to_private_folders(self._context, plan)
         return plan
 
     def _pending(

@@ -11,7 +11,7 @@ import pytest
 from aeorsync.core import own_files
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.observe import places
+from aeorsync.folder.observe import exclusions
 from aeorsync.folder.scan.scan import Scan
 from aeorsync.folder.sync_pass import ScanScope
 from tests.folder.stories import (
@@ -250,7 +250,7 @@ def test_a_data_folder_that_an_older_client_sent_stays_here_when_it_is_deleted_t
     with monkeypatch.context() as older:
         older.setattr(Scan, "_is_own", lambda *_: False)
         older.setattr(own_files, "of_content", lambda _: None)
-        older.setattr(places, "find_remote_own_data", lambda *_, **__: {})
+        older.setattr(exclusions, "find_remote_own_data", lambda *_, **__: {})
         sync(a, b)
     a.make("data/other")
     a.sync()

@@ -50,7 +50,7 @@ from aeorsync.folder.model.events import (
 )
 from aeorsync.folder.model.options import RestorePass, RestoreStep
 from aeorsync.folder.model.remote import RemoteScope
-from aeorsync.folder.observe import places
+from aeorsync.folder.observe import exclusions
 from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.session import FolderSync
 from aeorsync.runtime import bridge
@@ -312,7 +312,7 @@ class LocalFolder:
     def _relevant(self, ledger: Ledger, problems: Iterable[Problem]) -> dict[str, Problem]:
         """Return the problems in the restored path, and those of directories above it."""
         # Inner private folders and aeorsync's own data are reported, but never synced.
-        own_there = places.find_remote_own_data(ledger, dict(ledger.pending()), is_all=True)
+        own_there = exclusions.find_remote_own_data(ledger, dict(ledger.pending()), is_all=True)
         skipped = {*ledger.journal.places.all(), *own_there} - {
             *local.path_and_ancestors(self._inside)
         }

@@ -369,7 +369,7 @@ class Journal:
         )
         """Paths with several versions, and how many of these are deletions."""
         self.places = Notes(texts, "place", TEXT)
-        """Places that are not the folder's own, and what they are (`observe.places`)."""
+        """Places that are not the folder's own, and what they are (`observe.exclusions`)."""
         self.elsewhere = Notes(texts, "elsewhere", FLAG)
         """Paths that have a stand-in, or are in a folder that has one (`observe.stand_ins`)."""
         self.hidden = Notes(texts, "hidden", as_json(SyncedState))

@@ -11,7 +11,7 @@
     marks of open files, and        the whole folder            after all others
     system files (`program_files`)
     places that are not the         at and below the place      always
-    folder's own (`observe.places`)
+    folder's own (`observe.exclusions`)
     private folders inside          at and below the folder     always
 
 In one ignore file the last pattern that matches decides, and what lies in an ignored folder cannot

@@ -84,8 +84,8 @@ class Scan:
 
     Attributes:
         temps: Paths of the temporary files that the scan has met.
-        apart: Places that are not the folder's own (`observe.places`): `DISK`, `PRIVATE`, or one
-            of `Own`.
+        apart: Places that are not the folder's own (`observe.exclusions`): `DISK`, `PRIVATE`, or
+            one of `Own`.
         ignore_texts: The ignore files that the scan has met; see `Ignore.texts`.
         unread: Paths that could not be read or listed, or that changed while they were read.
         fresh: Paths that look different though their content and times are as agreed: the new

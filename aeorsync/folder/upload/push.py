@@ -66,7 +66,7 @@ from aeorsync.folder.model.events import (
 from aeorsync.folder.model.local import Content, chunk_ids, folders_above, path_and_ancestors
 from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.folder.model.steps import DeleteRemote, Plan, SentChange, Upload
-from aeorsync.folder.observe import interrupted, places
+from aeorsync.folder.observe import exclusions, interrupted
 from aeorsync.folder.upload.large_files import LargeUploads, tell_refused, whole_files
 from aeorsync.folder.upload.origins import Origins, find_origins
 from aeorsync.folder.upload.recipes import Recipes, lacking
@@ -296,7 +296,7 @@ class _Push:
     def _read(self, unread: list[Upload]) -> tuple[Fresh, list[Problem]]:
         """Read files, and find the keys among them that must not travel."""
         fresh = read_fresh(self._work.root, {give.path: give.fingerprint for give in unread})
-        return fresh, places.exclude_key_files(self._work.ledger, fresh.data)
+        return fresh, exclusions.exclude_key_files(self._work.ledger, fresh.data)
 
     def _without(self, batch: Batch, spoiled: Mapping[str, AeorError]) -> Batch:
         for path, error in spoiled.items():

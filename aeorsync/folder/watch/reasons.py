@@ -32,7 +32,7 @@ from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, ProblemReason, Report
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
-from aeorsync.folder.observe import places
+from aeorsync.folder.observe import exclusions
 from aeorsync.folder.scan.ignore import Ignore, Selection
 from aeorsync.folder.scan.scan import PRIVATE
 from aeorsync.folder.sync_pass import ScanScope
@@ -289,7 +289,7 @@ async def hear_folder(watch: Watch, root: SafeRoot, ledger: Ledger, reasons: Rea
 
 def _is_apart(path: str, apart: Mapping[str, str]) -> bool:
     """Whether nothing has to be done about a path; some places end when they change."""
-    is_rechecked = apart.get(path) in places.RECHECKED
+    is_rechecked = apart.get(path) in exclusions.RECHECKED
     return not is_rechecked and not apart.keys().isdisjoint(local.path_and_ancestors(path))
 
 
