@@ -271,7 +271,7 @@ class Endpoint:
                 self, "parameters", (*self.parameters, *READ_CONSISTENCY_PARAMETERS)
             )
         named = {one.name.lower().encode() for one in self.parameters if one.location == "header"}
-        object.__setattr__(self, "heard", _COMMON_HEADERS | named)
+        object.__setattr__(self, "header_names", _COMMON_HEADERS | named)
 
 
 class Options(TypedDict, total=False):
