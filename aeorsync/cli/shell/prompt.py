@@ -1,4 +1,4 @@
-"""Lets somebody type commands: with completion, history and Ctrl-C."""
+"""The interactive prompt, with completion, history and Ctrl-C handling."""
 
 import os
 import re
@@ -75,11 +75,11 @@ class _Completer(Completer):
 
 
 class KeptHistory(History):
-    """The typed lines of all shells of a user; a disk that fails only costs memories.
+    """The command history shared by a user's shells. Disk errors only lose history.
 
         $XDG_STATE_HOME/aeorsync/shell-history      else ~/.local/state/aeorsync/shell-history
 
-    Lines with a secret, or with a blank before them, are not remembered at all.
+    Lines that contain a secret or start with a space are not stored.
     """
 
     def __init__(self, file: Path) -> None:

@@ -38,7 +38,7 @@ _MAX_FILES: Final = 200
 
 
 class Session:
-    """Somebody who types commands, ``inside`` a group of them or none."""
+    """The state of a shell. ``inside`` is the command group that was entered, if any."""
 
     def __init__(self) -> None:
         self.inside: tuple[str, ...] = ()
@@ -114,7 +114,7 @@ def _refuse(text: str) -> int:
 
 
 class _Taken(io.RawIOBase):
-    """Standard input of commands that come from a pipe: what is in there is not for them."""
+    """The standard input of piped commands. Reading fails, since the shell uses the pipe."""
 
     def readable(self) -> bool:
         """Return true, so that reading tells why it fails."""
@@ -126,7 +126,7 @@ class _Taken(io.RawIOBase):
 
 
 class Offer(NamedTuple):
-    """A word that may stand at the cursor, and what it means unless that is plain."""
+    """A completion candidate with its optional description."""
 
     word: str
     help: str = ""

@@ -1,1 +1,1 @@
-"""`aeorsync sync`: keeps folders of this machine equal to a server, and shows the progress."""
+"""`aeorsync sync`: syncs local folders with a server and shows the progress."""

@@ -142,22 +142,22 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         bool, typer.Option("--quiet", "-q", help="Print only conflicts and problems.")
     ] = False,
 ) -> None:
-    """Keep a folder and a path on a server equal: new, changed and deleted files, both ways.
+    """Sync a local folder with a path on a server, in both directions.
 
-    Of a file changed on both sides one version stays, and the other lies
-    beside it as "name (conflict ID DATE).ext" until you settle it.
+    If a file is changed on both sides, one version keeps its name. The other is saved as a
+    conflict copy, "name (conflict ID DATE).ext", until you resolve the conflict.
 
-    aeorsync sync status [LOCAL] shows how folders stand: last pass, what
-    waits and why, conflicts, problems. It asks neither the disk nor a server.
+    aeorsync sync status [LOCAL] shows each folder's last sync pass, pending changes, conflicts and
+    problems. It does not scan the disk or contact a server.
 
-    aeorsync sync release LOCAL carries out the deletions that are held because
-    they exceed --max-delete. Add --delete-local or --delete-remote to choose
-    the side. In a private folder it first replaces what a node has forged.
+    aeorsync sync release LOCAL carries out the deletions that are held because they exceed
+    --max-delete. Add --delete-local or --delete-remote to choose the side. In a private folder, it
+    first replaces files that a node has forged.
 
-    aeorsync sync release --withheld PATH allows the upload of files at or
-    below PATH that were ignored until someone else removed their rule.
+    aeorsync sync release --withheld PATH allows the upload of files at or below PATH that were
+    ignored until someone else removed their rule.
 
-    aeorsync sync forget LOCAL drops what is known of a folder; its files stay.
+    aeorsync sync forget LOCAL removes a folder's sync state. Its files are kept.
     """
     flags = Flags(
         direction=direction,

@@ -1,7 +1,7 @@
-"""Works out the current status of a synced folder, without asking its disk or its server.
+"""Determines a synced folder's current status without scanning it or contacting a server.
 
-A status note says what a client knew when it wrote it. Whether that still holds depends on the
-client, so the note is corrected by the locks and the heartbeat of the record.
+The status file records what a client knew when it wrote the file. The record's locks and heartbeat
+show whether that client is still running, and the status is corrected accordingly.
 """
 
 import os
@@ -20,7 +20,7 @@ from aeorsync.runtime.command_lines import forget_command
 
 
 class Client(Enum):
-    """What the client of a folder is doing; the value is its word for programs."""
+    """The state of a folder's client. Values appear in JSON output."""
 
     NONE = "none"
     RUNNING = "running"  # a single run, or a watching client up to version 0.1.1907

@@ -1,13 +1,13 @@
-"""Syncs folders: does the work of ``aeorsync sync``.
+"""Implements ``aeorsync sync``.
 
-Each folder has a `FolderKeeper`. They run side by side in one event loop, so whatever happens to
-one folder, the others continue. A keeper opens the server, the folder and the ledger, makes
-passes, and reports them to the screen and the status note. At a terminal it asks before a mass
-deletion. A single run ends at the first error, with an exit code (`failures`). With ``--watch``,
-a `watcher.Watcher` tries again.
+Each folder has a `FolderRunner`. The runners share one event loop, and a failure in one folder
+does not stop the others. A runner opens the server connection, the folder and the ledger, runs
+sync passes, and reports them to the screen and the status file. In a terminal it asks before a
+mass deletion. A single run ends at the first error, with an exit code from `failures`. With
+``--watch``, a `watcher.Watcher` retries.
 
-*Ctrl-C*, *SIGTERM* and a closed terminal cancel the keepers. They finish what they are writing;
-the next run does the rest. A second Ctrl-C ends the process at once.
+*Ctrl-C*, *SIGTERM* and a closed terminal cancel the runners. They finish their current writes, and
+the next run does the rest. A second Ctrl-C ends the process immediately.
 """
 
 import asyncio
@@ -69,8 +69,9 @@ if TYPE_CHECKING:
 
 
 _WATCHING_S: Final = 1.0
-"""How long a call waits for an unreachable server with ``--watch``, where the folder client itself
-reports that and tries again."""
+"""The retry timeout of a request with ``--watch``.
+
+It is short because the folder client itself reports an unreachable server and retries."""
 
 
 class SyncOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -250,7 +251,8 @@ class FolderKeeper:
                 for inner in self._inner_private:
                     if await bridge.run(inner.is_dir):
                         await bridge.run(self._mark, inner)
-                # Before the look at others: of two that begin at once, one sees the other.
+                # Before checking for overlaps, so that one of two concurrent starts sees the
+                # other.
                 await bridge.run(stack.enter_context, self._place.running())
                 await bridge.run(self._refuse_overlaps)
                 await bridge.run(put_sign, self._folder, self._place, self._status.note)

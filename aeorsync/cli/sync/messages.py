@@ -1,7 +1,7 @@
-"""Words the events of synced folders: one line each for people, one object each for programs.
+"""Formats sync events as lines of text or as JSON objects.
 
-Names from disks and servers are untrusted: unprintable characters are escaped, and nothing is
-taken for markup.
+Names from disks and servers are untrusted. Unprintable characters are escaped, and markup is never
+interpreted.
 """
 
 import re

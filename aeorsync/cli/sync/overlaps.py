@@ -1,18 +1,18 @@
-"""Refuses to sync two folders that would copy each other without end.
+"""Refuses to sync two folders that would copy each other endlessly.
 
-One folder lies in the other, and so do their paths on one cluster: each pass of one copies what
-the other has just copied. It does not matter who started them, or when. These go on:
+This happens if the local folders are nested and so are their paths on one cluster: each pass
+copies what the other folder has just copied. These cases are allowed:
 
-    paths on the server that lie apart        nothing comes back
-    both only send, or both only receive      nothing comes back either
-    the outer folder ignores the inner one    so also a disk with a folder of its own
+    the remote paths are not nested           no change comes back
+    both only upload, or both only download   no change comes back
+    the outer folder ignores the inner one    includes a disk with its own synced folder
     the inner folder is private               the outer one skips it
 
-The records tell the pairs of one user. Other users of the machine tell theirs by a *sign*: an
-attribute of the folder that they keep. Who keeps a folder looks at the signs of all folders above
-it, before he begins and after each pass, so it does not matter who of the two was first. Disks
-without attributes have no signs. A sign names no path on the server, and no cluster: it has only
-their hashes.
+A user's own synced folders are found in the registry. Other users' folders are found by a
+*marker*, an extended attribute on the folder. A client checks the markers of all parent folders
+before it starts and after each pass, so the order of starts does not matter. File systems without
+extended attributes have no markers. A marker contains only hashes of the cluster and the remote
+path.
 """
 
 import os
@@ -82,7 +82,7 @@ def _meet_on_server(one: Note, other: Note) -> bool:
 
 
 def _ignores(folder: SyncFolder, place: FolderRecord, inner: str) -> bool:
-    """Whether a folder in the one to sync takes no part in it."""
+    """Whether the folder to be synced ignores an inner folder."""
     if inner == ".":
         return False
     apart = dict[str, str]()
@@ -95,7 +95,7 @@ def _ignores(folder: SyncFolder, place: FolderRecord, inner: str) -> bool:
 
 
 def _knows_nothing_of(record: FolderRecord, note: Note, inner: str) -> bool:
-    """Whether a folder in one that was synced before takes no part in that."""
+    """Whether a previously synced folder excludes an inner folder."""
     if inner == "." or not note.last_pass:
         return False
     with suppress(AeorError), Ledger(record.ledger) as ledger:
@@ -113,15 +113,15 @@ def _text(one: Note, other: Note) -> str:
 
 
 class Sign(msgspec.Struct, frozen=True):
-    """What somebody tells the other users of a folder that he keeps.
+    """The extended attribute that tells other users that a folder is synced.
 
     Attributes:
-        user: His number.
-        inode: That of the folder, which no copy of it has.
-        places: Hashes of the path on the server and of all above it, the root first.
-        direction: Which way changes travel.
-        include: Globs of the files that take part; empty for all.
-        exclude: Globs of those that do not.
+        user: The id of the user who syncs the folder.
+        inode: The folder's inode number, which differs in a copy.
+        places: Hashes of the remote path and its ancestors, root first.
+        direction: The direction of the sync.
+        include: Globs of the included files. Empty for all.
+        exclude: Globs of the excluded files.
     """
 
     user: int
@@ -132,13 +132,13 @@ class Sign(msgspec.Struct, frozen=True):
     exclude: tuple[str, ...] = ()
 
     def meets(self, other: "Sign") -> bool:
-        """Whether what one of the two pairs sends may come to the other."""
+        """Whether one folder's uploads can reach the other folder."""
         is_inside = self.places[-1] in other.places or other.places[-1] in self.places
         return is_inside and not self.direction == other.direction != "both"
 
 
 def put_sign(folder: SyncFolder, place: FolderRecord, note: Note) -> None:
-    """Tell the other users that a folder is kept. Blocking."""
+    """Mark a folder as synced, for other users. Blocking."""
     with suppress(OSError, AttributeError):
         data = msgspec.json.encode(_sign(folder, note))
         if _read(folder.local, place.folder.name) != data:
@@ -146,15 +146,15 @@ def put_sign(folder: SyncFolder, place: FolderRecord, note: Note) -> None:
 
 
 def remove_sign(place: FolderRecord, note: Note) -> None:
-    """Tell them that it is not kept any more. Blocking."""
+    """Remove the marker of a folder that is no longer synced. Blocking."""
     with suppress(OSError, AttributeError):
         os.removexattr(note.local, _NAME + place.folder.name)
 
 
 def refuse_others(folder: SyncFolder, note: Note, own: Collection[str]) -> None:
-    """Refuse a folder that lies in one that another user keeps, if their paths meet. Blocking.
+    """Reject a folder inside another user's synced folder if their remote paths overlap.
 
-    ``own`` are the names of all records of this user; `refuse_overlaps` compares their folders.
+    Blocking. ``own`` holds the names of this user's records, which `refuse_overlaps` checks.
     """
     ours, here = _sign(folder, note), Path(os.path.realpath(folder.local))
     for top in _above(here):
@@ -201,7 +201,7 @@ def _above(folder: Path) -> Iterator[Path]:
 
 
 def _signs(top: Path, own: Collection[str]) -> Iterator[Sign]:
-    """Yield what the others tell of a folder, as far as it can be read."""
+    """Yield the readable markers that other users have set on a folder."""
     names: list[str] = []
     with suppress(OSError, AttributeError):
         names = os.listxattr(top)
@@ -214,7 +214,7 @@ def _signs(top: Path, own: Collection[str]) -> Iterator[Sign]:
 
 
 def parse_sign(data: bytes) -> Sign:
-    """Read a sign that any user may have written."""
+    """Parse a marker, which any user may have written."""
     try:
         sign = msgspec.json.decode(data, type=Sign)
     except UNREADABLE as error:
@@ -231,7 +231,7 @@ def _read(folder: Path, name: str) -> bytes:
 
 
 def _takes(top: Path, sign: Sign, inner: str) -> bool:
-    """Whether a folder takes part in one above it that somebody else keeps."""
+    """Whether another user's synced folder includes an inner folder."""
     if inner != ".":
         with suppress(AeorError), SafeRoot(top, "0" * 8) as root:
             return Selection(root, Ignore.parse(sign.include, sign.exclude)).enters(inner)

@@ -34,7 +34,7 @@ from aeorsync.runtime import bridge, randomness
 from aeorsync.runtime.redact import printable
 
 _ASKING: Final = threading.Lock()
-"""Several folders ask one after the other."""
+"""Serializes the passphrase prompts of several folders."""
 _MADE: Final = (
     "{root} {state}. Nodes cannot read its names and contents; they still see"
     " sizes, times of changes and the shape of the tree. Nobody outside has reviewed the format"
@@ -107,7 +107,7 @@ def show_recovery(root: str, recovery: str, *, state: str) -> None:
 
 
 def store_key(place: FolderRecord, key: PrivateKey) -> None:
-    """Keep a key in a record that has nothing else: what was agreed before means nothing now."""
+    """Store a key in an empty record, discarding any earlier synced state."""
     try:
         if place.ledger.exists():
             place.forget()

@@ -82,7 +82,7 @@ def release(text: str | None, sides: Sequence[Side] = (), *, as_json: bool) -> i
     # A process that syncs the folder checks the ledger for this every second.
     with Ledger(place.ledger) as ledger, ledger.transaction():
         ledger.hear_others()
-        # One kind at a time: who replaces a forgery has not agreed to a mass deletion.
+        # Release one kind at a time: replacing forged files must not confirm a mass deletion.
         forged = 0 if sides else holds.release_forged(ledger)
         chosen = () if forged else sides or _only_held_side(ledger, Path(note.local))
         counts = {side: count for side in chosen if (count := holds.release(ledger, side))}

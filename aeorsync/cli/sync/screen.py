@@ -39,17 +39,17 @@ class Screen:
     """Receives the events of all folders; this one shows nothing."""
 
     def event(self, folder: str, event: Event) -> None:
-        """Take what happened."""
+        """Handle a sync event."""
 
     def summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
-        """Tell what a pass came to."""
+        """Show the summary of a pass."""
 
     def ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
-        """Tell why a folder is not kept any more."""
+        """Show why a folder is no longer being synced."""
 
     @contextmanager
     def paused(self) -> Iterator[None]:
-        """Leave the terminal to a question."""
+        """Release the terminal for a prompt."""
         yield
 
     def __enter__(self) -> Self:
@@ -82,10 +82,10 @@ def screen_for(*, as_json: bool, quiet: bool, names: int) -> Screen:
 
 
 class _UnlessRefused:
-    """Ignores that a disk is full or a reader is gone while output is written.
+    """Serializes output, and ignores errors from a full disk or a closed pipe.
 
-    One thread writes at a time: problems are told by threads, and `sys.stdout` loses what one
-    writes while another waits for the reader.
+    Problems are reported from worker threads, and `sys.stdout` loses one thread's output while
+    another is blocked on the reader.
     """
 
     _turn = threading.RLock()
@@ -123,7 +123,7 @@ class JsonScreen(Screen):
         self._now = SystemClock().monotonic
 
     def event(self, folder: str, event: Event) -> None:
-        """Take what happened."""
+        """Print an event as JSON, throttling progress events."""
         if isinstance(event, events.Progress):
             now = self._now()
             if now - self._told_at < 1 / REDRAWS:
@@ -137,7 +137,7 @@ class JsonScreen(Screen):
         """Print nothing: the event `PassEnded` has the same facts."""
 
     def ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
-        """Tell why a folder is not kept any more."""
+        """Print why a folder is no longer being synced."""
         facts = {"event": "ended", "state": state, "exit_code": exit_code, "reason": reason}
         self._print({**facts, "folder": folder})
 
@@ -162,7 +162,7 @@ class LineScreen(Screen):
         self._troubles: Counter[str] = Counter()
 
     def event(self, folder: str, event: Event) -> None:
-        """Take what happened."""
+        """Print an event, unless it was already reported."""
         if not self._is_news(folder, event):
             return
         if isinstance(event, events.Problem):
@@ -182,12 +182,12 @@ class LineScreen(Screen):
             _put_out()
 
     def summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
-        """Tell what a pass came to."""
+        """Print the summary of a pass."""
         if not self._quiet:
             self._print(folder, messages.summary(outcome, conflicts))
 
     def ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
-        """Tell why a folder is not kept any more."""
+        """Print why a folder is no longer being synced."""
         if reason:
             style = "red" if exit_code else "dim"
             text = with_command_lines(redact(reason))

@@ -93,7 +93,7 @@ def _badness(status: FolderStatus) -> int:
 
 
 def _state_code(place: FolderRecord) -> str:
-    """Return the code that all homes of a private folder have while they are in step."""
+    """Return the state code that all in-sync devices of a private folder share."""
     with suppress(AeorError):
         if (key := read_key(place.folder)) is not None and place.ledger.exists():
             return state_code(key, place.ledger)
