@@ -22,7 +22,8 @@ def warn_of_disconnected_peers(node: Target, *, besides: int | None = None) -> N
         away = [one for one in peers if one["state"] != "active" or not one.get("enabled", True)]
         if away:
             text = (
-                f"warning: this node is not connected to {join_printable(map(peer_name, away))}. The"
-                " change takes effect there only after the nodes have synced"
+                "warning: this node is not connected to "
+                f"{join_printable(map(peer_name, away))}. The change takes effect there only "
+                "after the nodes have synced"
             )
             say(Text(text, "yellow"), err=True)

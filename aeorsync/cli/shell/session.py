@@ -29,7 +29,9 @@ from aeorsync.config.settings import Exit
 
 MAX_LINE: Final = 1 << 20
 _HELP: Final = {"?", "help"}
-_HINT: Final = "\nIn this shell: a group like cluster enters it, .. leaves it, exit ends."
+_HINT: Final = (
+    "\nIn this shell: type a group such as cluster to enter it, .. to leave, exit to quit."
+)
 _COMMENT: Final = re.compile(r"""(?P<quoted>\\.|'[^']*'|"(?:[^"\\]|\\.)*")|^\s*#.*|\s#(?!\S).*""")
 
 _WORDS: Final = re.compile(r"[a-z_]+(\|[a-z_]+)+")
@@ -51,7 +53,7 @@ class Session:
         try:
             while not self.is_over and (line := lines.readline(MAX_LINE)):
                 if len(line) == MAX_LINE:
-                    raise CommandError(f"a line has over {MAX_LINE} letters", Exit.USAGE)
+                    raise CommandError(f"a line is longer than {MAX_LINE} characters", Exit.USAGE)
                 failed = self.run(line.removeprefix("\N{BYTE ORDER MARK}")) or failed
                 self.is_over |= failed == Exit.INTERRUPTED
         finally:
@@ -64,7 +66,7 @@ class Session:
         try:
             words = shlex.split(line)
         except ValueError:
-            return _refuse("a quote has no end; nothing was done")
+            return _refuse("unterminated quote; nothing was done")
         if not words:
             return Exit.OK
         if words in (["exit"], [".."]):
@@ -122,7 +124,9 @@ class _Taken(io.RawIOBase):
 
     def readinto(self, _buffer: object) -> NoReturn:
         """Refuse."""
-        raise CommandError("standard input has the commands of the shell; name a file instead")
+        raise CommandError(
+            "the shell is reading its commands from standard input; specify a file instead"
+        )
 
 
 class Offer(NamedTuple):

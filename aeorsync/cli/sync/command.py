@@ -48,8 +48,8 @@ aeorsync sync status
 
 aeorsync sync forget ~/docs
 
-A folder whose name is "status", "release" or "forget" is written ./status. The key is
-taken from AEORSYNC_KEY, or from what aeorsync login stored. Exit codes: docs/troubles.md.
+To sync a folder named "status", "release" or "forget", prefix it with ./ as in ./status. The key
+comes from AEORSYNC_KEY or from aeorsync login. Exit codes are listed in docs/troubles.md.
 """
 
 commands = Commands()
@@ -61,7 +61,7 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         str | None,
         typer.Argument(
             metavar="LOCAL",
-            help="The folder; made if missing. Or status, release, forget.",
+            help="The local folder, created if missing. Or one of: status, release, forget.",
             show_default=False,
         ),
     ] = None,
@@ -69,58 +69,64 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         str | None,
         typer.Argument(
             metavar="REMOTE_URL",
-            help="The server and the path on it; after those words: a folder.",
+            help="The server and the path on it. After status, release or forget: a folder.",
             show_default=False,
         ),
     ] = None,
     *,
     all_: Annotated[
-        bool, typer.Option("--all", help="All folders of aeorsync.toml instead.")
+        bool, typer.Option("--all", help="Sync all folders listed in aeorsync.toml.")
     ] = False,
     watch: Annotated[
-        bool, typer.Option("--watch", "-w", help="Go on until stopped; changes travel at once.")
+        bool, typer.Option("--watch", "-w", help="Keep running and sync changes as they happen.")
     ] = False,
     private: Annotated[
-        bool, typer.Option("--private", help="Encrypt it here: nodes keep it and cannot read it.")
+        bool,
+        typer.Option("--private", help="Encrypt locally, so that nodes cannot read the folder."),
     ] = False,
     direction: Annotated[
         str | None,
-        typer.Option(metavar="both|pull|push", help="Which way changes travel. (default both)"),
+        typer.Option(metavar="both|pull|push", help="Direction of the sync. (default both)"),
     ] = None,
     include: Annotated[
         list[str] | None,
-        typer.Option(metavar="GLOB", help="Only what matches takes part; may be repeated."),
+        typer.Option(metavar="GLOB", help="Sync only matching paths; may be repeated."),
     ] = None,
     exclude: Annotated[
         list[str] | None,
-        typer.Option(metavar="GLOB", help="What matches takes no part; may be repeated."),
+        typer.Option(metavar="GLOB", help="Do not sync matching paths; may be repeated."),
     ] = None,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", "-n", help="Show the plan; change nothing anywhere.")
+        bool,
+        typer.Option(
+            "--dry-run", "-n", help="Show what would be done, without changing anything."
+        ),
     ] = False,
     max_delete: Annotated[
         str | None,
         typer.Option(
             metavar="N|P%",
-            help="Ask before more files than that are deleted. (default 50%)",
+            help="Require confirmation to delete more files than this. (default 50%)",
         ),
     ] = None,
     delete_local: Annotated[
         bool | None,
         typer.Option(
-            "--delete-local/--no-delete-local", help="Delete here what was deleted there."
+            "--delete-local/--no-delete-local",
+            help="Delete local files that were deleted on the server.",
         ),
     ] = None,
     delete_remote: Annotated[
         bool | None,
         typer.Option(
-            "--delete-remote/--no-delete-remote", help="Delete there what was deleted here."
+            "--delete-remote/--no-delete-remote",
+            help="Delete remote files that were deleted locally.",
         ),
     ] = None,
     consistency: Annotated[
         str | None,
         typer.Option(
-            metavar="LEVEL", help="Nodes that must hold what is sent: quorum, strong or a number."
+            metavar="LEVEL", help="Nodes that must store each upload: quorum, strong or a number."
         ),
     ] = None,
     withheld: Annotated[
@@ -130,7 +136,7 @@ def sync(  # noqa: PLR0913  # one parameter a flag
     config: Annotated[
         str | None,
         typer.Option(
-            "-c", "--config", metavar="FILE", help="With --all: where the folders stand."
+            "-c", "--config", metavar="FILE", help="With --all: the file that lists the folders."
         ),
     ] = None,
     profile: ProfileOption = None,
@@ -174,7 +180,7 @@ def sync(  # noqa: PLR0913  # one parameter a flag
     sides = Flags(delete_local=delete_local or None, delete_remote=delete_remote or None)
     if is_word and flags != (sides if local == _RELEASE and not withheld else Flags()):
         if not Path(str(local)).is_dir():
-            text = f"aeorsync sync {local} takes no options of a folder; nothing was done"
+            text = f"aeorsync sync {local} does not accept folder options; nothing was done"
             raise StartupError(f"{text}. To sync a folder of that name: ./{local}", Exit.USAGE)
         is_word = False
     if is_word:
@@ -229,11 +235,11 @@ def _chosen(
     """Return the folders to sync; at least one."""
     if not is_all:
         if local is None or remote is None or config is not None:
-            text = "say LOCAL and REMOTE_URL, or --all; see aeorsync sync --help"
+            text = "specify LOCAL and REMOTE_URL, or --all; see aeorsync sync --help"
             raise StartupError(text, Exit.USAGE)
         return (named(local, remote, flags),)
     if local is not None or flags != Flags():
-        text = "--all takes folders and their options from aeorsync.toml: say one or the other"
+        text = "--all reads folders and their options from aeorsync.toml: do not also pass them"
         raise StartupError(text, Exit.USAGE)
     return _configured(config)
 
@@ -261,6 +267,8 @@ def _configured(config: str | None) -> tuple[SyncFolder, ...]:
     file = table.find(config)
     found = table.load(file) if file.exists() else ()
     if not found:
-        text = "lists no folder" if file.exists() else "is not there; it lists the folders to sync"
+        text = (
+            "lists no folder" if file.exists() else "does not exist; it lists the folders to sync"
+        )
         raise StartupError(f"{file} {text}: write a [[sync]] table for each", Exit.CONFIG)
     return found

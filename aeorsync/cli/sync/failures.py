@@ -67,8 +67,8 @@ _WORST_FIRST: Final = (
 )
 _PERMANENT_CODES: Final = frozenset({Exit.FAILED, Exit.USAGE, Exit.CONFIG, Exit.INTERRUPTED})
 _START_AFRESH: Final = (
-    "If that is as it should be, run `{forget}`. Then sync it again with --private;"
-    " both sides are merged then, and nothing is lost"
+    "If that is expected, run `{forget}`. Then sync it again with --private; both sides are "
+    "merged, and nothing is lost"
 )
 
 

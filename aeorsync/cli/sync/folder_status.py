@@ -112,7 +112,7 @@ def _corrected(note: Note, client: Client) -> FolderStatus:
     restart = f"restart its service, or run `{note.command} --watch`."
     if client is Client.WAITING:
         _, when = _CAUSES.get(note.cause, _CAUSES[Cause.PRIVATE.value])
-        return FolderStatus(note, client, f"Syncing resumes by itself when {when}.")
+        return FolderStatus(note, client, f"Syncing resumes automatically when {when}.")
     if client is Client.STARTING:
         return FolderStatus(_unfinished(note), client)
     if client is Client.NOT_RESPONDING:
@@ -120,7 +120,7 @@ def _corrected(note: Note, client: Client) -> FolderStatus:
         advice = f"If that lasts, end it with kill -9 {note.pid}. Then {restart}"
         return FolderStatus(_stopped(note, reason), client, advice if note.pid else "")
     if client is Client.NONE and note.started_at:
-        reason = "the watching client has ended"
+        reason = "the watching client has exited"
         if note.cause:
             reason += f". It was waiting: {note.reason}"
         forget = forget_command(note.local)

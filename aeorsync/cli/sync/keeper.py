@@ -93,7 +93,7 @@ def run(folders: Sequence[SyncFolder], how: SyncOptions) -> int:
     places = FolderRegistry(home("XDG_STATE_HOME"))
     if how.watch and not how.dry_run and all(_is_watched(places, one) for one in folders):
         # So a line in a crontab that keeps a client running does not pile up processes.
-        text = "another aeorsync process watches this folder already; see aeorsync sync status"
+        text = "another aeorsync process is already watching this folder; see aeorsync sync status"
         with screen:
             for folder in folders:
                 screen.ended(str(folder.local), "stopped", Exit.DATA_LOCKED, text)
@@ -186,7 +186,7 @@ class FolderKeeper:
                 await self._watcher.run(self._sync)
         except asyncio.CancelledError:
             if not self._how.watch:
-                text = f"after {self._done} changes; the next run goes on from there"
+                text = f"after {self._done} changes; the next run resumes from there"
                 self._screen.ended(self._name, "stopped", Exit.INTERRUPTED, text)
             raise
         except Exception as error:
@@ -355,14 +355,14 @@ class FolderKeeper:
             if self._folder.local.is_symlink() and not self._folder.local.exists():
                 place = self._folder.local.readlink()
                 text = (
-                    f"{self._folder.local} leads to {place}, which is not there: is its disk"
-                    " mounted? Nothing was changed"
+                    f"{self._folder.local} points to {place}, which does not exist: is its "
+                    "disk mounted? Nothing was changed"
                 )
                 raise RootGoneError(text) from error
-            text = f"{self._folder.local} is a file, not a folder; to send it: aeorsync put"
+            text = f"{self._folder.local} is a file, not a folder; to upload it: aeorsync put"
             raise NotAFolderError(text, Exit.DATA_UNUSABLE) from error
         except OSError as error:
-            text = f"cannot make {error.filename or self._folder.local}: {error.strerror}"
+            text = f"cannot create {error.filename or self._folder.local}: {error.strerror}"
             raise StartupError(text, Exit.DATA_UNUSABLE) from error
 
     def _report(self, event: Event) -> None:

@@ -46,7 +46,7 @@ def line(event: Event) -> Words | None:  # noqa: PLR0911  # one case an event
             about = f" {redact(path)}:" if path else ":"
             return [("note", "dim"), (f"{about} {redact(message)}", "")]
         case events.Online():
-            return [("the server answers again", "green")]
+            return [("the server is reachable again", "green")]
         case events.Resumed():
             return [("syncing has resumed", "green")]
         case _:

@@ -105,10 +105,10 @@ def _knows_nothing_of(record: FolderRecord, note: Note, inner: str) -> bool:
 
 def _text(one: Note, other: Note) -> str:
     return redact(
-        f"{one.local} and {other.local} lie in each other, and so do {one.path} and {other.path}"
-        " on the server, so each would copy the other without end. Nothing was changed. Give them"
-        " paths there that lie apart, or ignore the inner folder in the outer one. If"
-        f" {other.local} is not synced any more: {forget_command(other.local)}"
+        f"{one.local} and {other.local} are nested, and so are {one.path} and {other.path} on "
+        "the server, so each would copy the other endlessly. Nothing was changed. Use "
+        "separate remote paths, or ignore the inner folder in the outer one. If "
+        f"{other.local} is no longer synced: {forget_command(other.local)}"
     )
 
 
@@ -218,9 +218,9 @@ def parse_sign(data: bytes) -> Sign:
     try:
         sign = msgspec.json.decode(data, type=Sign)
     except UNREADABLE as error:
-        raise BadRequestError("what another user tells of a folder cannot be read") from error
+        raise BadRequestError("another user's sync marker cannot be read") from error
     if not sign.places:
-        raise BadRequestError("what another user tells of a folder names no place")
+        raise BadRequestError("another user's sync marker contains no path")
     return sign
 
 
@@ -239,12 +239,12 @@ def _takes(top: Path, sign: Sign, inner: str) -> bool:
 
 
 def _text_of_sign(here: Path, top: Path, sign: Sign) -> str:
-    who = f"the user with the number {sign.user}"
+    who = f"user {sign.user}"
     with suppress(KeyError):
         who = pwd.getpwuid(sign.user).pw_name
     return redact(
-        f"{here} lies in {top}, which {who} keeps, and their paths on the server lie in each"
-        " other, too, so each would copy the other without end. Nothing was changed. Choose a path"
-        f" there that lies apart, or let {who} ignore this folder. If {top} is not synced any"
-        f" more, {who} says so: {forget_command(top)}"
+        f"{here} is inside {top}, which {who} syncs, and their paths on the server are also "
+        "nested, so each would copy the other endlessly. Nothing was changed. Choose a "
+        f"separate remote path, or ask {who} to ignore this folder. If {top} is no longer "
+        f"synced, {who} can run: {forget_command(top)}"
     )

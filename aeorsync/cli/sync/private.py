@@ -36,11 +36,10 @@ from aeorsync.runtime.redact import printable
 _ASKING: Final = threading.Lock()
 """Serializes the passphrase prompts of several folders."""
 _MADE: Final = (
-    "{root} {state}. Nodes cannot read its names and contents; they still see"
-    " sizes, times of changes and the shape of the tree. Nobody outside has reviewed the format"
-    " yet.\n"
-    "If the passphrase is lost, the folder is lost, unless you have this recovery passphrase."
-    " Write it down; it is shown only now:"
+    "{root} {state}. Nodes cannot read its names and contents; they still see sizes, "
+    "modification times and the shape of the tree. The format has not been independently "
+    "reviewed.\nIf the passphrase is lost, the folder is lost, unless you have this recovery "
+    "passphrase. Write it down; it is shown only once:"
 )
 
 
@@ -89,7 +88,10 @@ async def _key(
     try:
         await vault.require_unused_path(client, path)
         if dry_run:
-            text = f"{path} would be made as a private folder, and get all files; nothing is there"
+            text = (
+                f"{path} would be created as a private folder, and all files uploaded; there "
+                "is nothing"
+            )
             raise StartupError(f"{text} to compare with yet", Exit.USAGE)
         key, recovery = await vault.create(client, path, await bridge.run(ask, path))
     except ConflictError as error:
@@ -114,5 +116,5 @@ def store_key(place: FolderRecord, key: PrivateKey) -> None:
         place.make()
         write_key(place.folder, key)
     except OSError as error:
-        text = f"cannot keep the key in {place.folder}: {error.strerror}"
+        text = f"cannot store the key in {place.folder}: {error.strerror}"
         raise StartupError(text, Exit.DATA_UNUSABLE) from error

@@ -38,7 +38,7 @@ def forget(text: str | None, *, as_json: bool) -> int:
         place.forget(dismiss_watchers=True)
         remove_sign(place, note)
     except BusyError as error:
-        reason = f"a process keeps {redact(note.local)} just now: stop it first"
+        reason = f"a process is syncing {redact(note.local)}: stop it first"
         raise StartupError(f"{reason}. Nothing was forgotten", Exit.DATA_LOCKED) from error
     except OSError as error:
         reason = f"{error.filename or place.folder} cannot be removed: {error.strerror}"
@@ -48,11 +48,10 @@ def forget(text: str | None, *, as_json: bool) -> int:
         print(json.dumps({"forgotten": facts}))  # noqa: T201 - this line is the product
         return Exit.OK
     print(  # noqa: T201 - these lines are the product
-        f"forgot {_pair(note)}\n"
-        "All files stay as they are, here and there. If the two are synced again, they\n"
-        "are compared anew. A file that differs becomes a conflict, unless the server\n"
-        "keeps it as an older version. An unchanged file that was deleted on the server\n"
-        "is deleted here too, if the server can restore it."
+        f"forgot {_pair(note)}\nAll local and remote files are unchanged. If the two are "
+        "synced again, they are\ncompared from scratch. A file that differs becomes a "
+        "conflict, unless the server\nkeeps it as an older version. An unchanged file that "
+        "was deleted on the server\nis deleted here too, if the server can restore it."
     )
     if is_watched:
         print(  # noqa: T201
@@ -78,7 +77,7 @@ def release(text: str | None, sides: Sequence[Side] = (), *, as_json: bool) -> i
     place, note = _find(text, "release")
     name = redact(note.local)
     if not place.ledger.exists():
-        raise StartupError(f"{name} was never synced to its end; nothing waits", Exit.USAGE)
+        raise StartupError(f"{name} has never completed a sync; nothing is held", Exit.USAGE)
     # A process that syncs the folder checks the ledger for this every second.
     with Ledger(place.ledger) as ledger, ledger.transaction():
         ledger.hear_others()
@@ -88,7 +87,7 @@ def release(text: str | None, sides: Sequence[Side] = (), *, as_json: bool) -> i
         counts = {side: count for side in chosen if (count := holds.release(ledger, side))}
     if not (forged or counts):
         where = f" {holds.WHERE[sides[0]]}" if len(sides) == 1 else ""
-        reason = f"no deletion waits{where} in {name}; nothing was changed"
+        reason = f"no deletions are held{where} in {name}; nothing was changed"
         if any(problem.why == ProblemReason.WITHHELD.value for problem in note.problems):
             reason += ". To upload withheld files: aeorsync sync release --withheld PATH"
         raise StartupError(reason, Exit.USAGE)
@@ -99,7 +98,7 @@ def release(text: str | None, sides: Sequence[Side] = (), *, as_json: bool) -> i
         return Exit.OK
     when = "now" if place.is_running else "with the next aeorsync sync"
     if forged:
-        print(f"{name}: what is here replaces what was forged {when}")  # noqa: T201
+        print(f"{name}: the local files replace the forged ones {when}")  # noqa: T201
     for side in counts:
         print(f"{name}: the held files are deleted {holds.WHERE[side]} {when}")  # noqa: T201
     return Exit.OK
@@ -134,7 +133,7 @@ def _find(text: str | None, verb: str) -> tuple[FolderRecord, Note]:
     """
     advice = "aeorsync sync status lists them"
     if text is None:
-        raise StartupError(f"say which folder to {verb}; {advice}", Exit.USAGE)
+        raise StartupError(f"specify the folder to {verb}; {advice}", Exit.USAGE)
     known = FolderRegistry(home("XDG_STATE_HOME")).all()
     if text.startswith(("http://", "https://")):
         remote = parse_remote(Given(text, "FOLDER"))
@@ -143,11 +142,11 @@ def _find(text: str | None, verb: str) -> tuple[FolderRecord, Note]:
         local = str(parse_local(Given(text, "FOLDER")))
         found = [one for one in known if one[1].local == local]
     if not found:
-        raise StartupError(f"{redact(text)} is no folder that was synced; {advice}", Exit.USAGE)
+        raise StartupError(f"{redact(text)} is not a synced folder; {advice}", Exit.USAGE)
     if len(found) > 1:
         pairs = "".join(f"\n  {_pair(note)}" for _, note in found)
         raise StartupError(
-            f"several go by that. Name the one by its other side:{pairs}", Exit.USAGE
+            f"several synced folders match. Specify one by its other side:{pairs}", Exit.USAGE
         )
     return found[0]
 

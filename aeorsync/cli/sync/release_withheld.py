@@ -19,7 +19,7 @@ def release_withheld(text: str | None, *, as_json: bool) -> int:
     """Release what is withheld at or below a local path, and return the exit code."""
     advice = "aeorsync sync status lists the withheld paths"
     if text is None:
-        raise StartupError(f"say which path to release; {advice}", Exit.USAGE)
+        raise StartupError(f"specify the path to release; {advice}", Exit.USAGE)
     path = parse_local(Given(text, "PATH"))
     released: dict[Path, bool] = {}
     for place, note in FolderRegistry(home("XDG_STATE_HOME")).around(path):

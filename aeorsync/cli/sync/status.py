@@ -70,7 +70,7 @@ def show_status(local: str | None, *, as_json: bool) -> int:
         path = parse_local(Given(local, "LOCAL"))
         found = places.around(path)
         if not found:
-            text = f"{path} is in no folder that was synced; aeorsync sync status lists them"
+            text = f"{path} is not in a synced folder; aeorsync sync status lists them"
             raise StartupError(text, Exit.USAGE)
     shown = [(status, place) for place, _ in found if (status := read_status(place))]
     if as_json:
@@ -83,7 +83,9 @@ def show_status(local: str | None, *, as_json: bool) -> int:
             for line in _lines(status, _state_code(place), width):
                 console.print(line)
         if not shown:
-            console.print("No folder yet. Begin: aeorsync sync LOCAL REMOTE_URL", style="dim")
+            console.print(
+                "No synced folders. To start: aeorsync sync LOCAL REMOTE_URL", style="dim"
+            )
     worst = min((status for status, _ in shown), key=_badness, default=None)
     return Exit.OK if worst is None else worst.exit_code
 
@@ -124,9 +126,9 @@ def _lines(status: FolderStatus, code: str, width: int | None) -> Iterator[Text]
     yield from _prose(note.reason, width)
     yield from _prose(status.advice, width)
     if code:
-        yield Text(f"  private; state {code}, as on every home that is in step")
+        yield Text(f"  private; state {code}, the same on every device that is in sync")
     if note.waiting and note.state is not State.WAITING:
-        yield Text(f"  {note.waiting} path{'s' * (note.waiting != 1)} not equal on both sides yet")
+        yield Text(f"  {note.waiting} path{'s' * (note.waiting != 1)} not synced yet")
     for late in note.late[:_MAX_SHOWN]:
         yield Text.assemble("  ", (late.why, "yellow"), f" {redact(late.path)}{_share(late)}")
     for copies in note.conflicts[:_MAX_SHOWN]:
@@ -178,7 +180,7 @@ def _state(note: Note, client: Client) -> str:
             is_waiting = note.cause and is_current
             text = f"waiting for {_duration(ago(note.since))}" if is_waiting else "stopped"
         case State.NEW:
-            text = "never synced to its end"
+            text = "never completed a sync"
     return text
 
 
