@@ -84,14 +84,14 @@ class SyncOptions(msgspec.Struct, frozen=True, kw_only=True):
     quiet: bool = False
 
 
-def run(folders: Sequence[SyncFolder], how: SyncOptions) -> int:
+def run(folders: Sequence[SyncFolder], sync_options: SyncOptions) -> int:
     """Sync folders until that is done or the process is stopped.
 
     Returns the exit code of the folder with the worst status.
     """
-    screen = screen_for(as_json=how.as_json, quiet=how.quiet, names=len(folders))
+    screen = screen_for(as_json=sync_options.as_json, quiet=sync_options.quiet, names=len(folders))
     places = FolderRegistry(home("XDG_STATE_HOME"))
-    if how.watch and not how.dry_run and all(_is_watched(places, one) for one in folders):
+    if sync_options.watch and not sync_options.dry_run and all(_is_watched(places, one) for one in folders):
         # So a line in a crontab that keeps a client running does not pile up processes.
         text = "another aeorsync process is already watching this folder; see aeorsync sync status"
         with screen:
@@ -101,14 +101,14 @@ def run(folders: Sequence[SyncFolder], how: SyncOptions) -> int:
     keepers = []
     for folder in folders:
         inner = [one.local for one in folders if one.is_private_in(folder)]
-        keepers.append(FolderKeeper(folder, how, places, screen, inner))
-    if not how.dry_run:
+        keepers.append(FolderKeeper(folder, sync_options, places, screen, inner))
+    if not sync_options.dry_run:
         PrivateFolders(home("XDG_STATE_HOME")).mark_recorded()
     with screen:
         share_arenas()
         keep_spare()
         search_seldom()
-        return uvloop.run(_run(keepers, how))
+        return uvloop.run(_run(keepers, sync_options))
 
 
 def _is_watched(places: FolderRegistry, folder: SyncFolder) -> bool:
@@ -116,7 +116,7 @@ def _is_watched(places: FolderRegistry, folder: SyncFolder) -> bool:
     return heartbeat.read(record.folder) is not heartbeat.Liveness.ABSENT
 
 
-async def _run(keepers: "Sequence[FolderKeeper]", how: SyncOptions) -> int:
+async def _run(keepers: "Sequence[FolderKeeper]", sync_options: SyncOptions) -> int:
     stopped: list[signal.Signals] = []
     tasks = [asyncio.create_task(keeper.keep()) for keeper in keepers]
     loop = asyncio.get_running_loop()
@@ -142,7 +142,7 @@ async def _run(keepers: "Sequence[FolderKeeper]", how: SyncOptions) -> int:
             for keeper in keepers:
                 await bridge.run(keeper.interrupted)
         # For a service manager, stopping a watching process is a success.
-        is_service = how.watch and stopped[0] is signal.SIGTERM
+        is_service = sync_options.watch and stopped[0] is signal.SIGTERM
         return Exit.OK if is_service else Exit.INTERRUPTED
     return worst_code(result for result in results if isinstance(result, int))
 
@@ -153,7 +153,7 @@ class FolderKeeper:
     def __init__(
         self,
         folder: SyncFolder,
-        how: SyncOptions,
+        sync_options: SyncOptions,
         places: FolderRegistry,
         screen: Screen,
         inner_private: Sequence[Path] = (),
@@ -161,7 +161,7 @@ class FolderKeeper:
         """``inner_private`` are private folders inside this one that start at the same time."""
         self._inner_private = inner_private
         self._folder = folder
-        self._how = how
+        self._how = sync_options
         self._screen = screen
         self._name = str(folder.local)
         self._places = places
@@ -170,10 +170,10 @@ class FolderKeeper:
         self._pass_ended = asyncio.Event()
         self._told: dict[str, events.Problem] = {}
         record = places.place(folder.local, folder.remote.url, folder.remote.path)
-        self._status = StatusWriter(record, folder, is_real=not how.dry_run)
+        self._status = StatusWriter(record, folder, is_real=not sync_options.dry_run)
         self._node: Target | None = None
         self._watcher: Watcher | None = None
-        if how.watch and not how.dry_run:
+        if sync_options.watch and not sync_options.dry_run:
             self._watcher = Watcher(folder, places, self._status, self._find_node, self._report)
 
     async def keep(self) -> int:
