@@ -168,13 +168,13 @@ class StatusWriter:
             late=[Late(one.path, one.why.value, one.done, one.size) for one in event.late],
         )
 
-    def set(self, **facts: Any) -> None:  # noqa: ANN401  # fields of `Note`
+    def set(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `Note`
         """Change fields of the note."""
-        self._update(**facts)
+        self._update(**fields)
         self._news.set()
 
-    def _update(self, **facts: Any) -> None:  # noqa: ANN401  # fields of `Note`
-        self.note = msgspec.structs.replace(self.note, **facts)
+    def _update(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `Note`
+        self.note = msgspec.structs.replace(self.note, **fields)
 
     async def write(self) -> None:
         """Write the note now."""
@@ -223,10 +223,10 @@ class StatusWriter:
             ],
         }
 
-    def _change(self, **facts: Any) -> None:  # noqa: ANN401  # fields of `Note`
+    def _change(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `Note`
         """Change fields of the note and derive the state; a new state is written at once."""
         was = self.note.state
-        self.set(**facts)
+        self.set(**fields)
         if self.note.offline_since or self.note.cause:
             return
         failures = [
