@@ -118,7 +118,7 @@ def _is_watched(places: FolderRegistry, folder: SyncFolder) -> bool:
 
 async def _run(keepers: "Sequence[FolderKeeper]", sync_options: SyncOptions) -> int:
     stopped: list[signal.Signals] = []
-    tasks = [asyncio.create_task(keeper.keep()) for keeper in keepers]
+    tasks = [asyncio.create_task(keeper.run()) for keeper in keepers]
     loop = asyncio.get_running_loop()
 
     def stop(number: signal.Signals) -> None:
@@ -176,7 +176,7 @@ class FolderKeeper:
         if sync_options.watch and not sync_options.dry_run:
             self._watcher = Watcher(folder, places, self._status, self._find_node, self._report)
 
-    async def keep(self) -> int:
+    async def run(self) -> int:
         """Sync the folder until that is done, and return the exit code."""
         code: int = Exit.OK
         try:
