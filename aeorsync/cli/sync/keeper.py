@@ -168,7 +168,7 @@ class FolderKeeper:
         self._private_folders = PrivateFolders(home("XDG_STATE_HOME"), inner_private)
         self._done = 0
         self._pass_ended = asyncio.Event()
-        self._told: dict[str, events.Problem] = {}
+        self._reported_problems: dict[str, events.Problem] = {}
         record = places.place(folder.local, folder.remote.url, folder.remote.path)
         self._status = StatusWriter(record, folder, is_real=not sync_options.dry_run)
         self._node: Target | None = None
@@ -373,12 +373,12 @@ class FolderKeeper:
             case events.Uploaded() | events.Downloaded() | events.Deleted() | events.Moved():
                 self._done += 1
             case events.Mended(path):
-                self._told.pop(path, None)
+                self._reported_problems.pop(path, None)
             case events.PassEnded(outcome):
                 self._pass_ended.set()
                 problems = {problem.path: problem for problem in outcome.problems}
-                has_news = outcome.changes or not problems.items() <= self._told.items()
-                self._told |= problems
+                has_news = outcome.changes or not problems.items() <= self._reported_problems.items()
+                self._reported_problems |= problems
                 if has_news or not self._how.watch:
                     count = self._status.note.conflict_count
                     self._screen.summary(self._name, outcome, count)
