@@ -193,7 +193,7 @@ class FolderKeeper:
             code, reason = exit_code(error), explain(error, self._folder, self._node)
             # The note of another process that syncs the folder is the true one. A mistyped path
             # must not leave a second record of a private folder.
-            if not (self._place.is_running or is_mistyped(error, self._place)):
+            if not (self._record.is_running or is_mistyped(error, self._record)):
                 await self._stopped(reason, code)
             self._screen.ended(self._name, "stopped", code, reason)
             if not isinstance(error, AeorError):
@@ -208,7 +208,7 @@ class FolderKeeper:
             self._status.interrupted()
 
     @property
-    def _place(self) -> FolderRecord:
+    def _record(self) -> FolderRecord:
         return self._status.record
 
     def _find_node(self) -> Target:
@@ -238,7 +238,7 @@ class FolderKeeper:
                 await self._watcher.check_server(client)
             self._status.use(*await look_up_cluster(self._places, self._folder, client))
             private = await self._open_private(client)
-            root, ledger = self._folder.local, self._place.ledger
+            root, ledger = self._folder.local, self._record.ledger
             if self._how.dry_run:
                 await bridge.run(self._refuse_overlaps)
                 scratch = stack.enter_context(TemporaryDirectory(prefix="aeorsync-plan-"))
@@ -253,13 +253,13 @@ class FolderKeeper:
                         await bridge.run(self._mark, inner)
                 # Before checking for overlaps, so that one of two concurrent starts sees the
                 # other.
-                await bridge.run(stack.enter_context, self._place.running())
+                await bridge.run(stack.enter_context, self._record.running())
                 await bridge.run(self._refuse_overlaps)
-                await bridge.run(put_sign, self._folder, self._place, self._status.note)
+                await bridge.run(put_sign, self._folder, self._record, self._status.note)
                 server = self._status.note.cluster or self._folder.remote.url
                 lock = await bridge.run(KeeperLock, root, f"{server}\0{self._folder.remote.path}")
                 stack.callback(lock.release)
-                await bridge.run(self._places.tidy, self._place, self._status.note)
+                await bridge.run(self._places.tidy, self._record, self._status.note)
 
             outputs = [] if self._watcher is None else await bridge.run(_own_output, root)
             options = self._folder.options(self._folder.max_delete, dry_run=self._how.dry_run)
@@ -287,7 +287,7 @@ class FolderKeeper:
 
     async def _open_private(self, client: FolderClient) -> "PrivateServer | None":
         """Return the private folder that is synced; None for a plain one."""
-        folder, place = self._folder, self._place
+        folder, place = self._folder, self._record
         notes = [note for _, note in self._places.of(folder.local, folder.remote.path)]
         was_private = any(note.is_private for note in (self._status.note, *notes))
         enclosing = await bridge.run(self._private_folders.enclosing, folder.local)
@@ -310,7 +310,7 @@ class FolderKeeper:
         """Mark the folder on disk, before anything is downloaded into it. Blocking."""
         local = self._folder.local
         # After the first sync, another directory may be at its path: that of an unmounted disk.
-        if not self._place.ledger.exists() or self._private_folders.is_private(local):
+        if not self._record.ledger.exists() or self._private_folders.is_private(local):
             self._mark(local)
 
     def _mark(self, local: Path) -> None:
@@ -337,7 +337,7 @@ class FolderKeeper:
             await bridge.run(self._refuse_others)
 
     def _refuse_overlaps(self) -> None:
-        refuse_overlaps(self._places, self._folder, self._place, self._status.note)
+        refuse_overlaps(self._places, self._folder, self._record, self._status.note)
         self._refuse_others()
 
     def _refuse_others(self) -> None:
@@ -347,8 +347,8 @@ class FolderKeeper:
     def _prepare(self) -> None:
         """Create the folder and its record before the first sync."""
         try:
-            self._place.make()
-            if not self._place.ledger.exists():
+            self._record.make()
+            if not self._record.ledger.exists():
                 # Only before the first sync: later, a missing folder means an unmounted disk.
                 self._folder.local.mkdir(parents=True, exist_ok=True)
         except FileExistsError as error:
@@ -397,7 +397,7 @@ class FolderKeeper:
         self._status.stop(reason, code, is_offline=code == Exit.NODE_UNREACHABLE)
         if not self._how.dry_run:
             with suppress(OSError):
-                await bridge.run(self._place.make)
+                await bridge.run(self._record.make)
         await self._status.write()
 
 
