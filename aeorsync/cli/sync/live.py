@@ -89,8 +89,8 @@ class LiveScreen(ColourScreen):
         """Update the bar of the folder, and print the event if it is worth a line."""
         row = self._rows.setdefault(folder, Row(folder))
         row.queue_acknowledgement(event, time.monotonic())
-        if isinstance(event, events.PassEnded) and row.unsaid:
-            self._print(folder, [(f"... and {row.unsaid} more", "dim")])
+        if isinstance(event, events.PassEnded) and row.hidden_lines:
+            self._print(folder, [(f"... and {row.hidden_lines} more", "dim")])
         if messages.worth_a_person(event) is None and messages.line(event) is not None:
             row.lines += 1
             if row.lines > MAX_LINES:
@@ -142,7 +142,7 @@ class Row:
         self._past: deque[tuple[float, int, int]] = deque()
 
     @property
-    def unsaid(self) -> int:
+    def hidden_lines(self) -> int:
         """Lines of this pass that were not shown."""
         return max(0, self.lines - MAX_LINES)
 
