@@ -38,7 +38,7 @@ class StatusWriter:
         self._clock = SystemClock()
         self._status: Callable[[], Status] | None = None
         self._news = asyncio.Event()
-        self._turn = threading.Lock()
+        self._lock = threading.Lock()
         self.use(place, cluster)
 
     def use(self, record: FolderRecord, cluster: str = "") -> None:
@@ -48,7 +48,7 @@ class StatusWriter:
         last = stored or Note(
             local=str(folder.local), url=folder.remote.url, path=folder.remote.path
         )
-        with self._turn:
+        with self._lock:
             self.record = record
             self.note = msgspec.structs.replace(
                 last.by(folder.remote.url, cluster),
@@ -182,7 +182,7 @@ class StatusWriter:
 
     def _write(self) -> None:
         # Under a lock, so that an older note never replaces a newer one.
-        with self._turn:
+        with self._lock:
             note = self.note
             if not self._is_real or (note == self._stored and not self._is_unsaved):
                 return
