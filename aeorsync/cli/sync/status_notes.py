@@ -37,7 +37,7 @@ class StatusWriter:
         self._is_real = is_real
         self._clock = SystemClock()
         self._status: Callable[[], Status] | None = None
-        self._news = asyncio.Event()
+        self._changed = asyncio.Event()
         self._lock = threading.Lock()
         self.use(place, cluster)
 
@@ -141,7 +141,7 @@ class StatusWriter:
                 self._take_outcome(outcome)
             case events.Offline() | events.Blocked():
                 self._take_failure(event)
-                self._news.set()
+                self._changed.set()
             case events.Online() | events.Resumed() if self.note.cause:
                 self.note = self.note.without_failure()
                 self._change(is_starting=True)
@@ -171,7 +171,7 @@ class StatusWriter:
     def set(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `Note`
         """Change fields of the note."""
         self._update(**fields)
-        self._news.set()
+        self._changed.set()
 
     def _update(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `Note`
         self.note = msgspec.structs.replace(self.note, **fields)
@@ -252,7 +252,7 @@ class StatusWriter:
 
     async def _write_on(self) -> None:
         while True:
-            await self._news.wait()
-            self._news.clear()
+            await self._changed.wait()
+            self._changed.clear()
             await self.write()
             await asyncio.sleep(_EVERY_S)
