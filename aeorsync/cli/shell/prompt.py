@@ -29,7 +29,7 @@ _SECRET: Final = re.compile(r"--[\w-]*(key|token|password|secret)\b")
 def ask_for_lines(session: Session) -> None:
     """Ask for lines and run them, until the user leaves."""
     asker: PromptSession[str] = PromptSession(
-        history=KeptHistory(home("XDG_STATE_HOME") / "shell-history"),
+        history=ShellHistory(home("XDG_STATE_HOME") / "shell-history"),
         completer=_Completer(session),
         complete_while_typing=False,
         complete_in_thread=True,
@@ -74,7 +74,7 @@ class _Completer(Completer):
             yield Completion(word, back, display_meta=text)
 
 
-class KeptHistory(History):
+class ShellHistory(History):
     """The command history shared by a user's shells. Disk errors only lose history.
 
         $XDG_STATE_HOME/aeorsync/shell-history      else ~/.local/state/aeorsync/shell-history

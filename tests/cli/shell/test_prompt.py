@@ -4,14 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.shell.prompt import MAX_LINES, KeptHistory
+from aeorsync.cli.shell.prompt import MAX_LINES, ShellHistory
 
 
 def test_lines_come_back_latest_first_and_are_for_their_owner_alone(tmp_path: Path) -> None:
     file = tmp_path / "aeorsync" / "history"
     for line in ("ls /", "cluster status"):
-        KeptHistory(file).store_string(line)
-    assert list(KeptHistory(file).load_history_strings()) == ["cluster status", "ls /"]
+        ShellHistory(file).store_string(line)
+    assert list(ShellHistory(file).load_history_strings()) == ["cluster status", "ls /"]
     assert file.stat().st_mode & 0o777 == 0o600
     assert file.parent.stat().st_mode & 0o077 == 0
 
@@ -29,20 +29,20 @@ def test_lines_come_back_latest_first_and_are_for_their_owner_alone(tmp_path: Pa
     ids=["flag", "flag-with-value", "token", "key-as-a-word", "blank", "escape"],
 )
 def test_secrets_are_not_remembered(tmp_path: Path, line: str) -> None:
-    KeptHistory(tmp_path / "history").store_string(line)
+    ShellHistory(tmp_path / "history").store_string(line)
     assert not (tmp_path / "history").exists()
 
 
 def test_the_file_does_not_grow_without_end(tmp_path: Path) -> None:
     file = tmp_path / "history"
     file.write_text("".join(f"ls /{n}\n" for n in range(2 * MAX_LINES + 1)))
-    assert len(list(KeptHistory(file).load_history_strings())) == MAX_LINES
+    assert len(list(ShellHistory(file).load_history_strings())) == MAX_LINES
     assert file.read_text().splitlines()[-1] == f"ls /{2 * MAX_LINES}"
     assert len(file.read_text().splitlines()) == MAX_LINES
 
 
 def test_a_folder_that_cannot_be_written_only_costs_the_history(tmp_path: Path) -> None:
     (tmp_path / "taken").write_text("")
-    history = KeptHistory(tmp_path / "taken" / "history")
+    history = ShellHistory(tmp_path / "taken" / "history")
     history.store_string("ls /")
     assert list(history.load_history_strings()) == []
