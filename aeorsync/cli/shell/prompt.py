@@ -98,7 +98,7 @@ class ShellHistory(History):
 
     def store_string(self, string: str) -> None:
         """Remember a line."""
-        if not is_kept(string):
+        if not is_safe_to_store(string):
             return
         flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
         try:
@@ -111,7 +111,7 @@ class ShellHistory(History):
         os.close(descriptor)
 
 
-def is_kept(line: str) -> bool:
+def is_safe_to_store(line: str) -> bool:
     """Whether a line may be remembered."""
     return (
         line.isprintable()
