@@ -37,8 +37,8 @@ def shell(*, server: Server) -> None:
     try:
         if not sys.stdin.isatty():
             raise typer.Exit(session.run_all(sys.stdin))
-        from aeorsync.cli.shell.prompt import ask_for_lines  # noqa: PLC0415  # takes a while
+        from aeorsync.cli.shell.prompt import run_prompt  # noqa: PLC0415  # takes a while
 
-        ask_for_lines(session)
+        run_prompt(session)
     finally:
         usual.reset(token)

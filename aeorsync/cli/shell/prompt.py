@@ -26,7 +26,7 @@ MAX_LINES: Final = 1000
 _SECRET: Final = re.compile(r"--[\w-]*(key|token|password|secret)\b")
 
 
-def ask_for_lines(session: Session) -> None:
+def run_prompt(session: Session) -> None:
     """Ask for lines and run them, until the user leaves."""
     asker: PromptSession[str] = PromptSession(
         history=ShellHistory(home("XDG_STATE_HOME") / "shell-history"),
