@@ -49,7 +49,7 @@ class Session:
     def run_all(self, lines: TextIO) -> int:
         """Run all lines of a pipe or file; return the exit code of the last that failed."""
         failed = 0
-        sys.stdin = io.TextIOWrapper(io.BufferedReader(_Taken()))
+        sys.stdin = io.TextIOWrapper(io.BufferedReader(_UnavailableStdin()))
         try:
             while not self.is_over and (line := lines.readline(MAX_LINE)):
                 if len(line) == MAX_LINE:
@@ -115,7 +115,7 @@ def _refuse(text: str) -> int:
     return Exit.USAGE
 
 
-class _Taken(io.RawIOBase):
+class _UnavailableStdin(io.RawIOBase):
     """The standard input of piped commands. Reading fails, since the shell uses the pipe."""
 
     def readable(self) -> bool:
