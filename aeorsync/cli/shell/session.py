@@ -129,7 +129,7 @@ class _UnavailableStdin(io.RawIOBase):
         )
 
 
-class Offer(NamedTuple):
+class Suggestion(NamedTuple):
     """A completion candidate with its optional description."""
 
     word: str
@@ -159,7 +159,7 @@ def is_group(words: Sequence[str]) -> bool:
     return bool(words) and not rest and hasattr(context.command, "commands")
 
 
-def complete(inside: Sequence[str], typed: Typed) -> Iterator[Offer]:
+def complete(inside: Sequence[str], typed: Typed) -> Iterator[Suggestion]:
     """Yield what may stand at the cursor of a line that is typed inside a group of commands."""
     words = typed.words[1:] if typed.words[:1] == ["aeorsync"] else [*inside, *typed.words]
     context, rest = follow(words)
@@ -168,7 +168,7 @@ def complete(inside: Sequence[str], typed: Typed) -> Iterator[Offer]:
             names = context.command.list_commands(context)
             listed = (context.command.commands[name] for name in names)
             shown = (one for one in listed if not one.hidden and one.name.startswith(typed.last))
-            yield from (Offer(one.name, _first_line(one.help)) for one in shown)
+            yield from (Suggestion(one.name, _first_line(one.help)) for one in shown)
         return
     own = context.command.make_context(
         context.info_name, list(rest), parent=context.parent, resilient_parsing=True
@@ -201,16 +201,16 @@ def split(text: str) -> Typed:
     return Typed(words, word, start if is_word else len(text))
 
 
-def _flags(context: Any, last: str) -> Iterator[Offer]:  # noqa: ANN401  # typer hides what it is
+def _flags(context: Any, last: str) -> Iterator[Suggestion]:  # noqa: ANN401  # typer hides what it is
     for one in context.command.get_params(context):
         if one.param_type_name == "option" and not one.hidden:
             names = (name for name in (*one.opts, *one.secondary_opts) if name.startswith("--"))
             yield from (
-                Offer(name, _first_line(one.help)) for name in names if name.startswith(last)
+                Suggestion(name, _first_line(one.help)) for name in names if name.startswith(last)
             )
 
 
-def _values(context: Any, rest: Sequence[str], last: str) -> Iterator[Offer]:  # noqa: ANN401
+def _values(context: Any, rest: Sequence[str], last: str) -> Iterator[Suggestion]:  # noqa: ANN401
     """Yield values for the option before the cursor, else for the next argument."""
     params = context.command.get_params(context)
     options = [one for one in params if one.param_type_name == "option" and not one.is_flag]
@@ -222,7 +222,7 @@ def _values(context: Any, rest: Sequence[str], last: str) -> Iterator[Offer]:  #
         context.meta[QUOTES] = True
         found = [one.value for one in wanted.shell_complete(context, last)]
         found += _by_kind(context, wanted.metavar or "", last)
-        yield from (Offer(shlex.quote(value)) for value in found)
+        yield from (Suggestion(shlex.quote(value)) for value in found)
 
 
 def _by_kind(context: Any, metavar: str, last: str) -> Iterator[str]:  # noqa: ANN401
