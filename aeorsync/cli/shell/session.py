@@ -136,7 +136,7 @@ class Suggestion(NamedTuple):
     help: str = ""
 
 
-class Typed(NamedTuple):
+class PartialLine(NamedTuple):
     """A line up to the cursor."""
 
     words: list[str]
@@ -159,7 +159,7 @@ def is_group(words: Sequence[str]) -> bool:
     return bool(words) and not rest and hasattr(context.command, "commands")
 
 
-def complete(inside: Sequence[str], typed: Typed) -> Iterator[Suggestion]:
+def complete(inside: Sequence[str], typed: PartialLine) -> Iterator[Suggestion]:
     """Yield what may stand at the cursor of a line that is typed inside a group of commands."""
     words = typed.words[1:] if typed.words[:1] == ["aeorsync"] else [*inside, *typed.words]
     context, rest = follow(words)
@@ -177,7 +177,7 @@ def complete(inside: Sequence[str], typed: Typed) -> Iterator[Suggestion]:
     yield from _flags(own, typed.last) if is_option else _values(own, rest, typed.last)
 
 
-def split(text: str) -> Typed:
+def split(text: str) -> PartialLine:
     """Split a line up to the cursor into words; its last one may lack a quote."""
     words: list[str] = []
     start, word, quote, is_escaped = 0, "", "", False
@@ -198,7 +198,7 @@ def split(text: str) -> Typed:
             word, is_word = "", False
         else:
             word += letter
-    return Typed(words, word, start if is_word else len(text))
+    return PartialLine(words, word, start if is_word else len(text))
 
 
 def _flags(context: Any, last: str) -> Iterator[Suggestion]:  # noqa: ANN401  # typer hides what it is
