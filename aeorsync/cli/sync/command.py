@@ -165,7 +165,7 @@ def sync(  # noqa: PLR0913  # one parameter a flag
 
     aeorsync sync forget LOCAL removes a folder's sync state. Its files are kept.
     """
-    flags = Flags(
+    flags = FolderFlags(
         direction=direction,
         include=include,
         exclude=exclude,
@@ -177,8 +177,8 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         private=private,
     )
     is_word = local in {_STATUS, _FORGET, _RELEASE} and not all_
-    sides = Flags(delete_local=delete_local or None, delete_remote=delete_remote or None)
-    if is_word and flags != (sides if local == _RELEASE and not withheld else Flags()):
+    sides = FolderFlags(delete_local=delete_local or None, delete_remote=delete_remote or None)
+    if is_word and flags != (sides if local == _RELEASE and not withheld else FolderFlags()):
         if not Path(str(local)).is_dir():
             text = f"aeorsync sync {local} does not accept folder options; nothing was done"
             raise StartupError(f"{text}. To sync a folder of that name: ./{local}", Exit.USAGE)
@@ -215,7 +215,7 @@ def sync(  # noqa: PLR0913  # one parameter a flag
     raise typer.Exit(run(folders, how))
 
 
-class Flags(msgspec.Struct, frozen=True, kw_only=True):
+class FolderFlags(msgspec.Struct, frozen=True, kw_only=True):
     """Flags of the command line about one folder; None for each that was not given."""
 
     direction: str | None = None
@@ -230,7 +230,7 @@ class Flags(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _chosen(
-    local: str | None, remote: str | None, flags: Flags, *, config: str | None, is_all: bool
+    local: str | None, remote: str | None, flags: FolderFlags, *, config: str | None, is_all: bool
 ) -> tuple[SyncFolder, ...]:
     """Return the folders to sync; at least one."""
     if not is_all:
@@ -238,13 +238,13 @@ def _chosen(
             text = "specify LOCAL and REMOTE_URL, or --all; see aeorsync sync --help"
             raise StartupError(text, Exit.USAGE)
         return (named(local, remote, flags),)
-    if local is not None or flags != Flags():
+    if local is not None or flags != FolderFlags():
         text = "--all reads folders and their options from aeorsync.toml: do not also pass them"
         raise StartupError(text, Exit.USAGE)
     return _configured(config)
 
 
-def named(local: str, remote: str, flags: Flags) -> SyncFolder:
+def named(local: str, remote: str, flags: FolderFlags) -> SyncFolder:
     """Return the folder that the command line names."""
     level = flags.consistency
     return SyncFolder(

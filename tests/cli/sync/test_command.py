@@ -287,7 +287,7 @@ def test_a_known_folder_that_is_gone_is_not_made_anew(sync: Call, home: Path) ->
     Session.made[0].ledger.touch()
     (home / "docs").rmdir()
     with pytest.raises(AssertionError):
-        keeper.run([command.named(str(home / "docs"), URL, command.Flags())], SyncOptions())
+        keeper.run([command.named(str(home / "docs"), URL, command.FolderFlags())], SyncOptions())
     assert not (home / "docs").exists()
 
 
@@ -463,7 +463,7 @@ def test_a_read_only_state_directory_does_not_hide_why_a_run_failed(
 
 
 def test_the_recommended_sync_command_has_all_options_of_the_folder(sync: Call) -> None:
-    flags = command.Flags(
+    flags = command.FolderFlags(
         direction="push", include=["*.txt"], exclude=["-a b"], max_delete="7", delete_local=False
     )
     folder = command.named("my docs", f"{URL}/50%25 off", flags)
