@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync import Client as Library
-from aeorsync.cli.sync.command import FolderFlags, named
+from aeorsync.cli.sync.command import FolderFlags, folder_from_arguments
 from aeorsync.cli.sync.folder_status import Client, FolderStatus, read_status
 from aeorsync.cli.sync.held import with_command_lines
 from aeorsync.cli.sync.status import show_status
@@ -221,7 +221,7 @@ def test_a_folder_that_is_forgotten_during_a_retry_is_not_opened(
     (laptop.root / "one").write_text("one")
     laptop.once()
     record = record_of(laptop)
-    folder = named(str(laptop.root), laptop.url, FolderFlags())
+    folder = folder_from_arguments(str(laptop.root), laptop.url, FolderFlags())
     noted = asyncio.Event()
     watcher = Watcher(
         folder,

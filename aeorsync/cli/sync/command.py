@@ -237,14 +237,14 @@ def _chosen(
         if local is None or remote is None or config is not None:
             text = "specify LOCAL and REMOTE_URL, or --all; see aeorsync sync --help"
             raise StartupError(text, Exit.USAGE)
-        return (named(local, remote, flags),)
+        return (folder_from_arguments(local, remote, flags),)
     if local is not None or flags != FolderFlags():
         text = "--all reads folders and their options from aeorsync.toml: do not also pass them"
         raise StartupError(text, Exit.USAGE)
     return _configured(config)
 
 
-def named(local: str, remote: str, flags: FolderFlags) -> SyncFolder:
+def folder_from_arguments(local: str, remote: str, flags: FolderFlags) -> SyncFolder:
     """Return the folder that the command line names."""
     level = flags.consistency
     return SyncFolder(

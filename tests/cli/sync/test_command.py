@@ -287,7 +287,7 @@ def test_a_known_folder_that_is_gone_is_not_made_anew(sync: Call, home: Path) ->
     Session.made[0].ledger.touch()
     (home / "docs").rmdir()
     with pytest.raises(AssertionError):
-        keeper.run([command.named(str(home / "docs"), URL, command.FolderFlags())], SyncOptions())
+        keeper.run([command.folder_from_arguments(str(home / "docs"), URL, command.FolderFlags())], SyncOptions())
     assert not (home / "docs").exists()
 
 
@@ -466,7 +466,7 @@ def test_the_recommended_sync_command_has_all_options_of_the_folder(sync: Call) 
     flags = command.FolderFlags(
         direction="push", include=["*.txt"], exclude=["-a b"], max_delete="7", delete_local=False
     )
-    folder = command.named("my docs", f"{URL}/50%25 off", flags)
+    folder = command.folder_from_arguments("my docs", f"{URL}/50%25 off", flags)
     sync(*shlex.split(sync_command(folder))[2:])
     (made,) = Session.made
     assert (made.root, made.remote_path) == (folder.local, "/docs/50% off")
