@@ -210,7 +210,7 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         raise typer.Exit(release(remote, [one for one in Side if chosen[one]], as_json=as_json))
     from aeorsync.cli.sync.keeper import SyncOptions, run  # noqa: PLC0415  # loads HTTP
 
-    folders = _chosen(local, remote, flags, config=config, is_all=all_)
+    folders = _select_folders(local, remote, flags, config=config, is_all=all_)
     how = SyncOptions(key=key, watch=watch, dry_run=dry_run, as_json=as_json, quiet=quiet)
     raise typer.Exit(run(folders, how))
 
@@ -229,7 +229,7 @@ class FolderFlags(msgspec.Struct, frozen=True, kw_only=True):
     private: bool = False
 
 
-def _chosen(
+def _select_folders(
     local: str | None, remote: str | None, flags: FolderFlags, *, config: str | None, is_all: bool
 ) -> tuple[SyncFolder, ...]:
     """Return the folders to sync; at least one."""
