@@ -88,7 +88,7 @@ def is_mistyped(error: Exception, record: FolderRecord) -> bool:
     return isinstance(error, PrivateFolderError) and not record.ledger.exists()
 
 
-def explain(error: Exception, folder: SyncFolder, node: Target | None) -> str:
+def explain_failure(error: Exception, folder: SyncFolder, node: Target | None) -> str:
     """Return what went wrong with a folder and what to do; ``node`` is the server it called."""
     reason = describe(error)
     if node is not None:

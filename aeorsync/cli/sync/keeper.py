@@ -30,7 +30,7 @@ from aeorsync.cli.sync.failures import (
     NotAFolderError,
     code_of,
     exit_code,
-    explain,
+    explain_failure,
     is_mistyped,
     worst_code,
 )
@@ -190,7 +190,7 @@ class FolderKeeper:
                 self._screen.ended(self._name, "stopped", Exit.INTERRUPTED, text)
             raise
         except Exception as error:
-            code, reason = exit_code(error), explain(error, self._folder, self._node)
+            code, reason = exit_code(error), explain_failure(error, self._folder, self._node)
             # The note of another process that syncs the folder is the true one. A mistyped path
             # must not leave a second record of a private folder.
             if not (self._record.is_running or is_mistyped(error, self._record)):

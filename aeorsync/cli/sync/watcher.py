@@ -22,7 +22,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from aeorsync.cli.sync.failures import explain, is_permanent, sync_command
+from aeorsync.cli.sync.failures import explain_failure, is_permanent, sync_command
 from aeorsync.cli.sync.known_pair import KnownPair
 from aeorsync.cli.sync.status_notes import StatusWriter
 from aeorsync.client.folder_client import FolderClient
@@ -146,9 +146,9 @@ class Watcher:
 
     def _explain(self, error: Exception) -> str:
         try:
-            return explain(error, self._folder, self._node)
+            return explain_failure(error, self._folder, self._node)
         except (AeorError, OSError):  # the advice depends on the logins, which cannot be read
-            return explain(error, self._folder, None)
+            return explain_failure(error, self._folder, None)
 
     # After ``sync forget``
 
