@@ -20,7 +20,7 @@ import pytest
 
 from aeorsync import Client as Library
 from aeorsync.cli.sync.command import FolderFlags, folder_from_arguments
-from aeorsync.cli.sync.folder_status import Client, FolderStatus, read_status
+from aeorsync.cli.sync.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.cli.sync.held import with_command_lines
 from aeorsync.cli.sync.status import show_status
 from aeorsync.cli.sync.status_notes import StatusWriter
@@ -47,7 +47,7 @@ def record_of(laptop: FolderProcess) -> FolderRecord:
     return FolderRegistry(laptop.state / "aeorsync").all()[0][0]
 
 
-def await_client(laptop: FolderProcess, client: Client, cause: str = "") -> FolderStatus:
+def await_client(laptop: FolderProcess, client: ClientState, cause: str = "") -> FolderStatus:
     seen: list[FolderStatus | None] = []
 
     def is_reached() -> bool:
@@ -63,7 +63,7 @@ def uploads(node: NodeProcess, laptop: FolderProcess, name: str) -> None:
     """Save a file, and wait until the server has it and the client reports a completed pass."""
     (laptop.root / name).write_text(name)
     wait_until(lambda: name in on_server(node, laptop), 60)
-    await_client(laptop, Client.WATCHING)
+    await_client(laptop, ClientState.WATCHING)
 
 
 def on_server(node: NodeProcess, laptop: FolderProcess) -> list[str]:
@@ -114,7 +114,7 @@ def test_a_folder_that_is_renamed_and_renamed_back_resumes(
     laptop.start()
     uploads(node, laptop, "one")
     renamed.rename(renamed.with_name("elsewhere"))
-    since = await_client(laptop, Client.WAITING, "folder").note.since
+    since = await_client(laptop, ClientState.WAITING, "folder").note.since
     assert "resumes by itself when the folder is back" in status_text(laptop, Exit.FOLDER_GONE)
     facts = laptop.status()
     assert (facts["state"], facts["client"], facts["since"]) == ("stopped", "waiting", since)
@@ -139,7 +139,7 @@ def test_an_empty_mount_point_is_never_taken_for_the_folder(
             subprocess.run(unmount, check=True)
             laptop.start()
             for name in ("late", "unplugged"):
-                await_client(laptop, Client.WAITING, "folder")
+                await_client(laptop, ClientState.WAITING, "folder")
                 if loses_records:
                     laptop.state.rename(tmp_path / f"deleted-{name}")
                     wait_until(lambda: "records are gone" in laptop.note()["reason"])
@@ -160,7 +160,7 @@ def test_a_client_that_starts_without_its_ledger_does_not_create_the_missing_fol
     record_of(laptop).ledger.unlink()
     shutil.rmtree(laptop.root)
     laptop.start()
-    await_client(laptop, Client.WAITING, "folder")
+    await_client(laptop, ClientState.WAITING, "folder")
     assert not laptop.root.exists()
 
 
@@ -190,7 +190,7 @@ def test_a_backup_with_another_folder_id_copied_over_a_watched_folder_stops_the_
     laptop.start()
     uploads(node, laptop, "one")
     subprocess.run(["/bin/cp", "-a", f"{backup}/.", laptop.root], check=True)
-    await_client(laptop, Client.WAITING, "folder")
+    await_client(laptop, ClientState.WAITING, "folder")
     follow(laptop, status_text(laptop, Exit.FOLDER_GONE), "forget")
     follow(laptop, note_of_forgotten_folder(laptop), "http")
     uploads(node, laptop, "two")
@@ -203,7 +203,7 @@ def test_a_folder_that_is_forgotten_while_its_client_waits_is_no_longer_synced(
     laptop.start()
     uploads(node, laptop, "one")
     away = laptop.root.rename(laptop.root.with_name("away"))
-    await_client(laptop, Client.WAITING, "folder")
+    await_client(laptop, ClientState.WAITING, "folder")
     done = laptop.aeorsync("sync", "forget", str(laptop.root))
     assert done.returncode == 0, done.stderr
     away.rename(laptop.root)
@@ -292,7 +292,7 @@ def test_a_login_page_is_waited_out(node: NodeProcess, laptop: FolderProcess, st
         redirect(relay, port)
         (laptop.root / "hotel").write_text("hotel")
         wait_until(lambda: len(requests) > 3 and str(status) * (status > 200) in laptop.tail())
-        await_client(laptop, Client.WAITING, "server")
+        await_client(laptop, ClientState.WAITING, "server")
         redirect(relay, node.port)
         uploads(node, laptop, "two")
     assert on_server(node, laptop) == ["hotel", "one", "two"]
@@ -310,7 +310,7 @@ def test_nothing_is_sent_to_a_foreign_certificate_and_the_client_keeps_waiting(
     with login_page(200, tls) as (port, requests), Relay(port) as relay:
         laptop.url = relay.url.replace("http", "https") + "/docs"
         laptop.start()
-        await_client(laptop, Client.WAITING, "untrusted")
+        await_client(laptop, ClientState.WAITING, "untrusted")
         passed = relay.passed
         wait_until(lambda: relay.passed > passed)
         assert "login page" in status_text(laptop, Exit.NODE_UNREACHABLE)
@@ -351,7 +351,7 @@ def test_another_cluster_gets_nothing_until_the_recommended_commands_are_run(
         laptop.start()
         uploads(ours, laptop, "one")
         redirect(relay, other.port)
-        await_client(laptop, Client.WAITING, "other-cluster")
+        await_client(laptop, ClientState.WAITING, "other-cluster")
         redirect(relay, ours.port)
         uploads(ours, laptop, "two")
         redirect(relay, other.port)
@@ -373,7 +373,7 @@ def test_a_user_who_is_disabled_at_start_up_resumes_when_enabled(
     laptop.environment["AEORSYNC_KEY"] = made["key"]
     node.told("PATCH", f"/system/users/{user}", json={"is_active": False})
     laptop.start()
-    await_client(laptop, Client.WAITING, "refused")
+    await_client(laptop, ClientState.WAITING, "refused")
     assert "aeorsync login" in status_text(laptop, Exit.NODE_REFUSED)
     node.told("PATCH", f"/system/users/{user}", json={"is_active": True})
     uploads(node, laptop, "one")
@@ -389,11 +389,11 @@ def test_a_busy_folder_is_waited_for_but_a_second_watching_client_exits(
     laptop.once()
     lock = PairLock(lock_of(record_of(laptop).ledger))
     laptop.start()
-    await_client(laptop, Client.WAITING, "busy")
+    await_client(laptop, ClientState.WAITING, "busy")
     lock.release()
     uploads(node, laptop, "one")
     assert laptop.once("--watch").returncode == Exit.DATA_LOCKED
-    await_client(laptop, Client.WATCHING)
+    await_client(laptop, ClientState.WATCHING)
 
 
 def test_a_damaged_ledger_is_waited_for_until_it_is_moved_away(
@@ -403,7 +403,7 @@ def test_a_damaged_ledger_is_waited_for_until_it_is_moved_away(
     ledger = record_of(laptop).ledger
     ledger.write_text("no database " * 100)
     laptop.start()
-    await_client(laptop, Client.WAITING, "damaged")
+    await_client(laptop, ClientState.WAITING, "damaged")
     assert "move it away" in status_text(laptop, Exit.DAMAGED)
     ledger.rename(tmp_path / "damaged")
     uploads(node, laptop, "one")
@@ -418,7 +418,7 @@ def test_a_client_without_file_descriptors_deletes_nothing_and_resumes(
     limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
     resource.prlimit(pid, resource.RLIMIT_NOFILE, (3, limits[1]))
     (laptop.root / "one").write_text("edited")
-    await_client(laptop, Client.NOT_RESPONDING)  # it cannot write its note
+    await_client(laptop, ClientState.NOT_RESPONDING)  # it cannot write its note
     resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
     uploads(node, laptop, "two")
     wait_until(lambda: node.read(f"/{laptop.root.parent.name}/one") == b"edited")
@@ -442,14 +442,14 @@ def test_a_pause_releases_the_folder_and_ends_with_a_full_pass(
     node: NodeProcess, laptop: FolderProcess
 ) -> None:
     laptop.start()
-    before = await_client(laptop, Client.WATCHING).note.started_at
+    before = await_client(laptop, ClientState.WATCHING).note.started_at
     record = record_of(laptop)
     with pause.requested(record.folder):
         wait_until(lambda: not record.is_running)
         assert "paused" in status_text(laptop, Exit.PROBLEMS)
         assert laptop.once().returncode == 0
         (laptop.root / "one").write_text("one")
-    assert await_client(laptop, Client.WATCHING).note.started_at > before
+    assert await_client(laptop, ClientState.WATCHING).note.started_at > before
     wait_until(lambda: on_server(node, laptop) == ["one"])
 
 
@@ -461,7 +461,7 @@ def test_a_client_under_nohup_outlasts_its_terminal(
         laptop.process = subprocess.Popen(
             command, env=laptop.environment, stdout=log, stderr=errors
         )
-    await_client(laptop, Client.WATCHING)
+    await_client(laptop, ClientState.WATCHING)
     laptop.process.send_signal(signal.SIGHUP)
     uploads(node, laptop, "one")
 
@@ -478,7 +478,7 @@ def test_status_recognizes_a_hung_and_a_dead_client_and_its_advice_works(
     with monkeypatch.context() as patch:
         patch.setattr(heartbeat, "MAX_AGE_S", 0)
         patch.setenv("XDG_STATE_HOME", str(laptop.state))
-        await_client(laptop, Client.NOT_RESPONDING)
+        await_client(laptop, ClientState.NOT_RESPONDING)
         assert show_status(None, as_json=True) == Exit.FAILED
     (facts,) = json.loads(capsys.readouterr().out)["folders"]
     assert facts["state"] == "stopped"
@@ -508,7 +508,7 @@ def test_after_ctrl_c_the_status_is_that_of_the_last_pass(
 
     laptop.root.rename(laptop.root.with_name("away"))
     laptop.start()
-    await_client(laptop, Client.WAITING, "folder")
+    await_client(laptop, ClientState.WAITING, "folder")
     laptop.interrupt()
     assert "stopped; no client is running" in status_text(laptop, Exit.FOLDER_GONE)
 
@@ -521,7 +521,7 @@ def test_an_offline_client_counts_only_paths_that_have_changed(
         laptop.once()
         relay.cut()
         laptop.start()
-        await_client(laptop, Client.WAITING, "server")
+        await_client(laptop, ClientState.WAITING, "server")
         for name in ("one", "two"):
             (laptop.root / name).write_text(name)
         wait_until(lambda: laptop.note()["waiting"] >= 2)

@@ -29,7 +29,7 @@ from aeorsync.cli.node_call import CommandError, send_request
 from aeorsync.cli.output.text import say
 from aeorsync.cli.private.local import require_not_private
 from aeorsync.cli.sync import keeper
-from aeorsync.cli.sync.folder_status import Client, read_status
+from aeorsync.cli.sync.folder_status import ClientState, read_status
 from aeorsync.cli.sync.keeper import SyncOptions
 from aeorsync.config import folders, service_environment
 from aeorsync.config.folders import Remote, SyncFolder
@@ -220,7 +220,7 @@ def is_running(folder: SyncFolder) -> bool:
 def is_syncing(folder: SyncFolder) -> bool:
     """Whether a process has a folder open, and is neither blocked nor hung."""
     status = read_status(record_of(folder))
-    is_stuck = status is not None and status.client in {Client.WAITING, Client.NOT_RESPONDING}
+    is_stuck = status is not None and status.client in {ClientState.WAITING, ClientState.NOT_RESPONDING}
     return is_running(folder) and not is_stuck
 
 

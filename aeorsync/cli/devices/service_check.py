@@ -13,7 +13,7 @@ from aeorsync.cli.devices import service
 from aeorsync.cli.devices.service import SYNC_SERVICE, ServiceManager
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import console, count
-from aeorsync.cli.sync.folder_status import Client, FolderStatus, read_status
+from aeorsync.cli.sync.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.config import service_environment
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
@@ -66,7 +66,7 @@ class ServiceCheck:
                     progress, progress_at = now, self._clock.monotonic()
                     left = f": {count(note.waiting, 'path')} left" if note.waiting else ""
                     spinner.update(f"Waiting for the service to sync{left}")
-                is_absent = status is None or status.client is Client.NONE
+                is_absent = status is None or status.client is ClientState.NONE
                 is_stalled = self._clock.monotonic() - progress_at > _STALL_S
                 if is_absent and (is_stalled or service.has_failed(SYNC_SERVICE, stays)):
                     raise self._did_not_start(stays)
@@ -79,7 +79,7 @@ class ServiceCheck:
 
         Such a process may take the folder at any time, even after the new one has started.
         """
-        is_watched = status.client in {Client.WATCHING, Client.WAITING}
+        is_watched = status.client in {ClientState.WATCHING, ClientState.WAITING}
         is_earlier = is_watched and status.note.started_at < self._since
         if is_earlier and self._clock.monotonic() >= self._may_pause_at:
             with suppress(BusyError), pause.requested(record_of(self._folder).folder):
@@ -90,22 +90,22 @@ class ServiceCheck:
         """Whether the service has completed a pass; raises if it has failed."""
         note, client = status.note, status.client
         if note.started_at < self._since:
-            if client in {Client.WATCHING, Client.WAITING} and stays is not ServiceManager.CRON:
+            if client in {ClientState.WATCHING, ClientState.WAITING} and stays is not ServiceManager.CRON:
                 raise self._other_process(note, stays)
             # A client that ends with an error leaves no start time.
             is_new = record_of(self._folder).read() != self._note_before
-            if client is Client.NONE and note.exit_code and is_new:
+            if client is ClientState.NONE and note.exit_code and is_new:
                 raise self._failed(note.reason, status.exit_code, _to_restart(stays))
             return False
-        if client is Client.NONE:
+        if client is ClientState.NONE:
             raise self._failed(note.reason, status.exit_code, _to_restart(stays))
-        if client is Client.WAITING:
+        if client is ClientState.WAITING:
             waited_ms = self._clock.now_ms() - max(note.since, note.started_at)
             if waited_ms >= _RETRY_S * 1000:
                 raise self._failed(note.reason, status.exit_code, _while_waiting(status, stays))
-        if client is Client.WATCHING and note.url != self._folder.remote.url:
+        if client is ClientState.WATCHING and note.url != self._folder.remote.url:
             raise self._other_process(note, stays)
-        return client is Client.WATCHING
+        return client is ClientState.WATCHING
 
     def _failed(self, reason: str, code: int, advice: str) -> CommandError:
         text = f"the service is installed, but has not synced {self._folder.local}"
@@ -121,7 +121,7 @@ class ServiceCheck:
 
     def _stalled(self, status: FolderStatus | None) -> CommandError:
         check = "To check on it, run `aeorsync sync status`."
-        if status is not None and status.client is Client.RUNNING:
+        if status is not None and status.client is ClientState.RUNNING:
             reason = "a single run or an older version of aeorsync is syncing it"
             advice = f"End that process, and the service takes over. {check}"
             return self._failed(reason, Exit.DATA_LOCKED, advice)

@@ -19,7 +19,7 @@ from aeorsync.folder.model.events import Cause
 from aeorsync.runtime.command_lines import forget_command
 
 
-class Client(Enum):
+class ClientState(Enum):
     """The state of a folder's client. Values appear in JSON output."""
 
     NONE = "none"
@@ -67,7 +67,7 @@ class FolderStatus(msgspec.Struct, frozen=True):
     """
 
     note: Note
-    client: Client
+    client: ClientState
     advice: str = ""
 
     @property
@@ -86,40 +86,40 @@ def read_status(record: FolderRecord) -> FolderStatus | None:
     if note is None:
         return None
     client = _client(note, liveness, is_running=is_running)
-    is_silent = client in {Client.NONE, Client.NOT_RESPONDING} and not note.exit_code
+    is_silent = client in {ClientState.NONE, ClientState.NOT_RESPONDING} and not note.exit_code
     if is_silent and not _is_writable(record):
         reason = f"{record.folder} is read-only or full, so no client can record its work"
         stopped = replace(_stopped(note, reason), exit_code=Exit.PROBLEMS)
         return FolderStatus(stopped, client, "Make it writable, or free some space on its disk.")
-    if client is not Client.NOT_RESPONDING and pause.is_requested(record.folder):
-        return FolderStatus(_unfinished(note), Client.PAUSED)
+    if client is not ClientState.NOT_RESPONDING and pause.is_requested(record.folder):
+        return FolderStatus(_unfinished(note), ClientState.PAUSED)
     return _corrected(note, client)
 
 
-def _client(note: Note, liveness: Liveness, *, is_running: bool) -> Client:
+def _client(note: Note, liveness: Liveness, *, is_running: bool) -> ClientState:
     if liveness is Liveness.HUNG:
-        return Client.NOT_RESPONDING
+        return ClientState.NOT_RESPONDING
     if liveness is Liveness.ALIVE and note.started_at:
         if note.cause:
-            return Client.WAITING
-        return Client.WATCHING if is_running and not note.is_starting else Client.STARTING
+            return ClientState.WAITING
+        return ClientState.WATCHING if is_running and not note.is_starting else ClientState.STARTING
     if is_running and not (note.started_at and liveness is Liveness.STARTING):
-        return Client.RUNNING
-    return Client.NONE if liveness is Liveness.ABSENT else Client.STARTING
+        return ClientState.RUNNING
+    return ClientState.NONE if liveness is Liveness.ABSENT else ClientState.STARTING
 
 
-def _corrected(note: Note, client: Client) -> FolderStatus:
+def _corrected(note: Note, client: ClientState) -> FolderStatus:
     restart = f"restart its service, or run `{note.command} --watch`."
-    if client is Client.WAITING:
+    if client is ClientState.WAITING:
         _, when = _CAUSES.get(note.cause, _CAUSES[Cause.PRIVATE.value])
         return FolderStatus(note, client, f"Syncing resumes automatically when {when}.")
-    if client is Client.STARTING:
+    if client is ClientState.STARTING:
         return FolderStatus(_unfinished(note), client)
-    if client is Client.NOT_RESPONDING:
+    if client is ClientState.NOT_RESPONDING:
         reason = "the watching client is suspended, or it or the folder's disk hangs"
         advice = f"If that lasts, end it with kill -9 {note.pid}. Then {restart}"
         return FolderStatus(_stopped(note, reason), client, advice if note.pid else "")
-    if client is Client.NONE and note.started_at:
+    if client is ClientState.NONE and note.started_at:
         reason = "the watching client has exited"
         if note.cause:
             reason += f". It was waiting: {note.reason}"

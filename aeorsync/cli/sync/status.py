@@ -13,7 +13,7 @@ from rich.filesize import decimal
 from rich.text import Text
 
 from aeorsync.cli.output.tables import ago
-from aeorsync.cli.sync.folder_status import Client, FolderStatus, read_status
+from aeorsync.cli.sync.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.cli.sync.held import held_facts, with_command_lines
 from aeorsync.cli.sync.messages import about
 from aeorsync.config.folders import parse_local
@@ -34,13 +34,13 @@ from aeorsync.runtime.redact import redact
 
 _MAX_SHOWN: Final = 20
 _CLIENTS: Final = {
-    Client.NONE: "no client is running",
-    Client.RUNNING: "a client is running",
-    Client.STARTING: "the client is starting",
-    Client.WATCHING: "watching",
-    Client.WAITING: "the client keeps trying",
-    Client.PAUSED: "paused by another command",
-    Client.NOT_RESPONDING: "the client does not respond",
+    ClientState.NONE: "no client is running",
+    ClientState.RUNNING: "a client is running",
+    ClientState.STARTING: "the client is starting",
+    ClientState.WATCHING: "watching",
+    ClientState.WAITING: "the client keeps trying",
+    ClientState.PAUSED: "paused by another command",
+    ClientState.NOT_RESPONDING: "the client does not respond",
 }
 _STYLES: Final = {
     State.NEW: "dim",
@@ -105,7 +105,7 @@ def _state_code(place: FolderRecord) -> str:
 def _facts(status: FolderStatus, place: FolderRecord) -> dict[str, Any]:
     facts = {
         **msgspec.to_builtins(status.note),
-        "is_running": place.is_running or status.client is not Client.NONE,
+        "is_running": place.is_running or status.client is not ClientState.NONE,
         "client": status.client.value,
         "advice": status.advice,
         "held": held_facts(place, status.note),
@@ -158,10 +158,10 @@ def _prose(message: str, width: int | None) -> Iterator[Text]:
             yield Text(line)
 
 
-def _state(note: Note, client: Client) -> str:
+def _state(note: Note, client: ClientState) -> str:
     text = ""
     # Without a client, nothing is known about the time since the last pass.
-    is_current = client is not Client.NONE
+    is_current = client is not ClientState.NONE
     match note.state:
         case State.SYNCED:
             text = "in sync" if is_current else "nothing was left to sync"

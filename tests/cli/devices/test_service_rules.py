@@ -10,7 +10,7 @@ import pytest
 from aeorsync.cli.devices import service, service_check
 from aeorsync.cli.devices.service import SYNC_SERVICE, ServiceManager
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.sync.folder_status import Client, FolderStatus
+from aeorsync.cli.sync.folder_status import ClientState, FolderStatus
 from aeorsync.config import service_environment
 from aeorsync.config.folders import Remote, SyncFolder
 from aeorsync.config.settings import Exit
@@ -150,7 +150,7 @@ def test_the_wait_for_the_service_is_bounded_only_while_it_makes_no_progress(
     def status(_: object) -> FolderStatus:
         left = 60 - minutes[0] * makes_progress
         note = Note(local=str(tmp_path), url=URL, path="/notes", started_at=1, waiting=left)
-        return FolderStatus(note, Client.STARTING if left else Client.WATCHING)
+        return FolderStatus(note, ClientState.STARTING if left else ClientState.WATCHING)
 
     clock = SimpleNamespace(now_ms=lambda: 1, monotonic=lambda: minutes[0] * 60)
     monkeypatch.setattr(service_check, "SystemClock", lambda: clock)
@@ -180,7 +180,7 @@ def test_under_cron_an_earlier_watcher_that_takes_the_folder_late_is_restarted(
 
     def status(_: object) -> FolderStatus:
         note = Note(local=str(tmp_path), url=URL, path="/notes", started_at=started_at[0])
-        return FolderStatus(note, Client.WATCHING if seconds[0] > 5 else Client.NONE)
+        return FolderStatus(note, ClientState.WATCHING if seconds[0] > 5 else ClientState.NONE)
 
     clock = SimpleNamespace(now_ms=lambda: 2, monotonic=lambda: seconds[0])
     monkeypatch.setattr(service_check, "SystemClock", lambda: clock)
