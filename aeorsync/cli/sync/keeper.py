@@ -101,7 +101,7 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions) -> int:
     keepers = []
     for folder in folders:
         inner = [one.local for one in folders if one.is_private_in(folder)]
-        keepers.append(FolderKeeper(folder, sync_options, places, screen, inner))
+        keepers.append(FolderRunner(folder, sync_options, places, screen, inner))
     if not sync_options.dry_run:
         PrivateFolders(home("XDG_STATE_HOME")).mark_recorded()
     with screen:
@@ -116,7 +116,7 @@ def _is_watched(places: FolderRegistry, folder: SyncFolder) -> bool:
     return heartbeat.read(record.folder) is not heartbeat.Liveness.ABSENT
 
 
-async def _run(keepers: "Sequence[FolderKeeper]", sync_options: SyncOptions) -> int:
+async def _run(keepers: "Sequence[FolderRunner]", sync_options: SyncOptions) -> int:
     stopped: list[signal.Signals] = []
     tasks = [asyncio.create_task(keeper.run()) for keeper in keepers]
     loop = asyncio.get_running_loop()
@@ -147,7 +147,7 @@ async def _run(keepers: "Sequence[FolderKeeper]", sync_options: SyncOptions) -> 
     return worst_code(result for result in results if isinstance(result, int))
 
 
-class FolderKeeper:
+class FolderRunner:
     """Syncs one folder, sends its events to a screen, and notes its status."""
 
     def __init__(
