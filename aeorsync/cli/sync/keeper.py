@@ -242,7 +242,7 @@ class FolderRunner:
             if self._how.dry_run:
                 await bridge.run(self._refuse_overlaps)
                 scratch = stack.enter_context(TemporaryDirectory(prefix="aeorsync-plan-"))
-                root, ledger = await bridge.run(stand_in, root, ledger, Path(scratch))
+                root, ledger = await bridge.run(prepare_dry_run, root, ledger, Path(scratch))
             else:
                 self._prepare()
                 if private is not None:
@@ -416,7 +416,7 @@ def _own_output(root: Path) -> list[str]:
     ]
 
 
-def stand_in(root: Path, ledger: Path, scratch: Path) -> tuple[Path, Path]:
+def prepare_dry_run(root: Path, ledger: Path, scratch: Path) -> tuple[Path, Path]:
     """Return a folder and a ledger for a dry run, which changes neither of the real ones.
 
     The ledger is copied to ``scratch``, so that a dry run works while another process syncs the

@@ -21,7 +21,7 @@ from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.local_paths import find_synced
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import console
-from aeorsync.cli.sync.keeper import stand_in
+from aeorsync.cli.sync.keeper import prepare_dry_run
 from aeorsync.cli.sync.overlaps import refuse_others, refuse_overlaps
 from aeorsync.cli.sync.status_notes import StatusWriter
 from aeorsync.client import AsyncClient
@@ -186,7 +186,7 @@ class LocalFolder:
         async def dry_run(client: AsyncClient) -> None:
             with TemporaryDirectory(prefix="aeorsync-plan-") as scratch:
                 real = self.folder.local, self._record.ledger
-                _, ledger = await bridge.run(stand_in, *real, Path(scratch))
+                _, ledger = await bridge.run(prepare_dry_run, *real, Path(scratch))
                 try:
                     async with self._sync(client, RestoreStep.COMPARE, ledger) as sync:
                         outcome = await sync.run_once(collect)
