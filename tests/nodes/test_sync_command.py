@@ -169,7 +169,7 @@ def test_a_yes_at_the_terminal_deletes_no_more_than_was_asked_about(
         shutil.rmtree("d3", ignore_errors=True)  # while the person reads
         return len(asked) != 2
 
-    monkeypatch.setattr(keeper, "is_somebody_there", lambda: True)
+    monkeypatch.setattr(keeper, "is_interactive", lambda: True)
     monkeypatch.setattr(keeper, "ask_yes_no", answer)
     for name in ("d0", "d1", "d2"):
         shutil.rmtree(name)

@@ -387,7 +387,7 @@ class FolderRunner:
 
     async def _agrees(self, error: MassDeletionError) -> bool:
         """Ask at the terminal whether a mass deletion may happen; False without a terminal."""
-        if self._how.as_json or not is_somebody_there():
+        if self._how.as_json or not is_interactive():
             return False
         question = f"{self._name}: {error.question}"
         with self._screen.paused():
@@ -439,6 +439,6 @@ def prepare_dry_run(root: Path, ledger: Path, scratch: Path) -> tuple[Path, Path
     return root, scratch / ledger.name
 
 
-def is_somebody_there() -> bool:
+def is_interactive() -> bool:
     """Whether there is a terminal at which a person can be asked."""
     return sys.stdin.isatty() and sys.stderr.isatty()
