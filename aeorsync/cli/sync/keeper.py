@@ -68,7 +68,7 @@ if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer
 
 
-_WATCHING_S: Final = 1.0
+_WATCH_RETRY_TIMEOUT_S: Final = 1.0
 """The retry timeout of a request with ``--watch``.
 
 It is short because the folder client itself reports an unreachable server and retries."""
@@ -225,7 +225,7 @@ class FolderRunner:
         """Open the server, the folder and the ledger, and make passes."""
         self._node = node
         async with AsyncExitStack() as stack:
-            patience_s = _WATCHING_S if self._how.watch else PATIENCE_S
+            patience_s = _WATCH_RETRY_TIMEOUT_S if self._how.watch else PATIENCE_S
             client = FolderClient(
                 node.url,
                 node.key,
