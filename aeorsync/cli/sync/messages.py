@@ -50,10 +50,10 @@ def line(event: Event) -> Words | None:  # noqa: PLR0911  # one case an event
         case events.Resumed():
             return [("syncing has resumed", "green")]
         case _:
-            return worth_a_person(event)
+            return important_line(event)
 
 
-def worth_a_person(event: Event) -> Words | None:
+def important_line(event: Event) -> Words | None:
     """Return the line for an event that is shown even with ``--quiet``; None for all others."""
     match event:
         case events.Conflicted(path, copies):

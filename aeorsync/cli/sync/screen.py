@@ -174,7 +174,7 @@ class LineScreen(Screen):
             if rest > 0:
                 more = f"... and {rest:,} more; all of them: aeorsync sync status --json"
                 self._print(folder, [(more, "")])
-        words = messages.worth_a_person if self._quiet else messages.line
+        words = messages.important_line if self._quiet else messages.line
         is_last = not isinstance(event, _MANY)
         if (text := words(event)) is not None:
             self._print(folder, text, is_last=is_last)
