@@ -6,7 +6,7 @@ from typing import get_args
 
 import pytest
 
-from aeorsync.cli.sync.messages import facts
+from aeorsync.cli.sync.messages import event_json
 from aeorsync.config import folders
 from aeorsync.folder.ledger.registry import Note, State
 from aeorsync.folder.model import events
@@ -45,5 +45,5 @@ def test_the_page_names_every_event() -> None:
     kinds = get_args(events.Event)
     assert len(kinds) > 10
     names = {re.sub(r"(?<!^)(?=[A-Z])", "-", kind.__name__).lower() for kind in kinds}
-    assert facts(events.Online())["event"] == "online"
+    assert event_json(events.Online())["event"] == "online"
     assert unnamed(names | {"ended"}) == set()

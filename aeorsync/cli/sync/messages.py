@@ -108,7 +108,7 @@ def summary(outcome: Outcome, conflicts: int) -> Words:
     return words
 
 
-def facts(event: Event) -> dict[str, Any]:
+def event_json(event: Event) -> dict[str, Any]:
     """Return an event as an object of JSON: its name, then its fields."""
     fields: dict[str, Any] = msgspec.to_builtins(event)
     return {"event": _name(type(event)), **fields}

@@ -130,7 +130,7 @@ class JsonScreen(Screen):
                 _put_out()
                 return
             self._told_at = now
-        facts = {**messages.facts(event), "folder": folder}
+        facts = {**messages.event_json(event), "folder": folder}
         self._print(facts, is_last=not isinstance(event, _MANY))
 
     def summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
