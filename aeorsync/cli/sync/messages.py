@@ -15,7 +15,7 @@ from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Outcome, Side
 from aeorsync.runtime.redact import redact
 
-Words: TypeAlias = list[tuple[str, str]]
+StyledLine: TypeAlias = list[tuple[str, str]]
 """A line in pieces, each with its style; an empty style means none."""
 
 _PLANS: Final = {
@@ -29,7 +29,7 @@ _HERE: Final = {Side.LOCAL: "here", Side.REMOTE: "there"}
 _WORD_START: Final = re.compile(r"(?<!^)(?=[A-Z])")
 
 
-def line(event: Event) -> Words | None:  # noqa: PLR0911  # one case an event
+def line(event: Event) -> StyledLine | None:  # noqa: PLR0911  # one case an event
     """Return the line for an event; None if the event is not worth a line."""
     match event:
         case events.Uploaded(path, size) | events.Downloaded(path, size):
@@ -53,7 +53,7 @@ def line(event: Event) -> Words | None:  # noqa: PLR0911  # one case an event
             return important_line(event)
 
 
-def important_line(event: Event) -> Words | None:
+def important_line(event: Event) -> StyledLine | None:
     """Return the line for an event that is shown even with ``--quiet``; None for all others."""
     match event:
         case events.Conflicted(path, copies):
@@ -76,7 +76,7 @@ def about(path: str, message: str) -> str:
     return redact(message if message.startswith(path) else f"{path}: {message}")
 
 
-def summary(outcome: Outcome, conflicts: int) -> Words:
+def summary(outcome: Outcome, conflicts: int) -> StyledLine:
     """Return the summary of a pass.
 
     ``conflicts`` counts the open ones in the folder, with those of earlier passes.
@@ -119,6 +119,6 @@ def _name(kind: type[Event]) -> str:
     return _WORD_START.sub("-", kind.__name__).lower()
 
 
-def _done(what: str, path: str, size: int = 0) -> Words:
+def _done(what: str, path: str, size: int = 0) -> StyledLine:
     size_words = [(f" ({decimal(size)})", "dim")] if size else []
     return [(what, "bold"), (f" {redact(path)}", ""), *size_words]

@@ -15,7 +15,7 @@ import msgspec
 from aeorsync.cli.output.streams import discard_stdout
 from aeorsync.cli.sync import messages
 from aeorsync.cli.sync.held import with_command_lines
-from aeorsync.cli.sync.messages import Words
+from aeorsync.cli.sync.messages import StyledLine
 from aeorsync.config.settings import colours
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Outcome
@@ -206,7 +206,7 @@ class LineScreen(Screen):
         return is_news
 
     def _print(
-        self, folder: str, words: Words, *, is_last: bool = True, is_prose: bool = False
+        self, folder: str, words: StyledLine, *, is_last: bool = True, is_prose: bool = False
     ) -> None:
         line = [(f"{redact(folder)}: ", ""), *words] if self._is_named else words
         with _unless_refused:
@@ -214,5 +214,5 @@ class LineScreen(Screen):
             if is_last:
                 sys.stdout.flush()
 
-    def _show(self, line: Words, *, is_prose: bool) -> None:  # noqa: ARG002  # others wrap it
+    def _show(self, line: StyledLine, *, is_prose: bool) -> None:  # noqa: ARG002  # others wrap it
         sys.stdout.write("".join(text for text, _ in line) + "\n")
