@@ -112,7 +112,7 @@ def _text(one: Note, other: Note) -> str:
     )
 
 
-class Sign(msgspec.Struct, frozen=True):
+class SyncMarker(msgspec.Struct, frozen=True):
     """The extended attribute that tells other users that a folder is synced.
 
     Attributes:
@@ -131,7 +131,7 @@ class Sign(msgspec.Struct, frozen=True):
     include: tuple[str, ...] = ()
     exclude: tuple[str, ...] = ()
 
-    def meets(self, other: "Sign") -> bool:
+    def meets(self, other: "SyncMarker") -> bool:
         """Whether one folder's uploads can reach the other folder."""
         is_inside = self.places[-1] in other.places or other.places[-1] in self.places
         return is_inside and not self.direction == other.direction != "both"
@@ -166,7 +166,7 @@ def refuse_others(folder: SyncFolder, note: Note, own: Collection[str]) -> None:
                 raise StartupError(_text_of_sign(here, top, sign), Exit.CONFIG)
 
 
-def _sign(folder: SyncFolder, note: Note) -> Sign:
+def _sign(folder: SyncFolder, note: Note) -> SyncMarker:
     paths = note.path.strip("/").split("/") if note.path != "/" else []
     above = ["/".join(paths[:count]) for count in range(len(paths) + 1)]
     server = note.cluster or note.url
@@ -174,7 +174,7 @@ def _sign(folder: SyncFolder, note: Note) -> Sign:
     inode = 0
     with suppress(OSError):
         inode = folder.local.stat().st_ino
-    return Sign(
+    return SyncMarker(
         os.geteuid(),
         inode,
         tuple(place[:_BYTES].hex() for place in places),
@@ -200,7 +200,7 @@ def _above(folder: Path) -> Iterator[Path]:
         yield top
 
 
-def _signs(top: Path, own: Collection[str]) -> Iterator[Sign]:
+def _signs(top: Path, own: Collection[str]) -> Iterator[SyncMarker]:
     """Yield the readable markers that other users have set on a folder."""
     names: list[str] = []
     with suppress(OSError, AttributeError):
@@ -213,10 +213,10 @@ def _signs(top: Path, own: Collection[str]) -> Iterator[Sign]:
                     yield sign
 
 
-def parse_sign(data: bytes) -> Sign:
+def parse_sign(data: bytes) -> SyncMarker:
     """Parse a marker, which any user may have written."""
     try:
-        sign = msgspec.json.decode(data, type=Sign)
+        sign = msgspec.json.decode(data, type=SyncMarker)
     except UNREADABLE as error:
         raise BadRequestError("another user's sync marker cannot be read") from error
     if not sign.places:
@@ -230,7 +230,7 @@ def _read(folder: Path, name: str) -> bytes:
     return b""
 
 
-def _takes(top: Path, sign: Sign, inner: str) -> bool:
+def _takes(top: Path, sign: SyncMarker, inner: str) -> bool:
     """Whether another user's synced folder includes an inner folder."""
     if inner != ".":
         with suppress(AeorError), SafeRoot(top, "0" * 8) as root:
@@ -238,7 +238,7 @@ def _takes(top: Path, sign: Sign, inner: str) -> bool:
     return True
 
 
-def _text_of_sign(here: Path, top: Path, sign: Sign) -> str:
+def _text_of_sign(here: Path, top: Path, sign: SyncMarker) -> str:
     who = f"user {sign.user}"
     with suppress(KeyError):
         who = pwd.getpwuid(sign.user).pw_name
