@@ -35,7 +35,7 @@ from aeorsync.cli.sync.failures import (
     worst_code,
 )
 from aeorsync.cli.sync.marking import mark_private
-from aeorsync.cli.sync.overlaps import put_sign, refuse_others, refuse_overlaps
+from aeorsync.cli.sync.overlaps import write_sync_marker, refuse_others, refuse_overlaps
 from aeorsync.cli.sync.record_lookup import look_up_cluster
 from aeorsync.cli.sync.screen import Screen, screen_for
 from aeorsync.cli.sync.status_notes import StatusWriter
@@ -255,7 +255,7 @@ class FolderRunner:
                 # other.
                 await bridge.run(stack.enter_context, self._record.running())
                 await bridge.run(self._refuse_overlaps)
-                await bridge.run(put_sign, self._folder, self._record, self._status.note)
+                await bridge.run(write_sync_marker, self._folder, self._record, self._status.note)
                 server = self._status.note.cluster or self._folder.remote.url
                 lock = await bridge.run(KeeperLock, root, f"{server}\0{self._folder.remote.path}")
                 stack.callback(lock.release)

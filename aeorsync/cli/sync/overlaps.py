@@ -137,7 +137,7 @@ class SyncMarker(msgspec.Struct, frozen=True):
         return is_inside and not self.direction == other.direction != "both"
 
 
-def put_sign(folder: SyncFolder, place: FolderRecord, note: Note) -> None:
+def write_sync_marker(folder: SyncFolder, place: FolderRecord, note: Note) -> None:
     """Mark a folder as synced, for other users. Blocking."""
     with suppress(OSError, AttributeError):
         data = msgspec.json.encode(_sign(folder, note))
