@@ -12,7 +12,7 @@ from typing import Final
 
 from aeorsync.cli.node_call import CommandError, send_request
 from aeorsync.cli.output.confirm import ask_yes_no
-from aeorsync.cli.sync.overlaps import remove_sign
+from aeorsync.cli.sync.overlaps import remove_sync_marker
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit, Target
 from aeorsync.config.xdg import home
@@ -57,7 +57,7 @@ def forget_old_cluster(folder: SyncFolder) -> None:
                 " new code and run this command again with --yes",
                 Exit.DATA_LOCKED,
             )
-        remove_sign(record, note)
+        remove_sync_marker(record, note)
 
 
 def _forget(record: FolderRecord) -> bool:

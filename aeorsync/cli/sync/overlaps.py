@@ -145,7 +145,7 @@ def write_sync_marker(folder: SyncFolder, place: FolderRecord, note: Note) -> No
             os.setxattr(folder.local, _NAME + place.folder.name, data)
 
 
-def remove_sign(place: FolderRecord, note: Note) -> None:
+def remove_sync_marker(place: FolderRecord, note: Note) -> None:
     """Remove the marker of a folder that is no longer synced. Blocking."""
     with suppress(OSError, AttributeError):
         os.removexattr(note.local, _NAME + place.folder.name)

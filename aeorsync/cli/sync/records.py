@@ -9,7 +9,7 @@ import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
-from aeorsync.cli.sync.overlaps import remove_sign
+from aeorsync.cli.sync.overlaps import remove_sync_marker
 from aeorsync.config.folders import parse_local, parse_remote
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import Given
@@ -36,7 +36,7 @@ def forget(text: str | None, *, as_json: bool) -> int:
     is_watched = heartbeat.read(place.folder) is not heartbeat.Liveness.ABSENT
     try:
         place.forget(dismiss_watchers=True)
-        remove_sign(place, note)
+        remove_sync_marker(place, note)
     except BusyError as error:
         reason = f"a process is syncing {redact(note.local)}: stop it first"
         raise StartupError(f"{reason}. Nothing was forgotten", Exit.DATA_LOCKED) from error
