@@ -208,12 +208,12 @@ def _signs(top: Path, own: Collection[str]) -> Iterator[SyncMarker]:
     for name in names:
         if name.startswith(_NAME) and name.removeprefix(_NAME) not in own:
             with suppress(OSError, BadRequestError):
-                sign = parse_sign(_read(top, name.removeprefix(_NAME)))
+                sign = parse_sync_marker(_read(top, name.removeprefix(_NAME)))
                 if sign.inode == top.stat().st_ino:
                     yield sign
 
 
-def parse_sign(data: bytes) -> SyncMarker:
+def parse_sync_marker(data: bytes) -> SyncMarker:
     """Parse a marker, which any user may have written."""
     try:
         sign = msgspec.json.decode(data, type=SyncMarker)

@@ -28,7 +28,7 @@ from aeorsync.api.dav import documents, gate, patches, properties, resources
 from aeorsync.api.files import change_groups
 from aeorsync.api.request import credentials, parameters, positions
 from aeorsync.api.web.json_body import parse_body
-from aeorsync.cli.sync.overlaps import parse_sign
+from aeorsync.cli.sync.overlaps import parse_sync_marker
 from aeorsync.client.private import pieces, vault
 from aeorsync.cluster import push
 from aeorsync.cluster.peers import records as terms
@@ -1540,7 +1540,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "what another user tells of his folder",
-        parse_sign,
+        parse_sync_marker,
         lines('{"user":1000,"inode":7,"places":["00"],"direction":"both"}'),
         ("cli.sync.overlaps:parse_sign",),
     ),
