@@ -62,7 +62,7 @@ def refuse_overlaps(
             is_apart = is_skipped or _ignores(folder, place, str(inner.relative_to(outer)))
         elif outer.is_relative_to(inner):
             below = str(outer.relative_to(inner))
-            is_apart = note.is_private or _knows_nothing_of(record, other, below)
+            is_apart = note.is_private or _excludes(record, other, below)
         else:
             continue
         if not is_apart:
@@ -94,7 +94,7 @@ def _ignores(folder: SyncFolder, place: FolderRecord, inner: str) -> bool:
         return not Selection(root, rules).enters(inner)
 
 
-def _knows_nothing_of(record: FolderRecord, note: Note, inner: str) -> bool:
+def _excludes(record: FolderRecord, note: Note, inner: str) -> bool:
     """Whether a previously synced folder excludes an inner folder."""
     if inner == "." or not note.last_pass:
         return False
