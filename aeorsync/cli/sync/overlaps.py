@@ -162,7 +162,7 @@ def refuse_others(folder: SyncFolder, note: Note, own: Collection[str]) -> None:
             inner = str(here.relative_to(top))
             is_same = inner == "." and sign.places == ours.places
             is_skipped = inner != "." and note.is_private
-            if not (is_same or is_skipped) and ours.meets(sign) and _takes(top, sign, inner):
+            if not (is_same or is_skipped) and ours.meets(sign) and _includes(top, sign, inner):
                 raise StartupError(_text_of_sign(here, top, sign), Exit.CONFIG)
 
 
@@ -230,7 +230,7 @@ def _read(folder: Path, name: str) -> bytes:
     return b""
 
 
-def _takes(top: Path, sign: SyncMarker, inner: str) -> bool:
+def _includes(top: Path, sign: SyncMarker, inner: str) -> bool:
     """Whether another user's synced folder includes an inner folder."""
     if inner != ".":
         with suppress(AeorError), SafeRoot(top, "0" * 8) as root:
