@@ -81,7 +81,7 @@ def screen_for(*, as_json: bool, quiet: bool, names: int) -> Screen:
     return terminal_screen(is_named=is_named, quiet=quiet)
 
 
-class _UnlessRefused:
+class _OutputGuard:
     """Serializes output, and ignores errors from a full disk or a closed pipe.
 
     Problems are reported from worker threads, and `sys.stdout` loses one thread's output while
@@ -107,7 +107,7 @@ class _UnlessRefused:
         return isinstance(error, OSError) and error.errno in _FULL
 
 
-_unless_refused: Final = _UnlessRefused()
+_unless_refused: Final = _OutputGuard()
 
 
 def _put_out() -> None:
