@@ -107,11 +107,11 @@ class _OutputGuard:
         return isinstance(error, OSError) and error.errno in _FULL
 
 
-_unless_refused: Final = _OutputGuard()
+_output_guard: Final = _OutputGuard()
 
 
 def _put_out() -> None:
-    with _unless_refused:
+    with _output_guard:
         sys.stdout.flush()
 
 
@@ -146,7 +146,7 @@ class JsonScreen(Screen):
         text = msgspec.json.format(msgspec.json.encode(facts), indent=0)
         # ASCII is the same in every encoding that the reader may expect.
         line = text.decode() if text.isascii() else json.dumps(facts)
-        with _unless_refused:
+        with _output_guard:
             sys.stdout.write(f"{line}\n")
             if is_last:
                 sys.stdout.flush()
@@ -209,7 +209,7 @@ class LineScreen(Screen):
         self, folder: str, words: StyledLine, *, is_last: bool = True, is_prose: bool = False
     ) -> None:
         line = [(f"{redact(folder)}: ", ""), *words] if self._is_named else words
-        with _unless_refused:
+        with _output_guard:
             self._show(line, is_prose=is_prose)
             if is_last:
                 sys.stdout.flush()
