@@ -220,7 +220,10 @@ def is_running(folder: SyncFolder) -> bool:
 def is_syncing(folder: SyncFolder) -> bool:
     """Whether a process has a folder open, and is neither blocked nor hung."""
     status = read_status(record_of(folder))
-    is_stuck = status is not None and status.client in {ClientState.WAITING, ClientState.NOT_RESPONDING}
+    is_stuck = status is not None and status.client in {
+        ClientState.WAITING,
+        ClientState.NOT_RESPONDING,
+    }
     return is_running(folder) and not is_stuck
 
 

@@ -90,7 +90,10 @@ class ServiceCheck:
         """Whether the service has completed a pass; raises if it has failed."""
         note, client = status.note, status.client
         if note.started_at < self._since:
-            if client in {ClientState.WATCHING, ClientState.WAITING} and stays is not ServiceManager.CRON:
+            if (
+                client in {ClientState.WATCHING, ClientState.WAITING}
+                and stays is not ServiceManager.CRON
+            ):
                 raise self._other_process(note, stays)
             # A client that ends with an error leaves no start time.
             is_new = record_of(self._folder).read() != self._note_before

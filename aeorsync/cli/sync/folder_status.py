@@ -102,7 +102,9 @@ def _client(note: Note, liveness: Liveness, *, is_running: bool) -> ClientState:
     if liveness is Liveness.ALIVE and note.started_at:
         if note.cause:
             return ClientState.WAITING
-        return ClientState.WATCHING if is_running and not note.is_starting else ClientState.STARTING
+        return (
+            ClientState.WATCHING if is_running and not note.is_starting else ClientState.STARTING
+        )
     if is_running and not (note.started_at and liveness is Liveness.STARTING):
         return ClientState.RUNNING
     return ClientState.NONE if liveness is Liveness.ABSENT else ClientState.STARTING

@@ -35,7 +35,7 @@ from aeorsync.cli.sync.failures import (
     worst_code,
 )
 from aeorsync.cli.sync.marking import mark_private
-from aeorsync.cli.sync.overlaps import write_sync_marker, refuse_others, refuse_overlaps
+from aeorsync.cli.sync.overlaps import refuse_others, refuse_overlaps, write_sync_marker
 from aeorsync.cli.sync.record_lookup import look_up_cluster
 from aeorsync.cli.sync.screen import Screen, screen_for
 from aeorsync.cli.sync.status_notes import StatusWriter
@@ -91,7 +91,11 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions) -> int:
     """
     screen = screen_for(as_json=sync_options.as_json, quiet=sync_options.quiet, names=len(folders))
     places = FolderRegistry(home("XDG_STATE_HOME"))
-    if sync_options.watch and not sync_options.dry_run and all(_is_watched(places, one) for one in folders):
+    if (
+        sync_options.watch
+        and not sync_options.dry_run
+        and all(_is_watched(places, one) for one in folders)
+    ):
         # So a line in a crontab that keeps a client running does not pile up processes.
         text = "another aeorsync process is already watching this folder; see aeorsync sync status"
         with screen:
@@ -377,7 +381,9 @@ class FolderRunner:
             case events.PassEnded(outcome):
                 self._pass_ended.set()
                 problems = {problem.path: problem for problem in outcome.problems}
-                has_news = outcome.changes or not problems.items() <= self._reported_problems.items()
+                has_news = (
+                    outcome.changes or not problems.items() <= self._reported_problems.items()
+                )
                 self._reported_problems |= problems
                 if has_news or not self._how.watch:
                     count = self._status.note.conflict_count

@@ -110,7 +110,7 @@ class _OutputGuard:
 _output_guard: Final = _OutputGuard()
 
 
-def _put_out() -> None:
+def _flush() -> None:
     with _output_guard:
         sys.stdout.flush()
 
@@ -127,7 +127,7 @@ class JsonScreen(Screen):
         if isinstance(event, events.Progress):
             now = self._now()
             if now - self._told_at < 1 / REDRAWS:
-                _put_out()
+                _flush()
                 return
             self._told_at = now
         facts = {**messages.event_json(event), "folder": folder}
@@ -179,7 +179,7 @@ class LineScreen(Screen):
         if (text := words(event)) is not None:
             self._print(folder, text, is_last=is_last)
         elif is_last:
-            _put_out()
+            _flush()
 
     def summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
         """Print the summary of a pass."""

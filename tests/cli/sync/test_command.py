@@ -287,7 +287,10 @@ def test_a_known_folder_that_is_gone_is_not_made_anew(sync: Call, home: Path) ->
     Session.made[0].ledger.touch()
     (home / "docs").rmdir()
     with pytest.raises(AssertionError):
-        keeper.run([command.folder_from_arguments(str(home / "docs"), URL, command.FolderFlags())], SyncOptions())
+        keeper.run(
+            [command.folder_from_arguments(str(home / "docs"), URL, command.FolderFlags())],
+            SyncOptions(),
+        )
     assert not (home / "docs").exists()
 
 
