@@ -184,7 +184,7 @@ class Validators:
             return FileResponse(304, [(b"etag", self.tag.encode())])
         return None
 
-    def part(self, headers: Headers, size: int) -> tuple[int, int] | None:
+    def requested_range(self, headers: Headers, size: int) -> tuple[int, int] | None:
         """Return the requested range as start and stop offsets, or None for the whole file.
 
         Raises:
