@@ -111,7 +111,7 @@ async def show_conflict(call: Call) -> Json[Meta]:
 def _list(node: Node, access: rules.Access, paging: Paging) -> ConflictsReply:
     found = node.repository.conflicts(paging.key)
     shown = filter(None, (visible(node, one, access) for one in found))
-    page, last = paging.cut(shown, lambda one: one.path)
+    page, last = paging.take_page(shown, lambda one: one.path)
     return ConflictsReply([_meta(node, one) for one in page], more=last is not None, next=last)
 
 

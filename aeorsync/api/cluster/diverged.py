@@ -66,7 +66,7 @@ async def list_diverged(call: Call) -> Json[DivergedReply]:
         return json_response(DivergedReply([]))
     passing = Filter.parse(*rights)
     page, last = await node.limits.walks.run(
-        lambda: paging.cut(_own(node, passing, paging.key), lambda one: one[0])
+        lambda: paging.take_page(_own(node, passing, paging.key), lambda one: one[0])
     )
     known = await _known_elsewhere(node, dict(page)) if page else set()
     items = [

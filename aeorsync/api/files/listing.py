@@ -269,7 +269,7 @@ def list_folder(
 
         def page(view: View, most: int | None = None) -> Listing:
             rows = chosen(view, _rows(view, folder, options, start, most))
-            part, last = paging.cut(rows, lambda row: _within(folder, row.path))
+            part, last = paging.take_page(rows, lambda row: _within(folder, row.path))
             return Listing(items=list(map(item, part)), limit=paging.limit, next=last)
 
         return page_response(node, view, page, paging.limit + SHORT, (share, access))

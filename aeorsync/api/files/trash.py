@@ -180,7 +180,7 @@ def _page(
     with node.repository.view() as view:
         found = _tombstones(view, path, name, paging.key)
         rows = (row for row in found if access.may(row[0], Op.READ))
-        page, last = paging.cut(rows, lambda row: row[0])
+        page, last = paging.take_page(rows, lambda row: row[0])
         return DeletedListing(items=[_item(view, access, *row) for row in page], next=last)
 
 

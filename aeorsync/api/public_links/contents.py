@@ -130,7 +130,7 @@ def _list(here: Visit) -> SharedReply:
             only = [_item(paths.name(found.requested_path), found.visible.winner)]
             return msgspec.structs.replace(reply, entry_type=Kind.FILE, items=only)
         rows = _rows(view, here, found.path, paging.after)
-        items, last = paging.cut(rows, lambda one: one.name)
+        items, last = paging.take_page(rows, lambda one: one.name)
     if not is_paged:
         if last is not None:
             raise TooLargeError("there are too many names in this folder; ask for pages: ?after=")

@@ -194,7 +194,7 @@ def _page_by_name(node: Node, question: Question, page: _Page, share: Share) -> 
         found = (
             question.row(*item) for item in (items if most is None else limit_rows(items, most))
         )
-        rows, last = paging.cut((row for row in found if row is not None), page.cursor)
+        rows, last = paging.take_page((row for row in found if row is not None), page.cursor)
         return Listing(items=_items(node, question, rows), limit=page.limit, next=last)
 
     with node.tree.view() as view:

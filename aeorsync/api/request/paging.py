@@ -65,7 +65,7 @@ class Paging:
         """The tree key after which the page starts, for listings whose names are paths."""
         return key_of(self.after)
 
-    def cut(self, rows: Iterator[T], name: Callable[[T], str]) -> tuple[list[T], str | None]:
+    def take_page(self, rows: Iterator[T], name: Callable[[T], str]) -> tuple[list[T], str | None]:
         """Return the rows of the page and the cursor for the next page, if there is one."""
         page = list(islice(rows, self.limit))
         return page, name(page[-1]) if next(rows, None) is not None else None
@@ -83,7 +83,7 @@ def list_response(call: Call, reply: L, name: Callable[[Any], object]) -> Json[L
     paging = Paging.read(query)
     items = reply if isinstance(reply, list) else reply.items  # type: ignore[attr-defined]
     rows = sorted((str(name(item)), at) for at, item in enumerate(items))
-    page, last = paging.cut((row for row in rows if row[0] > paging.after), lambda row: row[0])
+    page, last = paging.take_page((row for row in rows if row[0] > paging.after), lambda row: row[0])
     chosen: Any = [items[at] for _, at in page]
     if isinstance(reply, list):
         return json_response(chosen)

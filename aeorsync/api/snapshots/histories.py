@@ -147,9 +147,9 @@ def _show(call: Call, paging: Paging, positions: FeedPositions) -> HistoryReply:
     # The mark of a server that told of versions on the first page only has no second part.
     step_mark, _, past_mark = paging.after.partition("/")
     older = (step for step in found.steps if not step_mark or _place(step) < step_mark)
-    page, last_step = paging.cut(older, _place)
+    page, last_step = paging.take_page(older, _place)
     past = (one for one in found.past if not paging.after or _past_place(one) < past_mark)
-    versions, last_past = paging.cut(past, _past_place)
+    versions, last_past = paging.take_page(past, _past_place)
     rows = [_row(call, head, step) for step in page]
     given_up = [_kept(call, one) for one in versions]
     unseen = [_called(call, one) for one in found.unseen]

@@ -80,7 +80,7 @@ def _show_fork(node: Node, name: str, paging: Paging) -> ChangesSinceReply:
 
 
 def _page(rows: _Rows, paging: Paging) -> ChangesSinceReply:
-    page, last = paging.cut(_changes(rows), lambda change: change.path)
+    page, last = paging.take_page(_changes(rows), lambda change: change.path)
     return ChangesSinceReply(page, last)
 
 
