@@ -445,7 +445,7 @@ async def show_history(call: Call) -> Json[ClusterEvents]:
         peer=await _wanted(call.node, query.text("node") or ""),
         direction=query.choice("direction", (*DIRECTIONS, ""), "") or None,
         status=query.choice("status", (*STATUSES, ""), "") or None,
-        limit=min(query.whole("limit", 1, _ROWS) or _ROWS, MAX_LIMIT),
+        limit=min(query.integer("limit", 1, _ROWS) or _ROWS, MAX_LIMIT),
     )
     return json_response(ClusterEvents([_event(row, names) for row in rows]))
 

@@ -177,7 +177,7 @@ async def listen(call: Call) -> Response:
     stated = (query.text(name) for name in ("last_event_id", "lastEventId"))
     since = call.request.headers.get("last-event-id") or next(filter(None, stated), None)
     position = None if since is None else await bridge.run(wanted.row, call.node.repository, since)
-    past = min(query.whole("last", 0, 0) or 0, MAX_PAST) if position is None else 0
+    past = min(query.integer("last", 0, 0) or 0, MAX_PAST) if position is None else 0
     return EventStream(_stream(call, wanted, position, past), keepalive_interval(call))
 
 

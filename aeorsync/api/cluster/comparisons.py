@@ -191,7 +191,7 @@ async def fetch_past_versions(call: Call) -> Json[FetchPastReply]:
 )
 async def repair(call: Call) -> Json[RepairReply]:
     """Compare the trees with the peers now, take over what differs, and tell how it went."""
-    peer = Query.of(call).whole("peer", 1)
+    peer = Query.of(call).integer("peer", 1)
     repaired = await call.node.member.repair(peer)
     root = call.node.repository.head.root.hex()
     return json_response(

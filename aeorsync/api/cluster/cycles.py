@@ -52,7 +52,7 @@ async def trigger(call: Call) -> Json[TriggerReport]:
         raise BadRequestError(f"direction must be {' or '.join(_DIRECTIONS)}; nothing was done")
     report = await call.node.member.trigger(
         force_activate=query.flag("force_activate"),
-        node_id=query.whole("peer", 1),
+        node_id=query.integer("peer", 1),
         is_push=direction == "push",
     )
     return json_response(report)
@@ -67,7 +67,7 @@ async def trigger(call: Call) -> Json[TriggerReport]:
 async def stop(call: Call) -> Json[StopReply]:
     """Stop the cycles that run with every peer, or one; what they have taken stays."""
     query = Query.of(call)
-    return json_response(StopReply(call.node.member.stop_cycles(query.whole("peer", 1))))
+    return json_response(StopReply(call.node.member.stop_cycles(query.integer("peer", 1))))
 
 
 @routes.add(

@@ -50,7 +50,7 @@ async def listen(call: Call) -> Response:
     """Stream to a peer when there is something to pull."""
     reserve_stream(call)
     query = Query.of(call)
-    asker = query.whole("node_id", 1) or 0
+    asker = query.integer("node_id", 1) or 0
     return EventStream(
         _stream(call, asker, is_brief=query.flag("brief")), keepalive_interval(call)
     )

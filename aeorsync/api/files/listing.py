@@ -235,11 +235,11 @@ class Options:
         if paging is not None and any(map(query.text, _SORTING)):
             raise BadRequestError("after paginates by name: omit sort, order and offset")
         return cls(
-            depth=min(query.whole("depth", -1) or 0, MAX_DEPTH),
+            depth=min(query.integer("depth", -1) or 0, MAX_DEPTH),
             glob=parse_glob(glob) if glob else None,
             name=NameFilter(name) if name else WordFilter(words) if words else None,
-            limit=query.whole("limit", 0),
-            offset=query.whole("offset", 0) or 0,
+            limit=query.integer("limit", 0),
+            offset=query.integer("offset", 0) or 0,
             sort=query.choice("sort", _SORTS, "name"),
             is_descending=query.choice("order", _ORDERS, "asc") == "desc",
             paging=paging,

@@ -124,7 +124,7 @@ async def search(call: Call) -> Json[SearchReply]:
         words=query.text("q") or "",
         folder=folder,
         looks=cast("Looks", query.choice("kind", LOOKS, "both")),
-        limit=min(query.whole("limit", 1) or DEFAULT_LIMIT, MAX_FOUND),
+        limit=min(query.integer("limit", 1) or DEFAULT_LIMIT, MAX_FOUND),
         access=call.caller.access,
     )
     parse_question(search_request.words)  # reject an invalid query before queuing

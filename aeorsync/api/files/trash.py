@@ -88,7 +88,7 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     """
     query = Query.of(call)
     paging = None if query.text("after") is None else Paging.read(query)
-    limit = query.whole("limit", 0, MAX_PAGE)
+    limit = query.integer("limit", 0, MAX_PAGE)
     text = query.text("path")
     name = paths.fold(query.text("name") or "")
     access = call.caller.access

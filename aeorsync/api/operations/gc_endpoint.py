@@ -61,7 +61,7 @@ async def gc(call: Call) -> Json[GcReply]:
     Answers when it is done.
     """
     query = Query.of(call)
-    days = query.whole("backup_days", 0)
+    days = query.integer("backup_days", 0)
     how = GcArgs(
         dry_run=query.flag("dry_run"),
         deleted=query.flag("deleted"),

@@ -123,7 +123,7 @@ def _verdict(node: Node) -> SyncHealth:
 async def show_history(call: Call) -> Json[CyclesReply]:
     """Past cycles with each peer, newest first."""
     query = Query.of(call)
-    limit = query.whole("limit", 1, DEFAULT_LIMIT) or DEFAULT_LIMIT
+    limit = query.integer("limit", 1, DEFAULT_LIMIT) or DEFAULT_LIMIT
     if limit > MAX_LIMIT:
         raise BadRequestError(f"limit must be a whole number from 1 to {MAX_LIMIT}")
     # One row more than the limit shows whether there are older ones.

@@ -57,7 +57,7 @@ class Paging:
     @classmethod
     def read(cls, query: Query, rows: int = ROWS, most: int = MAX_PAGE) -> Self:
         """Parse the parameters. The limit defaults to ``rows`` and is capped at ``most``."""
-        limit = query.whole("limit", 1) or rows
+        limit = query.integer("limit", 1) or rows
         return cls(query.text("after") or "", min(limit, most))
 
     @property

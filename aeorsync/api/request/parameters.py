@@ -86,7 +86,7 @@ class Query:
             raise BadRequestError(f"{name} must be true or false")
         return _FLAGS[text]
 
-    def whole(self, name: str, least: int, default: int | None = None) -> int | None:
+    def integer(self, name: str, least: int, default: int | None = None) -> int | None:
         """Return an integer of at least ``least``, or the default if it is missing or empty."""
         text = self.text(name)
         if not text:

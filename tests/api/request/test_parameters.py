@@ -32,7 +32,7 @@ def test_a_parameter_has_one_value_unless_it_may_be_repeated() -> None:
     assert query.texts("a") == ["1", "2"]
     assert query.texts("c") == []
     assert query.text("b") == "3"
-    for read in (query.text, query.flag, lambda name: query.whole(name, 0)):
+    for read in (query.text, query.flag, lambda name: query.integer(name, 0)):
         with pytest.raises(BadRequestError, match="has two values"):
             read("a")
 
@@ -48,12 +48,12 @@ def test_a_flag_is_true_or_false_and_nothing_else() -> None:
 
 def test_a_number_has_a_least_value_and_a_default() -> None:
     query = Query(b"n=5&m=-1&e=")
-    assert query.whole("n", 0) == 5
-    assert query.whole("m", -1) == -1
-    assert query.whole("e", 0, 9) == 9
-    assert query.whole("x", 0) is None
+    assert query.integer("n", 0) == 5
+    assert query.integer("m", -1) == -1
+    assert query.integer("e", 0, 9) == 9
+    assert query.integer("x", 0) is None
     with pytest.raises(BadRequestError):
-        query.whole("m", 0)
+        query.integer("m", 0)
 
 
 @settings(max_examples=30)
@@ -61,7 +61,7 @@ def test_a_number_has_a_least_value_and_a_default() -> None:
 @given(st.binary(max_size=200))
 def test_no_query_breaks_the_reader(raw: bytes) -> None:
     query_token(raw)
-    for read in (Query.flag, Query.text, lambda query, name: query.whole(name, 0)):
+    for read in (Query.flag, Query.text, lambda query, name: query.integer(name, 0)):
         with suppress(BadRequestError):
             read(Query(raw), "a")
 
