@@ -305,7 +305,11 @@ def respond_with(
     if version.kind == Kind.SYMLINK:
         fields.append((b"x-aeordb-link-target", print_path(version.target).encode()))
         return FileResponse(200, [*fields, (b"content-type", b"application/json")])
-    part = None if request.is_head else validators.requested_range(request.headers, version.content.size)
+    part = (
+        None
+        if request.is_head
+        else validators.requested_range(request.headers, version.content.size)
+    )
     return _file_response(node, version, request, [*fields, *_file_fields(found, version)], part)
 
 

@@ -142,7 +142,7 @@ class UploadRequest:
             mtime=None if mtime is None else parse_mtime(mtime.decode("latin-1")),
         )
 
-    def kind(self, head: bytes) -> str:
+    def media_type(self, head: bytes) -> str:
         """Return the media type to store for a body that begins with ``head``."""
         return media_types.content_type(self.content_type, paths.name(self.path), head)
 
@@ -263,7 +263,7 @@ async def store(
         # A client that sent ``Expect: 100-continue`` can skip a body that would be rejected.
         await _precheck(call, request, around, body.size)
     head, get_content = await receive_file(call, body)
-    operation = _operation(call, request, around, get_content, request.kind(head))
+    operation = _operation(call, request, around, get_content, request.media_type(head))
     whole = partial(
         with_given_up, path=request.path, operation=operation, access=call.caller.access
     )

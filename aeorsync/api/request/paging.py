@@ -83,7 +83,9 @@ def list_response(call: Call, reply: L, name: Callable[[Any], object]) -> Json[L
     paging = Paging.read(query)
     items = reply if isinstance(reply, list) else reply.items  # type: ignore[attr-defined]
     rows = sorted((str(name(item)), at) for at, item in enumerate(items))
-    page, last = paging.take_page((row for row in rows if row[0] > paging.after), lambda row: row[0])
+    page, last = paging.take_page(
+        (row for row in rows if row[0] > paging.after), lambda row: row[0]
+    )
     chosen: Any = [items[at] for _, at in page]
     if isinstance(reply, list):
         return json_response(chosen)
