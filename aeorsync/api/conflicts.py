@@ -1,10 +1,11 @@
-"""`/sync/conflicts`: lists paths in conflict, resolves one or many of them, and undoes that.
+"""`/sync/conflicts`: lists conflicts, resolves one or many, and undoes resolutions.
 
-Readers see the winner of a conflict; the losers stay readable at ``/files/{path}?version=<id>``.
-A caller that may read the path sees its conflict, and one that may update it may decide.
+Readers see the winner of a conflict. The losers remain readable at ``/files/{path}?version=<id>``.
+A caller that may read a path sees its conflict, and a caller that may update it may resolve it.
 
-A `Decision` is an operation of the writer thread. Resolving writes a version that covers all
-others, so it holds on every node. Of many paths, each is decided for itself.
+A `Decision` is an operation of the writer thread. Resolving writes a version that supersedes all
+others, so the resolution applies on every node. In a bulk request, each path is resolved
+independently.
 """
 
 from collections.abc import Callable, Sequence, Sized
@@ -84,7 +85,7 @@ _IF_MATCH = Parameter(
 )
 T = TypeVar("T")
 _Begun: TypeAlias = "list[tuple[TreePath, Future[Settled] | AeorError]]"
-"""Paths with the commits that were handed to the writer thread, or why there is none."""
+"""Paths with their submitted commits, or the errors that prevented them."""
 _CHOICE = "paths"
 
 routes = Routes()
@@ -103,7 +104,7 @@ async def list_conflicts(call: Call) -> Json[ConflictsReply]:
 
 @routes.add("GET", "/sync/conflicts/{path:path}", access=Access.USER, errors=(NotFoundError,))
 async def show_conflict(call: Call) -> Json[Meta]:
-    """Show one conflict."""
+    """Get one conflict."""
     permissions.require(call, call.path, Op.READ, no_conflict(call.path).message)
     return json_response(await bridge.run(_show, call.node, call.path, call.caller.access))
 
@@ -124,10 +125,9 @@ def _show(node: Node, path: TreePath, access: rules.Access) -> Meta:
 
 
 def visible(node: Node, conflict: Conflict, access: rules.Access) -> Conflict | None:
-    """Return a conflict as the caller may see it; None if the caller may not know of it.
+    """Return a conflict as the caller may see it, or None if it is hidden from the caller.
 
-    A conflict between a file and a folder is hidden if the caller may know of nothing in the
-    folder.
+    A conflict between a file and a folder is hidden if everything in the folder is hidden.
     """
     if paths.is_system(conflict.path) or not access.may(conflict.path, Op.READ):
         return None
@@ -165,9 +165,9 @@ def _meta(node: Node, conflict: Conflict, *, is_whole: bool = False) -> Meta:
 def _base(
     node: Node, path: TreePath, versions: Sequence[Version], *, is_whole: bool
 ) -> Ancestor | None:
-    """Return the common ancestor of all versions but deletions; None if it is not known.
+    """Return the common ancestor of all versions except deletions, or None if unknown.
 
-    With ``is_whole``, its bytes are searched in the history of the path, for a link to them.
+    With ``is_whole``, the path's history is searched for that content, to provide a link to it.
     """
     bases = {version.base for version in versions if not version.deleted}
     known = bases.pop() if len(bases) == 1 else b""
@@ -204,7 +204,7 @@ def _side(path: TreePath, version: Version) -> Side:
 
 def _version(node: Node, conflict: Conflict, version: Version) -> VersionMeta:
     path = conflict.path
-    # Equal ones are shown as one, so who deletes it deletes them all.
+    # Identical versions are shown as one, so deleting it must delete them all.
     equal = tuple(v for v in conflict.entry.versions if is_same_state(v, version))
     has_bytes = not version.deleted and version.kind == Kind.FILE
     return VersionMeta(
@@ -228,16 +228,16 @@ def _version(node: Node, conflict: Conflict, version: Version) -> VersionMeta:
     )
 
 
-# What may be decided
+# Decisions
 
 
 class Decided(msgspec.Struct, frozen=True):
-    """What a decision did."""
+    """The outcome of a decision."""
 
-    version: Version  # what readers see from now on
-    kept: list[Kept]  # what was given up, and how each comes back
-    copies: list[BesideCopy] = []  # the versions that are beside the path now
-    resolved: bool = True  # whether the path is not in conflict any more
+    version: Version  # the version that readers see from now on
+    kept: list[Kept]  # the discarded versions, and how to restore each
+    copies: list[BesideCopy] = []  # the versions that were saved as conflict copies
+    resolved: bool = True  # whether the path is no longer in conflict
 
 
 Decision: TypeAlias = Callable[[Draft], Decided]
@@ -246,9 +246,10 @@ Decision: TypeAlias = Callable[[Draft], Decided]
 def picking(
     call: Call, path: TreePath, pick: str | None = None, name: str | None = None
 ) -> Decision:
-    """Return the decision for a version, by default the winner.
+    """Return the decision that keeps one version, by default the winner.
 
-    The others are given up; with a ``name``, which may be empty, they are saved beside the path.
+    The other versions are discarded. If ``name`` is given, even empty, they are saved as conflict
+    copies instead.
     """
     access = call.caller.access
 
@@ -268,7 +269,7 @@ def picking(
 
 
 def giving_up(call: Call, path: TreePath, version_id: str) -> Decision:
-    """Return the decision against one version that readers do not see."""
+    """Return the decision that discards one losing version."""
 
     def decide(draft: Draft) -> Decided:
         _require_asked(call, draft, path)
@@ -282,9 +283,9 @@ def giving_up(call: Call, path: TreePath, version_id: str) -> Decision:
 
 
 async def undoing(call: Call, path: TreePath, version_id: str) -> Decision:
-    """Return the decision to bring back the conflict that a version resolved.
+    """Return the decision that restores the conflict that a version resolved.
 
-    This node may never have had the bytes of its versions; then it asks its peers.
+    If this node lacks the data of the conflicting versions, it fetches the data from its peers.
     """
     node, access = call.node, call.caller.access
     unknown = NotFoundError(f"{path} has no conflict that version {version_id:.40} settled")
@@ -305,7 +306,7 @@ async def undoing(call: Call, path: TreePath, version_id: str) -> Decision:
             raise unknown
         entry = draft.entry(to_key(path))
         version, copies = undo(draft, path, version_id, known, access)
-        # What resolved the conflict is given up, unless it is one of the versions that are back.
+        # The resolving version is discarded, unless it is one of the restored versions.
         resolving = None if entry is None else entry.version(version_id)
         gone = [] if resolving is None or not access.may(path, Op.READ) else [resolving]
         return Decided(version, kept_now(draft, path, gone), _beside(copies), resolved=False)
@@ -314,9 +315,9 @@ async def undoing(call: Call, path: TreePath, version_id: str) -> Decision:
 
 
 def _require_asked(call: Call, draft: Draft, path: TreePath) -> None:
-    """Refuse to decide where a policy says that nobody has to.
+    """Reject a decision on a path whose policy resolves conflicts automatically.
 
-    A file and a folder of one name are a conflict all the same, if the caller may know of it.
+    A file and a folder with the same name are still a conflict, if the caller may know of it.
     """
     asks = call.node.repository.policies.at(path).asks
     if not asks and not has_known(draft, path, call.caller.access):
@@ -327,7 +328,7 @@ def _beside(copies: list[Copy]) -> list[BesideCopy]:
     return [BesideCopy(copy.path, copy.version.id) for copy in copies]
 
 
-# Deciding about one path
+# Resolving one path
 
 
 @routes.add(
@@ -340,7 +341,7 @@ def _beside(copies: list[Copy]) -> list[BesideCopy]:
     sees=Revisions.PRESENT,
 )
 async def pick_version(call: Call) -> Json[ResolvedReply]:
-    """Resolve a conflict, without a body in favour of the winner; or undo that."""
+    """Resolve a conflict or undo a resolution. Without a body, the winner is kept."""
     body = await call.bytes(limits.MAX_JSON)
     request = call.parse(body, PickRequest) if body.strip() else PickRequest()
     resolves = request.pick is not None or request.keep_both is not None
@@ -380,7 +381,7 @@ async def resolve_conflict(call: Call) -> Json[ResolvedReply]:
     sees=Revisions.PRESENT,
 )
 async def dismiss(call: Call) -> Json[DismissedReply]:
-    """Resolve a conflict in favour of the winner."""
+    """Resolve a conflict by keeping the winner."""
 
     def reply(done: Decided) -> DismissedReply:
         return DismissedReply(
@@ -429,7 +430,7 @@ async def _carry_out(call: Call, decision: Decision, reply: Callable[[Decided], 
     )
 
 
-# Deciding about many
+# Resolving many paths
 
 
 @routes.add(
@@ -441,7 +442,7 @@ async def _carry_out(call: Call, decision: Decision, reply: Callable[[Decided], 
     parameters=(ID,),
 )
 async def resolve_many(call: Call) -> Json[SettledReply]:
-    """Resolve many conflicts in the same way, or undo that, each for itself."""
+    """Resolve many conflicts in the same way, or undo resolutions, each independently."""
     permissions.require_login(call)
     request = await call.body(SettleRequest, limits.MAX_BLOBS_JSON)
     steps, more = Steps(call, Settled), False
@@ -479,7 +480,7 @@ async def _undo(call: Call, steps: Steps[Settled], wanted: dict[str, str]) -> _B
 
 
 def _decide_one(call: Call, path: TreePath, decision: Decision, draft: Draft) -> Settled:
-    """Carry out a decision, and return what the answer says of it."""
+    """Apply a decision and return its result for the response."""
     done = decision(draft)
     return Settled(
         path=path,
@@ -492,7 +493,7 @@ def _decide_one(call: Call, path: TreePath, decision: Decision, draft: Draft) ->
 
 
 async def _settled(path: TreePath, begun: "Future[Settled] | AeorError") -> Settled:
-    """Wait for a decision, and return what the answer says of it."""
+    """Wait for a decision and return its result for the response."""
     try:
         if isinstance(begun, AeorError):
             raise begun
@@ -504,7 +505,7 @@ async def _settled(path: TreePath, begun: "Future[Settled] | AeorError") -> Sett
 
 
 async def _first_places(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
-    """Return `_places` as they were when the request first came: a repeat tells of the same."""
+    """Return the paths selected by the first attempt, so that a retry reports the same paths."""
     places = await bridge.run(_places, call, request)
     if request.prefix is None:
         return places
@@ -514,7 +515,7 @@ async def _first_places(call: Call, request: SettleRequest) -> tuple[list[TreePa
 
 
 def _places(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
-    """Return the paths to resolve, and whether the folder has more conflicts than that."""
+    """Return the paths to resolve, and whether the folder has further conflicts."""
     if request.pick is None:
         raise InvalidFieldError("say what to pick, or what to undo")
     if (request.paths is None) == (request.prefix is None):

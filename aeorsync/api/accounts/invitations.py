@@ -1,11 +1,12 @@
-"""`/invitations`: short codes, each of which stands for a key, once.
+"""`/invitations`: short single-use codes that are exchanged for an API key.
 
     ada@nas$     aeorsync invite ~/notes                            POST /invitations
     ada@laptop$  aeorsync accept nas.local 7-river-lamp ~/notes     POST .../hello, .../take
 
-The key is made when somebody comes with the code, with the key of who asked for the code: so it
-can never do more, and nobody gets one once that key is revoked. A code for a folder opens nothing
-else; only root can ask for one that lets a node join, since a node gets the signing key.
+The key is created when the code is redeemed, and is derived from the inviter's key. It therefore
+never has more permissions than that key, and the code stops working if that key is revoked. A code
+for a folder grants access to nothing else. Only root can create a code that lets a node join,
+because a node receives the signing key.
 """
 
 import shlex
@@ -56,20 +57,21 @@ _WRITES: Final = "crudl---"
 _NOTHING: Final = "--------"
 _LOOPBACK: Final = ("localhost", "127.", "[::1]")
 _NODE_LIFE_S: Final = 15 * 60
-"""Life of the token with which a node joins."""
+"""Lifetime of the token with which a node joins, in seconds."""
 _UNNAMED: Final = "computer"
 routes = Routes()
 
 
 class InvitationRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A code to be made.
+    """A request to create an invitation.
 
     Attributes:
-        path: The folder that the key opens.
-        may_write: Whether it may change anything there.
-        user_id: Whom it is to speak for; only root may name another than themselves.
-        is_for_node: Whether it lets a node join instead; only for root.
-        address: Where the other machine reaches this node; else as this request did.
+        path: The folder that the new key can access.
+        may_write: Whether the key can write to the folder.
+        user_id: The user that the key will belong to. Only root may name another user.
+        is_for_node: Whether the invitation lets a node join instead. Only root may set this.
+        address: The address at which the other machine reaches this node. Defaults to the address
+            of this request.
     """
 
     path: str = "/"
@@ -80,14 +82,14 @@ class InvitationRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
 
 
 class InvitationMade(msgspec.Struct, frozen=True):
-    """A code that was made.
+    """A newly created invitation.
 
     Attributes:
-        code: The code: a number and two words.
-        command: What to run on the other machine.
-        path: The folder that it opens; null for a node.
-        url: Where the other machine reaches this node.
-        expires_at: When it ends, unless it is used before.
+        code: The invitation code: a number and two words.
+        command: The command to run on the other machine.
+        path: The folder that it grants access to. Null for a node invitation.
+        url: The URL at which the other machine reaches this node.
+        expires_at: When the invitation expires if it is not used.
     """
 
     code: str
@@ -98,13 +100,13 @@ class InvitationMade(msgspec.Struct, frozen=True):
 
 
 class InvitationState(msgspec.Struct, frozen=True):
-    """What became of a code.
+    """The status of an invitation.
 
     Attributes:
         state: ``open``, ``used`` or ``ended``.
-        label: What the machine that used it, and its key, are called; null if nobody did.
-        key_id: The key that was made; null for a node.
-        tries_left: How many more wrong codes end it.
+        label: The name of the machine that used the code, and of its key. Null if it is unused.
+        key_id: Id of the key that was created. Null for a node.
+        tries_left: Number of further wrong attempts after which the code is invalidated.
     """
 
     state: str
@@ -122,7 +124,7 @@ class InvitationState(msgspec.Struct, frozen=True):
     errors=(NotFoundError, ConflictError),
 )
 async def invite(call: Call) -> Json[InvitationMade]:
-    """Make a code that stands for a key of no more than the one that asks may do, once."""
+    """Create a single-use invitation code for a key with at most the caller's permissions."""
     node, caller = call.node, call.caller
     request = await call.body(InvitationRequest)
     if node.is_open:
@@ -155,7 +157,7 @@ async def invite(call: Call) -> Json[InvitationMade]:
 
 @routes.add("GET", "/invitations/{number}", access=Access.USER, errors=(NotFoundError,))
 async def show(call: Call) -> Json[InvitationState]:
-    """Tell what became of a code, for whoever made it."""
+    """Get the status of an invitation that the caller created."""
     found = _find(call)
     if found.terms.maker != call.caller.key_id and not call.caller.is_root:
         raise NotFoundError("there is no such code")
@@ -177,7 +179,7 @@ async def show(call: Call) -> Json[InvitationState]:
     errors=(UnauthorizedError, NotFoundError),
 )
 async def greet(call: Call) -> Json[HelloReply]:
-    """Begin to prove that one has a code, without telling it."""
+    """Start the exchange that proves knowledge of a code without revealing it."""
     request = await call.body(HelloRequest, limits.MAX_LOGIN_JSON)
     found, now = _find(call), call.node.wall.monotonic()
     host, _ = call.request.scope.get("client") or ("unknown", 0)
@@ -193,7 +195,7 @@ async def greet(call: Call) -> Json[HelloReply]:
     errors=(UnauthorizedError, NotFoundError, StaleError, ConflictError),
 )
 async def take(call: Call) -> Json[TakeReply]:
-    """Take what a code stands for; sent again within a minute, this gets the same answer."""
+    """Redeem an invitation. A retry within a minute receives the same response."""
     node = call.node
     request = await call.body(TakeRequest, limits.MAX_LOGIN_JSON)
     found, now = _find(call), node.wall.monotonic()
@@ -219,9 +221,10 @@ async def take(call: Call) -> Json[TakeReply]:
 
 
 async def key_of_code(call: Call, text: str, name: str) -> KeyRecord:
-    """Use up a code that somebody typed or scanned; returns the record of its key.
+    """Redeem a code that someone typed or scanned, and return the new key's record.
 
-    The code itself travels here, so whoever can read the request has it, and finds it used.
+    The code itself is sent in this request. An eavesdropper learns it, but it is already used by
+    then.
     """
     node, code = call.node, Code.parse(text)
     try:
@@ -231,19 +234,19 @@ async def key_of_code(call: Call, text: str, name: str) -> KeyRecord:
         node.count_failed_login(call.request.scope)
         raise UnauthorizedError(f"{error.message}; for another one: aeorsync invite") from error
     admission = await admit(node, found, Guest(name), by=randomness.token_hex(16))
-    if admission.record is None:  # `admit` refuses that
+    if admission.record is None:  # `admit` rejects this case
         raise UnauthorizedError("this code is for a node")
     return admission.record
 
 
 async def admit(node: Node, found: Invitation, guest: Guest, by: str) -> Admission:
-    """Use up a code, and make what it stands for.
+    """Redeem an invitation, creating its key or join token.
 
-    ``by`` names the request; sent again, it gets the same.
+    ``by`` identifies the request, so that a retry receives the same result.
 
     Raises:
-        ConflictError: The code is for something else; it can still be used.
-        UnauthorizedError: It has ended, or the key that it was made with has.
+        ConflictError: The code is for a different purpose. It remains usable.
+        UnauthorizedError: The code, or the key that created it, is no longer valid.
     """
     terms = found.terms
     if guest.is_node and not terms.is_for_node:
@@ -272,7 +275,7 @@ async def admit(node: Node, found: Invitation, guest: Guest, by: str) -> Admissi
 
 
 def _may_write(node: Node, terms: Terms, record: KeyRecord | None) -> bool:
-    """Whether a key may change anything in its folder; its maker or its user may be limited."""
+    """Whether a key can write to its folder. The inviter's or user's rules may prevent it."""
     access = None if record is None else node.accounts.access(record)
     if access is None:
         return terms.may_write
@@ -280,7 +283,7 @@ def _may_write(node: Node, terms: Terms, record: KeyRecord | None) -> bool:
 
 
 def _known_to_maker(node: Node, terms: Terms) -> list[KeyRecord]:
-    """Return the working keys that the code's maker may know of; refuse if its own has ended."""
+    """Return the valid keys visible to the inviter. Fail if the inviter's key is invalid."""
     now = node.wall.now_ms()
     known: Sequence[KeyRecord] = node.accounts.all()
     if terms.maker is not None:
@@ -293,7 +296,7 @@ def _known_to_maker(node: Node, terms: Terms) -> list[KeyRecord]:
 
 
 def _record(node: Node, terms: Terms, label: str) -> KeyRecord:
-    """Return the record of the key; `new_key` gives it its id."""
+    """Return the record of the new key. `new_key` assigns its id."""
     now = node.wall.now_ms()
     return KeyRecord(
         key_id=ROOT,
@@ -307,9 +310,9 @@ def _record(node: Node, terms: Terms, label: str) -> KeyRecord:
 
 
 def _rules(terms: Terms) -> tuple[KeyRule, ...]:
-    """Return the rules of a key, in the form in which the console can change them.
+    """Return the rules of the new key, in the form that the console can edit.
 
-    The folder itself is not the guest's to delete or move.
+    The guest may not delete or move the folder itself.
     """
     flags = _WRITES if terms.may_write else _READS
     if terms.path == paths.ROOT:
@@ -319,13 +322,13 @@ def _rules(terms: Terms) -> tuple[KeyRule, ...]:
 
 
 def _name(said: str) -> str:
-    """Return the name of a machine as people can read it, with room for a number."""
+    """Return a printable machine name, short enough to append a number."""
     shown = "".join(letter for letter in said if letter.isprintable())
     return shown.strip()[: delegation.MAX_LABEL - 8] or _UNNAMED
 
 
 def _free(name: str, kept: Iterable[KeyRecord]) -> str:
-    """Return a label that none of some keys has: ``laptop``, else ``laptop 2`` and so on."""
+    """Return a label that none of the keys has: ``laptop``, then ``laptop 2`` and so on."""
     taken, number = {one.label for one in kept}, 1
     label = name
     while label in taken:
@@ -343,7 +346,7 @@ def _find(call: Call) -> Invitation:
 
 
 async def _url(call: Call, given: str | None) -> str:
-    """Return where another machine reaches this node."""
+    """Return the URL at which another machine reaches this node."""
     asked = base_url(call.request.scope)
     if given is not None:
         return parse_address(complete(given, asked.partition(":")[0]))
@@ -353,10 +356,10 @@ async def _url(call: Call, given: str | None) -> str:
 
 
 def _command(url: str, made: Invitation) -> str:
-    """Return what to run on the other machine."""
+    """Return the command to run on the other machine."""
     if made.terms.is_for_node:
         tls = " --tls auto" if url.startswith("https:") else ""
         return f"aeorsync start{tls} --join {shlex.quote(url)} --join-token {made.code}"
-    # Never a hidden folder such as ~/.ssh: programs of the guest would trust what arrives there.
+    # Never suggest a hidden folder such as ~/.ssh, whose contents the guest's programs trust.
     name = local_name(made.terms.path).lstrip(".") or local_name(paths.ROOT)
     return f"aeorsync accept {shlex.quote(brief(url))} {made.code} ~/{shlex.quote(name)}"

@@ -1,13 +1,13 @@
-"""`/auth/keys`: the keys of the caller. `/auth/keys/admin`: those of all users.
+"""`/auth/keys`: the caller's API keys. `/auth/keys/admin`: the keys of all users.
 
     the caller has                         it can list, rename and revoke
     --------------                         ------------------------------
     a key without rules or bounds          all keys of its user
-    a key with rules or bounds             itself, and the keys that were made with it
+    a key with rules or bounds             itself, and the keys that were created with it
     root, without rules                    by id, and under ``admin``: any key
 
-For a caller who may not see a key, the key does not exist. A root key with rules is refused under
-``admin``: it could make a key that allows more, or learn the rules of other keys.
+A key that the caller may not see is reported as missing. A root key with rules is rejected under
+``admin``, where it could create a more powerful key or learn the rules of other keys.
 """
 
 from collections.abc import Callable, Sequence
@@ -89,7 +89,7 @@ routes = Routes()
     parameters=(ID,),
 )
 async def make_key(call: Call) -> Json[KeyMade] | Json[PublicLinkMade]:
-    """Make a key, of no more than the one that asks may do. One with `public_link` is a link."""
+    """Create an API key with at most the caller's permissions, or a public link."""
     request = await call.body(KeyRequest)
     if request.public_link is not None:
         return await make_link(call, request)
@@ -111,14 +111,14 @@ def _made(text: str, record: KeyRecord) -> KeyMade:
 
 @routes.add("GET", "/auth/keys", access=Access.USER, parameters=BY_NAME)
 async def list_keys(call: Call) -> Json[list[KeyItem]]:
-    """List the keys of the one who asks, those that were revoked too."""
+    """List the caller's API keys, including revoked keys."""
     reply = await bridge.run(_list, call.node, call.caller, address(call))
     return list_response(call, reply, lambda one: one.key_id)
 
 
 @routes.add("GET", "/auth/keys/users", access=Access.USER, parameters=BY_NAME)
 async def list_names(call: Call) -> Json[UserNames]:
-    """List whom the one who asks may make keys for."""
+    """List the users for whom the caller may create keys."""
     names = await bridge.run(usernames, call.node.accounts)
     user = call.caller.user
     if not call.caller.is_root:
@@ -135,7 +135,7 @@ async def list_names(call: Call) -> Json[UserNames]:
     parameters=(ID, WITH_MADE),
 )
 async def revoke_key(call: Call) -> Json[KeyRevoked]:
-    """Revoke a key, for ever and on all nodes."""
+    """Revoke an API key permanently on all nodes."""
     is_wide = Query.of(call).flag("with_made")
     key_id = id_of(call, "key_id")
     await bridge.run(_require_own, call.node, call.caller, key_id)
@@ -151,7 +151,7 @@ async def revoke_key(call: Call) -> Json[KeyRevoked]:
     parameters=(ID,),
 )
 async def change_key(call: Call) -> Json[KeyUpdated]:
-    """Rename a key; for root also: change its rules, or when it ends."""
+    """Rename an API key. Root may also change its rules or expiry."""
     patch = await call.body(KeyPatch)
     key_id = id_of(call, "key_id")
     await bridge.run(_require_own, call.node, call.caller, key_id)
@@ -173,7 +173,7 @@ async def change_key(call: Call) -> Json[KeyUpdated]:
     parameters=(ID,),
 )
 async def make_any_key(call: Call) -> Json[AdminKeyMade] | Json[PublicLinkMade]:
-    """Make a key for a user, or without one a root key."""
+    """Create an API key for a user, or a root key if no user is given."""
     data = await call.bytes(MAX_JSON)
     request = call.parse(data, KeyRequest) if data.strip() else KeyRequest()
     if request.public_link is not None:
@@ -199,7 +199,7 @@ def _made_by_admin(text: str, record: KeyRecord) -> AdminKeyMade:
 
 @routes.add("GET", "/auth/keys/admin", parameters=BY_NAME)
 async def list_all_keys(call: Call) -> Json[KeysReply]:
-    """List the keys of everybody."""
+    """List the API keys of all users."""
     reply = await bridge.run(_list_all, call.node, call.caller, address(call))
     return list_response(call, reply, lambda one: one.key_id)
 
@@ -211,7 +211,7 @@ async def list_all_keys(call: Call) -> Json[KeysReply]:
     parameters=(ID, WITH_MADE),
 )
 async def revoke_any_key(call: Call) -> Json[KeyRevoked]:
-    """Revoke any key, for ever and on all nodes."""
+    """Revoke any API key permanently on all nodes."""
     is_wide = Query.of(call).flag("with_made")
     return await revoke(call, id_of(call, "key_id"), with_made=is_wide)
 
@@ -224,7 +224,7 @@ async def revoke_any_key(call: Call) -> Json[KeyRevoked]:
     parameters=(ID,),
 )
 async def change_any_key(call: Call) -> Json[KeyUpdated]:
-    """Change the label, the rules or the end of any key."""
+    """Change the label, rules or expiry of any API key."""
     patch = await call.body(KeyPatch)
     return await change(call, id_of(call, "key_id"), patch)
 
@@ -233,11 +233,11 @@ def _list_all(node: Node, caller: Caller, base: str) -> KeysReply:
     return KeysReply(shown(node, base, node.accounts.all(), caller, shows_bounds=True))
 
 
-# What both do
+# Shared by both sets of endpoints
 
 
 async def make_link(call: Call, request: KeyRequest) -> Json[PublicLinkMade]:
-    """Make a public link; see `mint`."""
+    """Create a public link; see `issue_key`."""
     base, seal = address(call), call.node.seal_secret
     warnings = await bridge.run(_link_warnings, call.node, call.caller, request)
 
@@ -262,9 +262,9 @@ def _link_warnings(node: Node, caller: Caller, request: KeyRequest) -> tuple[str
 async def mint(
     call: Call, request: KeyRequest, reply: Callable[[str, KeyRecord], Json[T]]
 ) -> Json[T]:
-    """Make a key that allows no more than the caller's own key.
+    """Create a key with at most the permissions of the caller's own key.
 
-    ``reply`` gets the text of the key and its record.
+    ``reply`` receives the text of the key and its record.
     """
     caller, node = call.caller, call.node
     user_id = owner(caller, request.user_id)
@@ -295,7 +295,7 @@ async def mint(
 
 
 def owner(caller: Caller, wanted: UUID | None) -> UUID:
-    """Return whom a key will speak for that the caller makes."""
+    """Return the user that a new key will belong to, after checking the caller's rights."""
     user_id = caller.user if wanted is None else wanted
     if user_id != caller.user and not caller.is_root:
         raise DeniedError("only root makes keys for others")
@@ -305,7 +305,7 @@ def owner(caller: Caller, wanted: UUID | None) -> UUID:
 
 
 async def revoke(call: Call, key_id: UUID, *, with_made: bool) -> Json[KeyRevoked]:
-    """Revoke a key that the caller may revoke; ``with_made`` also all that descend from it.
+    """Revoke a key that the caller may revoke, and with ``with_made`` its descendants.
 
     Raises:
         ConflictError: The key is stored in an identity file.
@@ -322,11 +322,11 @@ async def revoke(call: Call, key_id: UUID, *, with_made: bool) -> Json[KeyRevoke
 
 
 async def change(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdated]:
-    """Change a key that the caller may change.
+    """Update a key that the caller may update.
 
     Raises:
-        ConflictError: The key is stored in an identity file, or it is a link to be taken over
-            whose maker may do nothing.
+        ConflictError: The key is stored in an identity file, or it is a public link to be
+            transferred whose creator has no permissions.
     """
     changes: dict[str, object] = {}
     if patch.label is not UNSET:
@@ -346,10 +346,10 @@ async def change(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdated]:
         if old.public_link is not None and "rules" in changes:
             raise BadRequestError("the rules of a public link follow from its path")
         if old.public_link is None and "user_id" in changes:
-            # Who has it would get the rights of another.
+            # The key's holder would gain another user's permissions.
             raise BadRequestError("only a public link can be taken over")
         if "user_id" in changes:
-            # What its maker could not see stays closed.
+            # Paths that were hidden from the link's creator stay hidden.
             user = call.node.accounts.users.get(old.user_id)
             limits = () if user is None else user.limits
             if access_of(old, limits).is_nobody:
@@ -391,14 +391,14 @@ def usernames(accounts: Accounts) -> dict[UUID, str]:
 
 @dataclass(frozen=True, slots=True)
 class OwnKeys:
-    """The keys that a caller may know of."""
+    """The keys that are visible to a caller."""
 
     records: Sequence[KeyRecord]
     is_limited: bool
 
 
 def own_keys(node: Node, caller: Caller) -> OwnKeys:
-    """Return the keys that a caller may know of; see the top of this module. Blocking."""
+    """Return the keys visible to a caller; see the module docstring. Blocking."""
     known = node.accounts.all()
     asking = next((one for one in known if one.key_id == caller.key_id), None)
     if asking is None or not asking.is_limited:
@@ -415,7 +415,7 @@ def shown(
     *,
     shows_bounds: bool,
 ) -> list[KeyItem]:
-    """Return keys as they are listed; ``base`` is where people reach public links. Blocking."""
+    """Return the listing items for keys. ``base`` is the base URL of public links. Blocking."""
     names = usernames(node.accounts)
     return [
         KeyItem(
@@ -439,7 +439,7 @@ def shown(
 
 
 def _rules_for(caller: Caller, record: KeyRecord) -> tuple[KeyRule, ...]:
-    """Return the rules of a key as a caller is told them: those of a link name its path."""
+    """Return a key's rules for display, hiding them if they reveal a hidden link path."""
     return _NO_PATH if is_hidden(record, caller.access) else record.rules
 
 
@@ -447,7 +447,7 @@ def _list(node: Node, caller: Caller, base: str) -> list[KeyItem]:
     own = own_keys(node, caller)
     items = shown(node, base, own.records, caller, shows_bounds=not own.is_limited)
     ids = {record.key_id for record in own.records}
-    # The caller must not learn the id of a key that it may not know of.
+    # The caller must not learn the id of a key that it may not see.
     return [
         item if item.made_by in ids else msgspec.structs.replace(item, made_by=None)
         for item in items
@@ -455,7 +455,7 @@ def _list(node: Node, caller: Caller, base: str) -> list[KeyItem]:
 
 
 def _require_own(node: Node, caller: Caller, key_id: UUID) -> None:
-    """Refuse a key that the caller may not know of."""
+    """Reject a key that is not visible to the caller."""
     if caller.is_root:
         return
     if all(record.key_id != key_id for record in own_keys(node, caller).records):

@@ -1,7 +1,7 @@
-"""Tells whoever makes a public link who else can read the files that visitors upload.
+"""Warns the creator of a public link about who else can read uploaded files.
 
-An upload link shows its visitors nothing. But the uploaded files are ordinary files: API keys can
-read them, and so can a download link to a folder above, whichever link was made first.
+An upload link shows its visitors no files. However, uploaded files are ordinary files. API keys
+can read them, and so can a download link to a parent folder, whichever link was created first.
 """
 
 from collections.abc import Iterator, Sequence

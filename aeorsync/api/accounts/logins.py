@@ -1,4 +1,4 @@
-"""`POST /auth/token` and `POST /auth/refresh`: give a client a token, and later the next one."""
+"""`POST /auth/token` and `POST /auth/refresh`: issue and renew access tokens."""
 
 from msgspec import UNSET
 
@@ -21,7 +21,7 @@ routes = Routes()
     "POST", "/auth/token", access=Access.OPEN, request=TokenRequest, errors=(UnauthorizedError,)
 )
 async def make_token(call: Call) -> Json[TokenReply]:
-    """Trade an API key for a token."""
+    """Exchange an API key for an access token."""
     node = call.node
     request = await call.body(TokenRequest, limits.MAX_LOGIN_JSON)
     record = await check_key(call, request.api_key)
@@ -36,9 +36,9 @@ async def make_token(call: Call) -> Json[TokenReply]:
 async def check_key(call: Call, text: str) -> KeyRecord:
     """Return the record of the API key that a client logs in with, and count the attempt.
 
-    Only a client that sends the whole key learns why it is refused (revoked or expired). Wrong
-    attempts are counted apart: whoever reads a file learns the id of the key that wrote it, and
-    must not be able to lock out the holder of that key.
+    Only a client that sends the whole key learns whether it is revoked or expired. Failed attempts
+    are counted separately. Anyone who reads a file learns the id of the key that wrote it, and
+    must not be able to lock out that key's holder.
     """
     node = call.node
     key = ApiKey.parse(text)
@@ -53,7 +53,7 @@ async def check_key(call: Call, text: str) -> KeyRecord:
 
 
 async def require_usable(call: Call, record: KeyRecord) -> None:
-    """Refuse a login with a key that is not valid any more."""
+    """Reject a login with a key that is no longer valid."""
     if record.is_revoked:
         raise UnauthorizedError("API key has been revoked")
     if not record.usable(call.node.wall.now_ms()):
@@ -70,9 +70,9 @@ async def require_usable(call: Call, record: KeyRecord) -> None:
     errors=(UnauthorizedError,),
 )
 async def refresh_token(call: Call) -> Json[TokenReply]:
-    """Trade a refresh token for a token and the next refresh token.
+    """Exchange a refresh token for a new access token and refresh token.
 
-    All refusals have the same text, so that they do not tell the reason.
+    All failures return the same message, so that they do not reveal the cause.
     """
     node = call.node
     request = await call.body(RefreshRequest, limits.MAX_LOGIN_JSON)
@@ -92,7 +92,7 @@ async def refresh_token(call: Call) -> Json[TokenReply]:
 
 
 def _key_of(accounts: Accounts, token: RefreshToken, now_ms: int) -> KeyRecord | None:
-    """Return the key of the login session of a refresh token; None if it is not valid any more."""
+    """Return the key of a refresh token's login session, or None if it is no longer valid."""
     session = accounts.chains.get(token)
     record = None if session is None else accounts.by_id(session.key_id)
     if record is None or not record.usable(now_ms) or not accounts.has_user(record):
@@ -101,7 +101,7 @@ def _key_of(accounts: Accounts, token: RefreshToken, now_ms: int) -> KeyRecord |
 
 
 def _answer(call: Call, record: KeyRecord, following: RefreshToken | None) -> Json[TokenReply]:
-    """Return a token that expires with its key at the latest, and the next refresh token."""
+    """Return a token that expires no later than its key, and the next refresh token."""
     node = call.node
     now_ms = node.wall.now_ms()
     life = min(node.jwt_expiry, max(1, (record.expires_at - now_ms) // 1000))

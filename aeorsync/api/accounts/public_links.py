@@ -1,6 +1,7 @@
-"""Makes public links, and tells how they stand; `api.public_links` answers those who open them.
+"""Creates public links and reports their status. `api.public_links` serves visitors.
 
-`POST /auth/keys` makes one, since it is a key: it can never do more than the key it is made with.
+A public link is a key, so `POST /auth/keys` creates it. It never has more permissions than the key
+that created it.
 """
 
 from contextlib import suppress
@@ -34,15 +35,15 @@ State = Literal["open", "resting", "ended"]
 
 
 class PublicLinkRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What a public link is to show.
+    """The settings of a new public link.
 
     Attributes:
-        path: A file or a folder; to hand in, a folder.
-        title: What its page is called; the name of the file or folder if not given.
-        hand_in: Whether people hand in files there, and see none.
-        password: What they are asked for.
-        downloads: After how many downloads it ends.
-        space: Most bytes that may be handed in; 10 GB if not given.
+        path: The file or folder to share. An upload link requires a folder.
+        title: Title of the link's page. Defaults to the name of the file or folder.
+        hand_in: Whether this is an upload link, whose visitors can upload files but see none.
+        password: The password that visitors must enter.
+        downloads: Number of downloads after which the link expires.
+        space: Maximum total size of uploads in bytes. Defaults to 10 GB.
     """
 
     path: str
@@ -54,19 +55,19 @@ class PublicLinkRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
 
 
 class PublicLinkMade(msgspec.Struct, frozen=True, kw_only=True):
-    """A public link that was made.
+    """A newly created public link.
 
     Attributes:
-        key_id: The key that it is.
-        url: Its address.
-        path: What it shows.
-        title: What its page is called.
-        hand_in: Whether people hand in files.
-        label: What the key is called.
-        expires_at: When it ends.
-        rules: In order.
-        user_id: Whose it is.
-        warnings: Who else can read the files that visitors upload; absent if there are none.
+        key_id: Id of the key that represents the link.
+        url: URL of the link.
+        path: The shared path.
+        title: Title of the link's page.
+        hand_in: Whether this is an upload link.
+        label: Label of the key.
+        expires_at: When the link expires.
+        rules: The rules of the key, in order.
+        user_id: The owner of the link.
+        warnings: Warnings about who else can read uploaded files. Absent if there are none.
     """
 
     key_id: UUID
@@ -83,21 +84,21 @@ class PublicLinkMade(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PublicLinkItem(msgspec.Struct, frozen=True, kw_only=True):
-    """A public link as it is listed.
+    """A public link in a listing.
 
     Attributes:
-        url: Its address; null if it was made before the cluster had its present signing key,
-            or who asks may not know its path.
-        path: What it shows, or where it takes files; empty if who asks may not know that.
-        title: What its page is called.
-        hand_in: Whether people hand in files.
-        has_password: Whether they are asked for a password.
-        most_downloads: After how many downloads it ends; null for never.
-        space: Most bytes that may be handed in.
-        downloads: Downloads that began, as far as the nodes have told each other.
-        handed_in: Files that were handed in.
-        last_used_at: When it was used last; null for never.
-        state: ``resting`` while what was shared is not there.
+        url: URL of the link. Null if the link predates the cluster's current signing key, or if
+            its path is hidden from the caller.
+        path: The shared path or upload folder. Empty if it is hidden from the caller.
+        title: Title of the link's page.
+        hand_in: Whether this is an upload link.
+        has_password: Whether the link requires a password.
+        most_downloads: Number of downloads after which the link expires. Null for no limit.
+        space: Maximum total size of uploads in bytes.
+        downloads: Number of downloads started, as far as the nodes have synced their counts.
+        handed_in: Number of files uploaded.
+        last_used_at: When the link was last used. Null if it was never used.
+        state: ``resting`` means that the link is suspended because the shared entry is missing.
     """
 
     url: str | None
@@ -119,7 +120,7 @@ def address(call: Call) -> str:
 
 
 async def linked(call: Call, record: KeyRecord, asked: PublicLinkRequest) -> KeyRecord:
-    """Return the record of a new key as that of a public link."""
+    """Convert the record of a new key into that of a public link."""
     node, path = call.node, paths.parse(asked.path)
     if not node.sharing.is_on:
         raise DeniedError("public links are turned off at this node")
@@ -147,10 +148,10 @@ async def linked(call: Call, record: KeyRecord, asked: PublicLinkRequest) -> Key
 
 
 def _give_entry(path: TreePath, draft: Draft) -> None:
-    """Give a folder an entry of its own, if it has none.
+    """Create an entry for an implicit folder.
 
-    Else the next write into it would make one, and links would take it for another folder. Its
-    time of coming to be stays 0, which is what they know it by.
+    Otherwise the next write into the folder would create one, and links would treat it as a
+    different folder. Links identify the folder by its creation time, which stays 0.
     """
     if draft.live(path) is None and draft.has_inside(paths.to_key(path)):
         draft.write(path, path_state.State(Kind.DIRECTORY, mtime=draft.now_ms * 1_000_000))
@@ -166,7 +167,7 @@ def _check(asked: PublicLinkRequest) -> None:
 
 
 def _find(node: Node, access: Access, path: TreePath, *, hand_in: bool) -> int:
-    """Return when what is to be shared came to be. Blocking."""
+    """Check the entry to be shared and return its creation time. Blocking."""
     with node.repository.view() as view:
         sight = view.sight(path)
         if sight is not None:
@@ -193,7 +194,7 @@ def _find(node: Node, access: Access, path: TreePath, *, hand_in: bool) -> int:
 
 
 def link_made(base: str, seal: bytes, record: KeyRecord, link: PublicLink) -> PublicLinkMade:
-    """Return the answer to who made a link, at `address` and with `Node.seal_secret`."""
+    """Return the response for a new link, given `link_base_url` and `Node.seal_secret`."""
     return PublicLinkMade(
         key_id=record.key_id,
         url=f"{base}/s/{public_links.secret_of(record.key_id, seal)}",
@@ -209,7 +210,7 @@ def link_made(base: str, seal: bytes, record: KeyRecord, link: PublicLink) -> Pu
 
 
 def is_hidden(record: KeyRecord, access: Access) -> bool:
-    """Whether a key is a link to a path that a caller may not know, as after a move."""
+    """Whether a key is a link to a path hidden from the caller, for example after a move."""
     link = record.public_link
     if link is None or access.may_know(link.path) or access.may_enter(link.path):
         return False
@@ -219,7 +220,7 @@ def is_hidden(record: KeyRecord, access: Access) -> bool:
 def link_item(
     node: Node, base: str, record: KeyRecord, link: PublicLink, access: Access
 ) -> PublicLinkItem:
-    """Return a link as it is listed to a caller with this access. Blocking."""
+    """Return the listing item of a link for a caller with this access. Blocking."""
     use = node.accounts.public_links.use(record.key_id)
     use += node.limits.link_tally.waiting(record.key_id)
     secret = public_links.secret_of(record.key_id, node.seal_secret)
@@ -243,7 +244,7 @@ def link_item(
 
 
 def state_of(node: Node, view: View, record: KeyRecord, link: PublicLink, use: LinkUse) -> State:
-    """Return how a link stands, as of a view of the tree."""
+    """Return the state of a link in a view of the tree."""
     is_spent = link.downloads is not None and use.downloads >= link.downloads
     if not record.usable(node.wall.now_ms()) or is_spent or not node.accounts.has_user(record):
         return "ended"

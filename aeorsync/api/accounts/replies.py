@@ -1,6 +1,6 @@
-"""The request and answer bodies of `/auth/keys` and `/system/users`.
+"""Request and response bodies of `/auth/keys` and `/system/users`.
 
-Times are milliseconds since the Unix epoch unless said otherwise.
+Times are milliseconds since the Unix epoch unless stated otherwise.
 """
 
 from uuid import UUID
@@ -14,17 +14,17 @@ from aeorsync.core.auth.api_keys import KeyRule
 
 
 class KeyRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A key to be made.
+    """A request to create an API key.
 
     Attributes:
-        label: For people.
-        expires_in_days: 1 to 3650, what is beyond is taken for these; 730 if not given.
-        expires_in_minutes: Instead of days: one at least, ten years at most.
-        rules: Objects of one glob and its flags each, in order; none means no restriction but
-            those of the user and of the key it is made with.
-        user_id: Whom it is to speak for; only root may name another than themselves.
-        public_link: Makes it a public link, good for 30 days if nothing else is said. It has no
-            text: its address is the only way in.
+        label: Human-readable label.
+        expires_in_days: Lifetime in days, clamped to the range 1 to 3650. Defaults to 730.
+        expires_in_minutes: Lifetime in minutes instead of days, from one minute to ten years.
+        rules: Ordered rules, each an object that maps one glob to its flags. Without rules, the
+            key is limited only by its user and by the key that creates it.
+        user_id: The user that the key will belong to. Only root may name another user.
+        public_link: Creates a public link instead, valid for 30 days by default. A link has no key
+            text, and can be used only through its URL.
     """
 
     label: str | None = None
@@ -36,13 +36,13 @@ class KeyRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
 
 class KeyPatch(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What to change of a key.
+    """Changes to an API key.
 
     Attributes:
-        expires_in_days: Days from now; for root only.
-        rules: New rules, as in a request for a key; for root only.
-        user_id: Who takes over a public link, so that it goes on without the one who made it; for
-            root only.
+        expires_in_days: New lifetime in days from now. Only root may set this.
+        rules: New rules, in the same format as for a new key. Only root may set this.
+        user_id: The new owner of a public link, so that it keeps working without its creator. Only
+            root may set this.
     """
 
     label: str | UnsetType | None = UNSET
@@ -52,14 +52,15 @@ class KeyPatch(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 class KeyMade(msgspec.Struct, frozen=True, kw_only=True):
-    """A key that was made.
+    """A newly created API key.
 
     Attributes:
-        key: Its whole text, which is shown only now.
-        expires_at: When it ends.
-        rules: In order.
-        user_id: Whom it speaks for.
-        warnings: About rules that may not open what was meant; absent if there are none.
+        key: The full key. It is shown only once.
+        expires_at: When the key expires.
+        rules: The rules of the key, in order.
+        user_id: The user that the key belongs to.
+        warnings: Warnings about rules that may not grant what was intended. Absent if there are
+            none.
     """
 
     key_id: UUID
@@ -73,17 +74,18 @@ class KeyMade(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AdminKeyMade(msgspec.Struct, frozen=True, kw_only=True):
-    """A key that was made by an administrator.
+    """An API key newly created by an administrator.
 
     Attributes:
-        key_id: Names it.
-        api_key: Its text, which cannot be had again.
-        user_id: Whom it speaks for.
-        created_at: RFC 3339.
-        label: For people.
-        expires_at: When it ends.
-        rules: In order.
-        warnings: About rules that may not open what was meant; absent if there are none.
+        key_id: Id of the key.
+        api_key: The full key. It cannot be retrieved again.
+        user_id: The user that the key belongs to.
+        created_at: Creation time in RFC 3339 format.
+        label: Human-readable label.
+        expires_at: When the key expires.
+        rules: The rules of the key, in order.
+        warnings: Warnings about rules that may not grant what was intended. Absent if there are
+            none.
     """
 
     key_id: UUID
@@ -97,22 +99,23 @@ class AdminKeyMade(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class KeyItem(msgspec.Struct, frozen=True, kw_only=True):
-    """A key as it is listed.
+    """An API key in a listing.
 
     Attributes:
-        key_id: Names it.
-        user_id: Whom it speaks for.
-        username: Their name; null when they were deleted.
-        created_at: When it was made.
-        is_revoked: Whether it was withdrawn, for ever.
-        expires_at: When it ends.
-        label: For people.
-        rules: In order.
-        bounds: Lists of rules that bind it, too, as they bound the key it was made with; empty for
-            who asks with a key that has rules.
-        made_by: The key it was made with; null when there was none, or who asks may not see it.
-        is_current: Whether it is the one that asks.
-        public_link: What it shows to people without a key; absent for other keys.
+        key_id: Id of the key.
+        user_id: The user that the key belongs to.
+        username: Name of the user, or null if the user was deleted.
+        created_at: When the key was created.
+        is_revoked: Whether the key is revoked, which is permanent.
+        expires_at: When the key expires.
+        label: Human-readable label.
+        rules: The rules of the key, in order.
+        bounds: Additional lists of rules, inherited from the key that created this key. Empty if
+            the caller's own key has rules.
+        made_by: The key that created this key. Null if there was none or the caller may not see
+            it.
+        is_current: Whether this is the key that made the request.
+        public_link: Details of the public link. Absent for ordinary keys.
     """
 
     key_id: UUID
@@ -130,16 +133,16 @@ class KeyItem(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class KeysReply(ListReply, frozen=True):
-    """Keys, oldest first."""
+    """A list of API keys, oldest first."""
 
     items: list[KeyItem]
 
 
 class KeyRevoked(msgspec.Struct, frozen=True):
-    """A key that works no more.
+    """The result of revoking an API key.
 
     Attributes:
-        others: How many keys that were made with it were revoked, too.
+        others: Number of keys created with this key that were also revoked.
     """
 
     revoked: bool
@@ -148,7 +151,7 @@ class KeyRevoked(msgspec.Struct, frozen=True):
 
 
 class KeyUpdated(msgspec.Struct, frozen=True, kw_only=True):
-    """A key that was changed."""
+    """An API key after an update."""
 
     updated: bool
     key_id: UUID
@@ -158,27 +161,27 @@ class KeyUpdated(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class UserName(msgspec.Struct, frozen=True):
-    """A user by name."""
+    """The id and name of a user."""
 
     user_id: UUID
     username: str
 
 
 class UserNames(ListReply, frozen=True):
-    """Users by name, oldest first."""
+    """A list of user ids and names, oldest first."""
 
     items: list[UserName]
 
 
 class UserRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A user to be made.
+    """A request to create a user.
 
     Attributes:
         username: 1 to 64 letters, digits and ``.-_+@``.
-        email: For people.
-        tags: For people and programs.
-        rules: What all their keys may do at most; see `KeyRequest`.
-        is_active: Whether their keys work.
+        email: Email address, for information only.
+        tags: Free-form tags for people and programs.
+        rules: Rules that limit all of the user's keys; see `KeyRequest`.
+        is_active: Whether the user's keys are accepted.
     """
 
     username: str
@@ -189,11 +192,11 @@ class UserRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class UserPatch(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What to change of a user.
+    """Changes to a user.
 
     Attributes:
-        rules: What all their keys may do at most.
-        is_active: Whether their keys work.
+        rules: Rules that limit all of the user's keys.
+        is_active: Whether the user's keys are accepted.
     """
 
     username: str | UnsetType = UNSET
@@ -207,17 +210,18 @@ class UserReply(msgspec.Struct, frozen=True, kw_only=True):
     """A user.
 
     Attributes:
-        user_id: Names them for ever.
-        username: For people.
-        email: For people; nothing is sent to it.
-        tags: For people and programs.
-        rules: What all their keys may do at most.
-        bounds: Further lists of rules that bind them: those set on several nodes at once. Setting
+        user_id: Permanent id of the user.
+        username: Name of the user.
+        email: Email address, for information only. No mail is sent to it.
+        tags: Free-form tags for people and programs.
+        rules: Rules that limit all of the user's keys.
+        bounds: Additional lists of rules, which were set concurrently on different nodes. Setting
             ``rules`` again clears them.
-        is_active: Whether their keys work.
-        created_at: When they were made.
-        updated_at: When they were last changed.
-        is_duplicate: Whether an older user has the same name, as two nodes gave it at once.
+        is_active: Whether the user's keys are accepted.
+        created_at: When the user was created.
+        updated_at: When the user was last changed.
+        is_duplicate: Whether an older user has the same name, because two nodes assigned it
+            concurrently.
     """
 
     user_id: UUID
@@ -233,13 +237,13 @@ class UserReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class UsersReply(ListReply, frozen=True):
-    """Users, oldest first."""
+    """A list of users, oldest first."""
 
     items: list[UserReply]
 
 
 class UserDeleted(msgspec.Struct, frozen=True):
-    """A user who is gone, with all their keys."""
+    """The result of deleting a user and revoking their keys."""
 
     deleted: bool
     user_id: UUID

@@ -1,7 +1,7 @@
-"""`/system/users`: the users that API keys belong to; for a root key without rules.
+"""`/system/users`: manages the users that own API keys. Requires a root key without rules.
 
-Root itself is not one of them. The `rules` of a user limit all keys of the user. If a user is
-deactivated or deleted, these keys are refused from the next request on, on every node.
+Root itself is not a user. A user's `rules` limit all of the user's keys. If a user is deactivated
+or deleted, every node rejects those keys from the next request on.
 """
 
 import msgspec
@@ -46,7 +46,7 @@ routes = Routes()
     parameters=(ID,),
 )
 async def make_user(call: Call) -> Json[UserReply]:
-    """Make a user."""
+    """Create a user."""
     request = await call.body(UserRequest)
     now = call.node.wall.now_ms()
     user = UserRecord(
@@ -74,7 +74,7 @@ async def list_users(call: Call) -> Json[UsersReply]:
 
 @routes.add("GET", "/system/users/{user_id}", errors=(NotFoundError,))
 async def show_user(call: Call) -> Json[UserReply]:
-    """Show a user."""
+    """Get a user."""
     user_id = id_of(call, "user_id")
     for reply in await bridge.run(_replies, call.node):
         if reply.user_id == user_id:
@@ -90,7 +90,7 @@ async def show_user(call: Call) -> Json[UserReply]:
     parameters=(ID,),
 )
 async def change_user(call: Call) -> Json[UserReply]:
-    """Change a user: name, address, tags, rules, or whether their keys work."""
+    """Update a user's name, email address, tags, rules or active state."""
     changes = _changes(await call.body(UserPatch))
     user_id = id_of(call, "user_id")
     users = call.node.accounts.users

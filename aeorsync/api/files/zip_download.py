@@ -1,22 +1,22 @@
-"""`/files/download`: sends files and folders as one ZIP archive, made while it is sent.
+"""`/files/download`: streams files and folders as one ZIP archive.
 
     plan      lists every entry that the caller may see, from one view of the tree
     stream    runs `zipfile` in threads, and reads the files as their bytes are sent
 
-Only the index of the archive stays in memory until the end. Its entries are limited, and it
-counts as memory of the request; their sizes have no limit (ZIP64). The archive keeps modification
-times, permission bits, empty folders and symlinks.
+Only the archive's index stays in memory until the end. It counts toward the request's memory, and
+the number of entries is limited. File sizes are unlimited (ZIP64). The archive preserves
+modification times, permission bits, empty folders and symlinks.
 
-    path asked for     names in the archive
+    requested path     names in the archive
     /docs/a.txt        a.txt
     /docs              docs/..., with everything in the folder
-    /                  everything in the root, without a folder around it
+    /                  everything in the root, without an enclosing folder
     /x/a.txt as well   a (2).txt
 
-*Nothing is unpacked outside the target folder*: names come from tree paths, which have no ``..``
-and no empty component. A backslash and the colon of a drive letter become ``_``, because some
-systems give them a meaning. No entry lies below a symlink, not even on systems that ignore case or
-how letters are composed; and symlinks come last, so no file is written through one of its name.
+*Nothing is extracted outside the target folder*: names come from tree paths, which contain no
+``..`` and no empty component. Backslashes and the colon of a drive letter become ``_``, because
+they are special on some systems. No entry is below a symlink, even on systems that ignore case or
+Unicode composition. Symlinks come last, so no file is written through a symlink of the same name.
 """
 
 import posixpath
@@ -65,7 +65,7 @@ from aeorsync.wire.limits import MIB
 
 _LINK: Final = stat.S_IFLNK | 0o777
 _IMPLIED: Final = stat.S_IFDIR | 0o755
-"""The mode of a folder that is no entry of its own, so that nobody closed it."""
+"""The mode of an implicit folder, which has no permission bits of its own."""
 _IS_FOLDER: Final = 0x10
 """The attribute that marks a folder for MS-DOS and Windows."""
 _UNIX_TIME: Final = struct.Struct("<2sHBl")
@@ -75,12 +75,12 @@ _FIRST_S: Final = 315_619_200
 _LAST_S: Final = 2_147_385_600
 _NS: Final = 1_000_000_000
 _MEMBER_COST: Final = 1000
-"""Memory that an entry takes beside its name and its data, in the plan and in the index."""
+"""Memory per entry in the plan and the index, excluding its name and data."""
 _STREAM_COST: Final = 10 * MIB
 """Memory for bytes that are being compressed and sent."""
 _TRIED: Final = 1
 _STORED: Final = 0
-_SAMPLE: Final = 65_536  # bytes of a large file that are tried
+_SAMPLE: Final = 65_536  # bytes of a large file that are test-compressed
 _PACKED_TYPES: Final = ("image/", "video/", "audio/", "font/woff")
 _PACKED: Final = frozenset(
     f"application/{name}"
@@ -94,10 +94,10 @@ routes = Routes()
 
 
 class DownloadRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Files and folders to put into one archive.
+    """A request to download files and folders as one archive.
 
     Attributes:
-        paths: Files and folders; ``/`` for everything.
+        paths: The files and folders. ``/`` selects everything.
     """
 
     paths: list[str]
@@ -105,7 +105,7 @@ class DownloadRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @dataclass(frozen=True, slots=True)
 class _Member:
-    """One entry of the archive; ``data`` is the entry of the tree, None for an implied folder."""
+    """An archive entry. ``data`` is the encoded tree entry, or None for an implicit folder."""
 
     name: str
     data: bytes | None
@@ -186,7 +186,7 @@ class _Plan:
     sees=Revisions.ALL,
 )
 async def download(call: Call) -> Response:
-    """Send files and folders as one ZIP archive."""
+    """Download files and folders as one ZIP archive."""
     request = await call.body(DownloadRequest)
     if not request.paths:
         raise BadRequestError("paths must name something")
@@ -213,16 +213,16 @@ async def download(call: Call) -> Response:
     needs="path",
 )
 async def download_by_url(call: Call) -> Response:
-    """Send files and folders as one ZIP archive. Without `path` it is a file of that name."""
+    """Download a ZIP archive. Without `path`, this URL refers to the file `/download`."""
     return await archive(call, Query.of(call).texts("path"))
 
 
 async def archive(call: Call, texts: Sequence[str], shared: TreePath | None = None) -> Response:
-    """Return the answer that sends files and folders, by their paths.
+    """Return a response that streams the given files and folders as a ZIP archive.
 
-    ``shared`` is the folder of a public link, whose visitors learn no path above or beside it:
-    symlinks that lead out of it are left out, and the others take the shortest way. Private
-    folders are left out, too.
+    ``shared`` is the folder of a public link, whose visitors must not learn any path outside it.
+    Symlinks that point outside it are omitted, and the others get the shortest relative target.
+    Private folders are omitted too.
     """
     chosen = await bridge.run(_distinct, texts)
     call.share.queue_acknowledgement(_STREAM_COST)
@@ -236,7 +236,7 @@ async def archive(call: Call, texts: Sequence[str], shared: TreePath | None = No
 
 
 async def checked(call: Call, texts: Sequence[str]) -> list[TreePath]:
-    """Return the paths of an archive; raise what `archive` would raise for them now."""
+    """Return the paths of an archive, raising any error that `archive` would raise now."""
     chosen = await bridge.run(_distinct, texts)
     await bridge.run(_plan, call, chosen)
     return chosen
@@ -247,7 +247,7 @@ def _distinct(texts: Sequence[str]) -> list[TreePath]:
 
 
 def _title(chosen: list[TreePath]) -> str:
-    """Return the name of the only path, or of the folder that has them all."""
+    """Return the name of the only path, or of the folder that contains all paths."""
     inside = {paths.parent(path) for path in chosen}
     one = chosen[0] if len(chosen) == 1 else inside.pop() if len(inside) == 1 else paths.ROOT
     return safe(paths.name(one)) or "files"
@@ -260,14 +260,14 @@ def _plan(call: Call, chosen: list[TreePath], shared: TreePath | None = None) ->
         plan = _Plan(view, call.caller, call.share, shared)
         for path in chosen:
             plan.add(path, names.top(path))
-    # A symlink with the name of a folder is left out, or files would be unpacked through it.
+    # Omit a symlink with the same name as a folder, or files would be extracted through it.
     taken = folders(member.name for member in plan.members)
     symlinks = [m for m in plan.members if m.target is not None and fold(m.name) not in taken]
     return [m for m in plan.members if m.target is None] + symlinks
 
 
 class _Unsent:
-    """Collects what `zipfile` writes until it is sent; without `seek`, it never goes back."""
+    """Buffers the output of `zipfile`. It has no `seek`, so `zipfile` writes sequentially."""
 
     def __init__(self) -> None:
         self._data = bytearray()
@@ -299,7 +299,8 @@ def _zip(members: list[_Member], reader: GeneratedBody) -> Generator[bytes, None
                     file.write(piece)
                     yield unsent.queue_acknowledgement()
             yield unsent.queue_acknowledgement()
-            # Two files may have one name here (`safe`); `zipfile` would warn about the second.
+            # Two files may have the same name here (`safe_name`), which `zipfile` would warn
+            # about.
             archive.NameToInfo.clear()
     yield unsent.queue_acknowledgement()
 
@@ -317,17 +318,17 @@ def _member(member: _Member, reader: GeneratedBody) -> tuple[ZipInfo, Iterable[b
         return info, ()
     if member.target is not None:
         return info, (member.target.encode(),)
-    # `zipfile` only decides by this whether to use Zip64; the true size follows the bytes.
+    # `zipfile` uses this only to choose Zip64. The actual size is written after the data.
     info.file_size = version.content.size
     pieces = reader.read(version.content)
     head = next(pieces, b"")
-    # The name it has in all versions of Python; a public one came with 3.13.
+    # This private name exists in all Python versions. A public name was added in 3.13.
     info._compresslevel = _level(version, head)  # type: ignore[attr-defined]  # noqa: SLF001
     return info, chain((head,), pieces)
 
 
 def _mode(version: Version | None) -> int:
-    """Return type and permission bits, as on a disk."""
+    """Return the file type and permission bits, as in ``st_mode``."""
     if version is None:
         return _IMPLIED
     if version.kind == Kind.SYMLINK:
@@ -337,7 +338,7 @@ def _mode(version: Version | None) -> int:
 
 
 def _level(version: Version, head: bytes) -> int:
-    """Return the level of compression: none where type or beginning say that it gains nothing."""
+    """Return the compression level: 0 if the type or a sample shows there is no gain."""
     sample = head[:_SAMPLE]
     if version.content.size > MIB and len(zlib.compress(sample, _TRIED)) >= len(sample):
         return _STORED
@@ -351,15 +352,15 @@ def _time(mtime_ns: int) -> datetime:
 
 
 class Names:
-    """Gives each path that the client asked for a unique name at the top of the archive."""
+    """Assigns each requested path a unique top-level name in the archive."""
 
     def __init__(self) -> None:
         self._taken: set[str] = set()
 
     def top(self, path: TreePath) -> str:
-        """Return the name of a path that the client asked for; empty for the root.
+        """Return the top-level name of a requested path, or an empty string for the root.
 
-        Names are unique without regard to case, because some systems ignore it.
+        Names are unique ignoring case, because some file systems are case-insensitive.
         """
         if path == ROOT:
             return ""
@@ -374,7 +375,7 @@ class Names:
 
 
 def safe(relative: str) -> str:
-    """Return a relative tree path as a name in an archive."""
+    """Convert a relative tree path to a name that is safe in an archive."""
     return _DRIVE.sub(r"\1_", relative.replace("\\", "_"))
 
 

@@ -1,1 +1,1 @@
-"""Public links, for people without a key: their pages, their files, and what is handed in."""
+"""Public links for people without an API key: pages, downloads and uploads."""

@@ -1,16 +1,16 @@
-"""`/s/{link}`: what stands behind a public link, for people and for programs.
+"""`/s/{link}`: serves a public link to people and programs.
 
-    asks                                                  gets
-    ----                                                  ----
+    client                                                response
+    ------                                                --------
     a browser, a messenger, a scanner, anything unknown   the page
     curl, wget, HTTPie, aria2, or ``?download=1``         the file, or the folder as a ZIP archive
-    ``Accept: application/json``                          a list
-    ``PUT``                                               201: handed in
+    ``Accept: application/json``                          a listing
+    ``PUT``                                               201: uploaded
 
-A download that a page begins is counted by POST, which gives it an address for a day. So
-messengers that open the page, and scanners that follow its links, use up nothing.
+A download from the page is counted by a POST, which returns a URL that is valid for a day.
+Messengers that preview the page and scanners that follow its links therefore use up no downloads.
 
-The page is HTML with a title, for whose contents a script asks (`js/public`). It names no file.
+The page is HTML with a title and no file names. A script loads its contents (`js/public`).
 """
 
 from collections.abc import Awaitable, Callable
@@ -102,7 +102,7 @@ routes = Routes()
     tells=(*VALIDATOR_HEADERS, ATTACHMENT),
 )
 async def look(call: Call) -> Response:
-    """Show what a public link leads to: a page, a file or a list."""
+    """Open a public link, returning a page, a file or a listing."""
     way = _way(call)
     try:
         here = await visit(call)
@@ -124,12 +124,12 @@ async def look(call: Call) -> Response:
     is_watched=True,
 )
 async def begin_download(call: Call) -> Json[DownloadAddress]:
-    """Count a download from a page, and tell where it can be had for a day."""
+    """Count a download from the page, and return a download URL that is valid for a day."""
     return await contents.begun(await visit(call))
 
 
 def _way(call: Call) -> Callable[[Visit], Awaitable[Response]] | None:
-    """Return what makes the answer that a request wants; None for the page."""
+    """Return the function that builds the requested response, or None for the page."""
     query = Query.of(call)
     fields = call.headers()
     if query.texts("download") or query.texts("preview"):
@@ -142,10 +142,11 @@ def _way(call: Call) -> Callable[[Visit], Awaitable[Response]] | None:
 
 
 def _guarded(response: Response, here: Visit | None) -> Response:
-    """Return an answer that no search engine lists and no cache gives to others."""
+    """Add headers that keep a response out of search engines and shared caches."""
     response.headers["X-Robots-Tag"] = "noindex"
     response.headers["Referrer-Policy"] = "no-referrer"
-    # Else a browser that goes back shows the list as text, since it has the address of the page.
+    # The listing has the same URL as the page. If it were cached, a browser's back button would
+    # show it as text.
     is_list = response.headers.get("Content-Type") == "application/json"
     response.headers["Cache-Control"] = "no-store" if is_list else "private, no-cache"
     if here is not None and here.cookie is not None:
@@ -156,8 +157,8 @@ def _guarded(response: Response, here: Visit | None) -> Response:
 def _page(title: str = UNTITLED, state: str = "open", status: int = 200) -> Response:
     """Return the page of a link.
 
-    ``state`` is ``open``, ``password``, or why there is nothing to be seen: ``ended``,
-    ``nothing``, ``later``.
+    ``state`` is ``open``, ``password``, or the reason why nothing is shown: ``ended``, ``nothing``
+    or ``later``.
     """
     styles = "\n".join(
         f'  <link rel="stylesheet" href="{FOR_LINKS}css/{name}.css">' for name in _STYLES
@@ -169,7 +170,7 @@ def _page(title: str = UNTITLED, state: str = "open", status: int = 200) -> Resp
 
 
 def _refusal_page(error: AeorError) -> Response:
-    """Return the page for somebody who may not see anything, or not yet."""
+    """Return the page for a visitor who has no access, or no access yet."""
     if isinstance(error, UnauthorizedError):
         return _page(state="password", status=error.status)
     states = {EndedError.status: "ended", NotFoundError.status: "nothing"}

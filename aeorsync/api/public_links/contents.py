@@ -1,10 +1,11 @@
-"""Shows what a public link leads to: as a list, as bytes, or as a ZIP archive.
+"""Serves the contents of a public link as a listing, a file or a ZIP archive.
 
-Nobody is told absolute paths and versions, so answers have only the headers in `_TOLD`. Browsers
-save a file whatever its type, and would open it only in a sandbox.
+Absolute paths and versions are never revealed, so responses have only the headers in
+`_ALLOWED_HEADERS`. Browsers save a file regardless of its type, and would open it only in a
+sandbox.
 
-A link shows nothing of a private folder. Its key slots would let a visitor guess passphrases.
-Nor does it show a trash directory inside what is shared: people have deleted those files.
+A link never exposes a private folder, whose key slots would let a visitor guess passphrases. It
+also hides trash directories inside the shared folder, because their files were deleted.
 """
 
 from collections import Counter
@@ -42,7 +43,7 @@ from aeorsync.wire.limits import MAX_DOWNLOAD_ENTRIES
 
 _ROW_COST: Final = 600
 _MOST_COUNTED: Final = 20_000
-"""Entries below a folder that are counted for the figures of a page; of more, there are none."""
+"""Maximum number of entries counted for a page's folder totals. Beyond it, totals are omitted."""
 _TOLD: Final = frozenset(
     {
         b"accept-ranges",
@@ -61,13 +62,13 @@ GUARDS: Final = {
 
 
 class SharedItem(msgspec.Struct, frozen=True, kw_only=True):
-    """A file or folder that a public link shows.
+    """A file or folder in a public link.
 
     Attributes:
         entry_type: 2 for a file, 3 for a folder.
-        size: In bytes; of a folder all that is in it, null if that is too much to count.
-        files: How many there are in a folder, null if that is too much to count.
-        mtime: When it was changed, in ms since the Unix epoch.
+        size: Size in bytes. For a folder, the total size, or null if it is too large to count.
+        files: Number of files in a folder, or null if it is too large to count.
+        mtime: Modification time, in ms since the Unix epoch.
     """
 
     name: str
@@ -79,17 +80,18 @@ class SharedItem(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SharedReply(msgspec.Struct, frozen=True, kw_only=True):
-    """What a public link shows at a path.
+    """The listing of a path in a public link.
 
     Attributes:
-        title: What its maker called it.
-        hand_in: Whether files are handed in here, and none are shown.
-        expires_at: When the link ends.
-        entry_type: 2 if the path is a file, which is then the only item; 3 for a folder.
-        items: Folders first, then by name; a page has them in the order of their names' bytes.
-        has_previews: Whether files may be looked at before they are downloaded.
-        space: Most bytes that may be handed in by all together.
-        next: What to go on after for the next page; null on the last one.
+        title: The title that the link's creator chose.
+        hand_in: Whether this is an upload link, which shows no files.
+        expires_at: When the link expires.
+        entry_type: 2 if the path is a file, which is then the only item. 3 for a folder.
+        items: The entries, folders first and then by name. Pages are sorted by the bytes of the
+            names instead.
+        has_previews: Whether files can be previewed before they are downloaded.
+        space: Maximum total size of all uploads in bytes.
+        next: Cursor for the next page, or null on the last page.
     """
 
     title: str
@@ -103,12 +105,12 @@ class SharedReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def listed(here: Visit) -> Json[SharedReply]:
-    """List what is at the path."""
+    """Return the JSON listing of the visited path."""
     return await walk_response(here.call, partial(_list, here))
 
 
 def _list(here: Visit) -> SharedReply:
-    """Return what is at the path. Blocking."""
+    """Build the listing of the visited path. Blocking."""
     link = here.link
     reply = SharedReply(
         title=link.title,
@@ -139,7 +141,7 @@ def _list(here: Visit) -> SharedReply:
 
 
 def _rows(view: View, here: Visit, folder: TreePath, after: str) -> Iterator[SharedItem]:
-    """Yield what the link shows in a folder, behind a name."""
+    """Yield the visible entries of a folder that sort after a name."""
     figures = cache(partial(_Figures.of, view, here, folder))
     for child in view.children(folder, after=key_of(f"{folder}/{after}") if after else b""):
         wait_for_end()
@@ -150,10 +152,10 @@ def _rows(view: View, here: Visit, folder: TreePath, after: str) -> Iterator[Sha
 
 
 def _find(view: View, here: Visit) -> ResolvedEntry:
-    """Return what is at the path."""
+    """Resolve the visited path."""
     shared = view.sight(TreePath(here.link.path)) if here.below else None
     if shared is not None and shared.winner.kind != Kind.DIRECTORY:
-        raise nothing_here()  # a folder may have the name of the file, after a conflict
+        raise nothing_here()  # after a conflict, a folder may have the file's name
     found = _resolved(view, here, here.path)
     if found is None:
         raise nothing_here()
@@ -161,7 +163,7 @@ def _find(view: View, here: Visit) -> ResolvedEntry:
 
 
 def _resolved(view: View, here: Visit, path: TreePath) -> ResolvedEntry | None:
-    """Return what a path leads to; None for what no link shows."""
+    """Resolve a path. Return None if links must not expose it."""
     try:
         found = resolve.find(view, path, access=here.call.caller.access)
     except AeorError:
@@ -178,7 +180,7 @@ def _is_hidden(view: View, here: Visit, path: TreePath, version: Version | None)
 def _shown(
     view: View, here: Visit, child: Child, counted: Callable[[], "_Figures"]
 ) -> SharedItem | None:
-    """Return a row; None for what the link does not show."""
+    """Return a listing item, or None if the link hides the entry."""
     if child.version is not None and child.kind == Kind.FILE:
         is_shown = here.call.caller.access.may(child.path, Op.READ) and not _is_hidden(
             view, here, child.path, child.version
@@ -212,7 +214,7 @@ def _item(name: str, version: Version) -> SharedItem:
 
 @dataclass(frozen=True, slots=True)
 class _Figures:
-    """Number and size of the files in the folders of a folder, by the names of these."""
+    """The number and total size of the files in each subfolder, by subfolder name."""
 
     files: Counter[str] = field(default_factory=Counter)
     sizes: Counter[str] = field(default_factory=Counter)
@@ -258,7 +260,7 @@ async def sent(here: Visit) -> Response:
         return _saved_as(f"{name}.zip", whole)
     headers = call.headers()
     if here.link.downloads is not None and not here.is_paid:
-        headers.pop(b"range", None)  # each request is a download, so it gets the whole file
+        headers.pop(b"range", None)  # each request counts, so send the whole file
     question = ReadRequest(
         path=found.requested_path,
         is_folder=False,
@@ -292,7 +294,7 @@ def _look_up(here: Visit) -> ResolvedEntry:
 
 
 def _goes_on(response: Response) -> bool:
-    """Whether an answer continues a download that began before."""
+    """Whether a response resumes an earlier download."""
     part = response.headers.get("content-range", "")
     return part != "" and not part.startswith("bytes 0-")
 
@@ -305,22 +307,22 @@ async def _archived(here: Visit, found: ResolvedEntry) -> Response:
 
 
 class DownloadAddress(msgspec.Struct, frozen=True):
-    """Where a download can be had, and gone on with for a day.
+    """The URL of a download, which can be used and resumed for a day.
 
     Attributes:
-        url: Its address on this node.
+        url: The URL on this node.
     """
 
     url: str
 
 
 async def begun(here: Visit) -> Json[DownloadAddress]:
-    """Count a download, and return where it can be had."""
+    """Count a download and return its URL."""
     if here.link.hand_in:
         raise nothing_here()
     found = await bridge.run(_look_up, here)
     if found.kind == Kind.DIRECTORY:
-        # Only now can the page say why there is no archive, and no download be spent on it.
+        # Check the archive now, while the page can show an error and no download is used up.
         await _archived(here, found)
     await count_download(here)
     paid = here.make_pass(here.paid_for())

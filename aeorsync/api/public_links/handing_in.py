@@ -1,14 +1,15 @@
-"""`PUT /s/{link}/{name}`: takes a file from somebody without a key.
+"""`PUT /s/{link}/{name}`: accepts a file through an upload link.
 
-Nobody sees or overwrites anything by it. A taken name gets a number, and the answer does not tell;
-the history shows the link as author. Sent again under its id, a file is not stored twice.
+An upload never reveals or overwrites a file. If the name is taken, a number is appended, and the
+response does not reveal that. The version history shows the link as the author. A retry with the
+same idempotency key does not store the file twice.
 
-The names of a private folder count as taken, and a link into one takes nothing.
+The names of private folders count as taken, and a link into a private folder accepts nothing.
 
-Names lose a dot in front: programs take such files for settings, as `.aeorsyncignore` and
-`.git/config`.
+Leading dots are removed from names, because programs treat files such as `.aeorsyncignore` and
+`.git/config` as settings.
 
-Bytes count against the link as they arrive (`api.state.unfinished_uploads`).
+Bytes count toward the link's quota as they arrive (`api.state.unfinished_uploads`).
 """
 
 from collections.abc import Callable
@@ -49,16 +50,16 @@ from aeorsync.storage.tree.views import View
 from aeorsync.wire.headers import parse_mtime
 
 MAX_DEPTH: Final = 64
-"""Directories that the name of an uploaded file may lead through."""
+"""Maximum number of directories in the name of an uploaded file."""
 
 routes = Routes()
 
 
 class HandedIn(msgspec.Struct, frozen=True):
-    """A file that was handed in.
+    """The result of an upload through an upload link.
 
     Attributes:
-        size: Its bytes.
+        size: Size of the file in bytes.
     """
 
     handed_in: bool
@@ -76,7 +77,7 @@ class HandedIn(msgspec.Struct, frozen=True):
     is_watched=True,
 )
 async def hand_in(call: Call) -> Json[HandedIn]:
-    """Hand in a file by a public link that takes files."""
+    """Upload a file through an upload link."""
     here = await visit(call)
     if not here.link.hand_in:
         raise DeniedError("nothing can be handed in by this link")
@@ -94,7 +95,7 @@ async def hand_in(call: Call) -> Json[HandedIn]:
     await bridge.run(_refuse_early, here)
     before = await bridge.run(call.node.accounts.public_links.use, here.key.key_id)
     if call.idempotency is not None and await call.idempotency.may_be_done():
-        before = LinkUse()  # it has this very file
+        before = LinkUse()  # the recorded use already includes this file
     unfinished = call.node.limits.link_tally.unfinished
     meter = UploadMeter(unfinished, here.key.key_id, here.link.space, call.node.wall)
     try:
@@ -107,7 +108,7 @@ async def hand_in(call: Call) -> Json[HandedIn]:
 
 
 async def _store(call: Call, here: Visit, body: UploadBody) -> Json[HandedIn]:
-    """Receive a file, and commit it under a free name."""
+    """Receive a file and commit it under an unused name."""
     headers = call.headers()
     head, store = await receive_file(call, body)
     stated = headers.get(b"x-aeorsync-mtime")
@@ -115,7 +116,7 @@ async def _store(call: Call, here: Visit, body: UploadBody) -> Json[HandedIn]:
     mtime = None if stated is None else parse_mtime(stated.decode("latin-1"))
     intent = msgspec.structs.replace(call.intent, author=here.call.caller.mark)
     await call.stop_if_repeated()
-    # Meanwhile the link may have ended, and its folder may have been moved.
+    # During the upload, the link may have expired or its folder may have moved.
     here = await visit(call)
     adding = _Adding(here, lambda: FileState(store(), kind, mtime=mtime))
     try:
@@ -124,14 +125,14 @@ async def _store(call: Call, here: Visit, body: UploadBody) -> Json[HandedIn]:
             lambda size: json_response(HandedIn(handed_in=True, size=size), 201),
         )
     except (NotFoundError, ConflictError, ReadOnlyError) as error:
-        # These name paths that are nobody's business here.
+        # These errors contain paths that the visitor must not see.
         raise DeniedError("this cannot be handed in now; ask whoever sent the link") from error
     tell(here, "hand_in", adding.path)
     return reply
 
 
 class _Body(UploadBody):
-    """A body that is refused as soon as it is more than the link takes."""
+    """An upload body that is rejected as soon as it exceeds the link's quota."""
 
     def __init__(self, here: Visit, headers: Headers, before: LinkUse, meter: UploadMeter) -> None:
         self._link, self._before, self._meter = here.link, before, meter
@@ -148,7 +149,7 @@ class _Body(UploadBody):
 
 
 class _Adding:
-    """Stores a file under a free name, and counts it; the writer thread calls it."""
+    """The writer thread operation that stores a file under an unused name and counts it."""
 
     def __init__(self, here: Visit, file: Callable[[], FileState]) -> None:
         self._here = here
@@ -156,10 +157,10 @@ class _Adding:
         self.path = here.path
 
     def __call__(self, draft: Draft) -> int:
-        """Return the size of the file."""
+        """Store the file and return its size."""
         here, path = self._here, TreePath(self._here.link.path)
         if not is_there(here.link, draft.live(path)):
-            raise missing(path)  # else the file would make the folder again
+            raise missing(path)  # do not recreate a deleted folder
         _refuse_private(draft.view, here)
         names = here.path[len(path) :].strip("/").split("/")
         *folders, name = (one.lstrip(".") or "file" for one in names)
@@ -167,7 +168,7 @@ class _Adding:
         for folder in folders:
             path = _free(draft, path, folder, is_folder=True)
             made += draft.live(path) is None
-        # Without its dots, or with a number, a name may be one that no path may have.
+        # Removing dots or adding a number may have made the name invalid.
         path = self.path = paths.parse(_free(draft, path, name))
         require_new(draft, path, here.call.caller.access)
         file = self._file()
@@ -179,7 +180,7 @@ class _Adding:
 
 
 def _refuse_early(here: Visit) -> None:
-    """Refuse before the node has stored any of the plain bytes."""
+    """Reject an upload to a private folder before any plaintext is stored."""
     with here.call.node.repository.view() as view:
         _refuse_private(view, here)
 
@@ -193,12 +194,12 @@ def _refuse_private(view: View, here: Visit) -> None:
 
 
 def _free(draft: Draft, folder: TreePath, name: str, *, is_folder: bool = False) -> TreePath:
-    """Return a path in a folder where nothing is, or where a folder is if one is wanted."""
+    """Return an unused path in a folder. With ``is_folder``, an existing folder is allowed."""
 
     class Taken:
         def __contains__(self, name: object) -> bool:
             path = paths.join(folder, str(name))
-            if private_root_at(draft.view, path):  # those above were checked before
+            if private_root_at(draft.view, path):  # the parents were already checked
                 return True
             sight = draft.live(path)
             if is_folder:

@@ -1,20 +1,20 @@
-"""Lets people in who have a public link, as far as it goes.
+"""Authenticates the visitors of a public link.
 
     /s/q7Rk2mVx9TzWc4HnYb8LpA/Recipes/a.txt
        |                      |
-       secret                 a path below what is shared
+       secret                 a path below the shared entry
 
     no such link                                                     404
-    revoked, expired, its maker deactivated, its downloads over      410
-    no password, or a wrong one                                      401; nothing else is told
-    what was shared is not there, or is something else by now        404
+    revoked, expired, creator deactivated, or no downloads left      410
+    missing or wrong password                                        401; nothing else is revealed
+    the shared entry is missing or has been replaced                 404
 
-Errors never name the path of what is shared. The cookie of the console does not count here, so its
-owner sees what others see.
+Errors never contain the shared path. The console's cookie is ignored here, so the link's owner
+sees what visitors see.
 
-By a *pass*, every node of the cluster knows what somebody may go on with for a day; nothing is
-stored for it. A browser that gave the password has one in a cookie, and a download that was
-counted has one in its address.
+A *pass* is a signed token that grants continued access for a day. Every node of the cluster can
+verify it, and nothing is stored. A browser that entered the password has a pass in a cookie, and a
+counted download has one in its URL.
 """
 
 import hmac
@@ -47,7 +47,7 @@ WHO: Final = (
     ),
     Parameter("Cookie", {"type": "string"}, "Has what a browser got for the password.", "header"),
 )
-"""Headers by which a link with a password knows who may come in."""
+"""The headers that authenticate a visitor of a password-protected link."""
 _COOKIE: Final = "aeorsync-link"
 PASS_LIFE_S: Final = 86_400
 _CONTEXT: Final = "aeorsync 2026 passes of public links v1"
@@ -55,15 +55,15 @@ _CONTEXT: Final = "aeorsync 2026 passes of public links v1"
 
 @dataclass(frozen=True, slots=True)
 class Visit:
-    """Somebody at a public link."""
+    """An authenticated request to a public link."""
 
     call: Call  # the request; its caller is the link
     key: KeyRecord
     link: PublicLink
-    home: str  # its address on this node, without a slash at its end
-    below: str  # the path below what is shared, without a slash at either end; empty for itself
-    is_paid: bool = False  # whether the request goes on with a download that was counted
-    # What the answer has to set, so that the password is not asked for again.
+    home: str  # the link's URL on this node, without a trailing slash
+    below: str  # path below the shared entry, without outer slashes; may be empty
+    is_paid: bool = False  # whether the request continues a counted download
+    # The cookie to set in the response, so that the password is not requested again.
     cookie: str | None = None
 
     @property
@@ -77,7 +77,7 @@ class Visit:
         return f"{until}.{self._proof(purpose, until)}"
 
     def is_pass(self, text: str, purpose: str) -> bool:
-        """Whether a text is a pass of this link for this purpose, and good until now."""
+        """Whether a string is an unexpired pass of this link for this purpose."""
         now_ms = self.call.node.wall.now_ms()
         digits, _, proof = text.partition(".")
         if not (digits.isascii() and digits.isdigit() and len(digits) <= len(str(now_ms))):
@@ -95,7 +95,7 @@ class Visit:
         return f"download {self.below}"
 
     def address(self) -> str:
-        """Return the address of the path, percent-encoded."""
+        """Return the percent-encoded URL of the path."""
         return f"{self.home}/{quote(self.below)}" if self.below else self.home
 
 
@@ -105,7 +105,7 @@ def nothing_here() -> NotFoundError:
 
 
 async def visit(call: Call) -> Visit:
-    """Return the visit that a request makes, or refuse it as the table above says."""
+    """Authenticate a request to a link, or reject it as the module docstring describes."""
     node = call.node
     secret, _, below = call.raw_path.partition("/")
     found = await bridge.run(_find, node, secret)
@@ -140,7 +140,7 @@ def _find(node: Node, secret: str) -> tuple[KeyRecord, PublicLink, Access | None
     try:
         access = node.accounts.access(key)
     except BadRequestError:
-        access = None  # without its rules, it would show everything
+        access = None  # without its rules, the link would expose everything
     is_counted = key.public_link.downloads is not None
     return key, key.public_link, access, links.use(key.key_id) if is_counted else LinkUse()
 
@@ -152,13 +152,13 @@ def _is_resting(node: Node, key: KeyRecord, link: PublicLink) -> bool:
 
 def _is_paid(here: Visit) -> bool:
     if here.call.request.method == "POST":
-        return False  # it begins a download; else one pass would get the next for ever
+        return False  # a POST starts a new download; a pass must not renew itself
     text = Query.of(here.call).texts("pass")
     return bool(text) and here.is_pass(text[0], here.paid_for())
 
 
 async def _check_password(here: Visit) -> str | None:
-    """Check the password of a link, if it has one; return a cookie for who has just given it."""
+    """Check the link's password, if any. Return a cookie if it was just entered."""
     stored, call = here.link.password_hash, here.call
     if stored is None:
         return None
@@ -184,9 +184,9 @@ async def _check_password(here: Visit) -> str | None:
 
 
 async def count_download(here: Visit) -> None:
-    """Count a download; only then may it begin, if the link has a number of them.
+    """Count a download. With a download limit, it may start only after it is counted.
 
-    Raises `EndedError` if somebody else had the last one meanwhile.
+    Raises `EndedError` if someone else has used the last download in the meantime.
     """
     if here.is_paid:
         return
@@ -200,6 +200,6 @@ async def count_download(here: Visit) -> None:
 
 
 def tell(here: Visit, action: Literal["download", "hand_in"], path: TreePath) -> None:
-    """Have event streams tell how a link was used."""
+    """Publish an event about the use of a link."""
     used = LinkUsed(here.key.key_id, here.key.label, action, path)
     announce(here.call.node, LINKS_USED, LinksUsed((used,)))

@@ -1,8 +1,8 @@
-"""`/versions/forks`: creates forks of the tree, and applies their changes or drops them.
+"""`/versions/forks`: creates, promotes and abandons forks of the tree.
 
-Changes in a fork are not visible in the tree until it is promoted. Requests with ``?fork=`` read
-and write in a fork (`api.request.revision`), under the same rules as in the tree. Only root
-creates and ends forks.
+Changes in a fork are not visible in the tree until the fork is promoted. Requests with ``?fork=``
+read and write in a fork (`api.request.revision`), under the same rules as in the tree. Only root
+may create, promote or abandon forks.
 """
 
 from functools import partial
@@ -29,11 +29,11 @@ routes = Routes()
 
 
 class ForkRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A fork to begin.
+    """A request to create a fork.
 
     Attributes:
-        name: Its name.
-        base: Name or id of the snapshot that it begins with; None for the present.
+        name: Name of the fork.
+        base: Name or id of the snapshot to start from. None for the current tree.
     """
 
     name: str
@@ -44,12 +44,12 @@ class ForkReply(msgspec.Struct, frozen=True):
     """A fork.
 
     Attributes:
-        name: For people.
-        root_hash: Of the tree it began with.
-        created_at: When.
-        id: Names it for ever.
-        base: Name of the snapshot it began with; None for the tree of then.
-        node_id: Node that made it.
+        name: Name of the fork.
+        root_hash: Root hash of the tree that it started from.
+        created_at: When the fork was created.
+        id: Permanent id of the fork.
+        base: Name of the snapshot that it started from. None if it started from the current tree.
+        node_id: The node that created it.
         available: Whether it can be read and written on this node.
     """
 
@@ -69,17 +69,17 @@ class ForksReply(ListReply, frozen=True):
 
 
 class PromotedReply(Promoted, frozen=True):
-    """What a fork changed is in the tree now, and the fork is gone.
+    """The result of promoting a fork: its changes are applied and the fork is removed.
 
     Attributes:
-        promoted: True.
+        promoted: Always true.
     """
 
     promoted: bool  # is sent first: the inherited fields are keyword-only
 
 
 class AbandonedReply(msgspec.Struct, frozen=True):
-    """A fork and what it changed are gone."""
+    """The result of abandoning a fork, which discards its changes."""
 
     abandoned: bool
     name: str
@@ -94,7 +94,7 @@ class AbandonedReply(msgspec.Struct, frozen=True):
     parameters=(ID,),
 )
 async def make_fork(call: Call) -> Json[ForkReply]:
-    """Begin a fork of the present tree, or of a snapshot's."""
+    """Create a fork of the current tree or of a snapshot."""
     request = await call.body(ForkRequest)
     name = snapshots.check_name(request.name)
 
@@ -107,7 +107,7 @@ async def make_fork(call: Call) -> Json[ForkReply]:
 
 @routes.add("GET", "/versions/forks", access=Access.USER, parameters=BY_NAME)
 async def list_forks(call: Call) -> Json[ForksReply]:
-    """List the forks, oldest first; none for a key that may not read the root."""
+    """List the forks, oldest first. The list is empty for a key that cannot read the root."""
     permissions.require_login(call)
     found = []
     if call.caller.access.may_know(ROOT):
@@ -122,7 +122,7 @@ async def list_forks(call: Call) -> Json[ForksReply]:
     parameters=(ID,),
 )
 async def promote(call: Call) -> Json[PromotedReply]:
-    """Apply what a fork changed to the tree, and end it."""
+    """Apply a fork's changes to the tree, and remove the fork."""
 
     def operation(repository: Repository, draft: Draft) -> PromotedReply:
         text = call.request.path_params["name"]
@@ -143,7 +143,7 @@ async def promote(call: Call) -> Json[PromotedReply]:
     "DELETE", "/versions/forks/{name}", errors=(NotFoundError, ConflictError), parameters=(ID,)
 )
 async def abandon(call: Call) -> Json[AbandonedReply]:
-    """End a fork, and delete what it changed."""
+    """Delete a fork and discard its changes."""
     return await commit_alone(
         call,
         partial(snapshots.abandon_fork, text=call.request.path_params["name"]),

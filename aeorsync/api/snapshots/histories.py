@@ -1,4 +1,4 @@
-"""`/versions/history/{path}`: lists the states of a path, snapshot by snapshot."""
+"""`/versions/history/{path}`: lists the version history of a path across snapshots."""
 
 import msgspec
 from msgspec import UNSET, UnsetType
@@ -31,32 +31,32 @@ from aeorsync.wire.conflicts import Author, Kept
 
 _DEFAULT, _MOST = 200, 1000
 _NO_MORE = "-"
-"""The mark that nothing comes after; all others begin with a digit or a letter."""
+"""The cursor that marks the end. All other cursors start with a digit or a letter."""
 
 routes = Routes()
 
 
 class HistoryRow(msgspec.Struct, frozen=True):
-    """A state that a path came to, or left.
+    """One change in the history of a path.
 
     Attributes:
-        id: Of the first snapshot that has it so; root of the present tree for the present.
-        snapshot: Name of that snapshot, or its id for a key that may not read the root; ``HEAD``
-            for the present.
-        timestamp: When that snapshot was made; for the present, when the state was written.
+        id: Id of the first snapshot with this state. For the current state, the current root hash.
+        snapshot: Name of that snapshot, or its id for a key that cannot read the root. ``HEAD``
+            for the current state.
+        timestamp: When that snapshot was taken. For the current state, when it was written.
         change_type: ``added``, ``modified`` or ``deleted``.
-        entry_type: 2 file, 3 folder, 8 symlink.
-        conflict: Whether other versions waited to be resolved.
-        size: Bytes of a file; absent for a deletion and a folder.
-        content_hash: BLAKE3-256 of its bytes.
-        content_type: Its media type.
-        hash: Its identity: path, media type and chunks.
-        version: Id of the version; ``?version=`` reads it. Absent for a deletion.
-        updated_at: When the version was accepted; absent for a deletion.
-        stamp: Its hybrid logical clock; absent for a deletion.
-        node_id: Node that accepted it; absent for a deletion.
-        node_name: What that node calls itself; null when unknown, absent for a deletion.
-        author: Who wrote the version; null when unknown, absent for a deletion.
+        entry_type: 2 for a file, 3 for a folder, 8 for a symlink.
+        conflict: Whether the path had an unresolved conflict.
+        size: Size of a file in bytes. Absent for a deletion and for a folder.
+        content_hash: BLAKE3-256 of the file's content.
+        content_type: Media type of the file.
+        hash: Identity hash of the path, media type and chunks.
+        version: Id of the version, for use with ``?version=``. Absent for a deletion.
+        updated_at: When the version was accepted. Absent for a deletion.
+        stamp: Hybrid logical clock timestamp of the version. Absent for a deletion.
+        node_id: The node that accepted the version. Absent for a deletion.
+        node_name: Name of that node. Null if unknown, absent for a deletion.
+        author: Who wrote the version. Null if unknown, absent for a deletion.
     """
 
     id: str
@@ -78,11 +78,11 @@ class HistoryRow(msgspec.Struct, frozen=True):
 
 
 class EarlierPath(msgspec.Struct, frozen=True):
-    """A name that a file or folder had before.
+    """A former path of a file or folder.
 
     Attributes:
-        path: With its leading slash.
-        moved_at: When it was moved from there, in milliseconds since the Unix epoch.
+        path: The path, with its leading slash.
+        moved_at: When the entry was moved from that path, in milliseconds since the Unix epoch.
     """
 
     path: str
@@ -90,17 +90,18 @@ class EarlierPath(msgspec.Struct, frozen=True):
 
 
 class HistoryReply(msgspec.Struct, frozen=True):
-    """What a path was, newest first.
+    """The version history of a path, newest first.
 
     Attributes:
-        path: Without its leading slash.
-        history: The rows.
-        unavailable: Names of snapshots that are not all on this node, so that nobody knows.
-        kept: Versions that were replaced, deleted or given up, the latest first, and how each
-            comes back. They include those of ``earlier_paths``.
-        next: What to go on after for older rows and versions; None when there are none.
-        earlier_paths: Its names before, the latest first; absent if it was never moved.
-        moved_to: Where it went, if it has left this path by a move; else absent.
+        path: The path, without its leading slash.
+        history: The changes recorded in snapshots and in the current tree.
+        unavailable: Names of snapshots that could not be checked, because this node has only part
+            of them.
+        kept: Replaced, deleted or discarded versions, newest first, and how to restore each. They
+            include the versions of ``earlier_paths``.
+        next: Cursor for older rows and versions. None if there are no more.
+        earlier_paths: Former paths of the entry, newest first. Absent if it was never moved.
+        moved_to: The new path, if the entry was moved away from this path. Otherwise absent.
     """
 
     path: str
@@ -127,7 +128,7 @@ class HistoryReply(msgspec.Struct, frozen=True):
     sees=Revisions.PRESENT,
 )
 async def show(call: Call) -> Json[HistoryReply]:
-    """Tell what a path was, newest first."""
+    """Get the version history of a path, newest first."""
     paging = Paging.read(Query.of(call), _DEFAULT, _MOST)
     path = call.path
     permissions.require(call, path, Op.READ, _unknown(path).message)
@@ -144,7 +145,7 @@ def _show(call: Call, paging: Paging, positions: FeedPositions) -> HistoryReply:
     if not (found.steps or found.unseen or found.past):
         raise _unknown(path)
     head = positions.root(found.head.hex())
-    # The mark of a server that told of versions on the first page only has no second part.
+    # Cursors from servers that listed versions only on the first page have no second part.
     step_mark, _, past_mark = paging.after.partition("/")
     older = (step for step in found.steps if not step_mark or _place(step) < step_mark)
     page, last_step = paging.take_page(older, _place)
@@ -172,18 +173,18 @@ def _kept(call: Call, one: PastVersion) -> Kept:
 
 
 def _past_place(one: PastVersion) -> str:
-    """Return the sort key of a past version, the latest last; it never changes."""
+    """Return the permanent sort key of a past version. The newest sorts last."""
     return f"{one.until:016d} {one.version.id}"
 
 
 def _place(step: Step) -> str:
-    """Return the sort key of a row, the newest last; it stays valid if its snapshot is deleted."""
+    """Return the sort key of a row, newest last. It survives deletion of the snapshot."""
     snapshot = step.snapshot
     return "now" if snapshot is None else f"{snapshot.created_at:016d} {snapshot.id}"
 
 
 def _called(call: Call, snapshot: Snapshot) -> str:
-    """Return the name of a snapshot; its id for a caller that may not list snapshots."""
+    """Return the name of a snapshot, or its id for a caller that may not list snapshots."""
     return snapshot.name if call.caller.access.may_know(ROOT) else snapshot.id
 
 

@@ -1,10 +1,10 @@
-"""`/versions/export`, `diff`, `import`, `promote`: exports a tree as a file, and imports it.
+"""`/versions/export`, `diff`, `import`, `promote`: exports and imports a tree as a file.
 
-The file has the format of `aeorsync export` (``docs/formats.md``) and is made while it is sent. It
-is complete only with its last frame, and an import refuses it without.
+The file has the format of `aeorsync export` (``docs/formats.md``) and is generated as it is sent.
+It is complete only with its last frame, and an import rejects a file without that frame.
 
-An import first stores the file in the data folder and verifies it. Then its entries are merged
-into the tree like those from a peer.
+An import first stores the file in the data folder and verifies it. Its entries are then merged
+into the tree like entries from a peer.
 """
 
 import shutil
@@ -45,7 +45,7 @@ from aeorsync.storage.transfer.importing import Imported, import_archive
 from aeorsync.wire import limits
 
 FOLDER: Final = "incoming"
-"""Name of the folder for files that are being imported; emptied at each start."""
+"""Name of the folder for files that are being imported. It is emptied at each start."""
 _PIECE: Final = limits.MIB
 
 _SNAPSHOT = Parameter("snapshot", {"type": "string"}, "Name or id of a snapshot.")
@@ -53,17 +53,17 @@ routes = Routes()
 
 
 class ImportReply(msgspec.Struct, frozen=True):
-    """What an import did.
+    """The result of an import.
 
     Attributes:
-        status: ``success``.
+        status: Always ``success``.
         backup_type: ``export`` or ``patch``.
-        entries_imported: Entries in the file, but those of the system namespace that were skipped.
-        entries_skipped: These.
-        changed: Entries that are different here now.
-        conflicts: How many of them are in conflict with what was here.
-        version_hash: Root that the file was made from.
-        head_promoted: Whether the tree has it now; false when there was nothing new.
+        entries_imported: Number of entries in the file, excluding skipped entries.
+        entries_skipped: Number of entries in the system namespace that were skipped.
+        changed: Number of entries that the import changed.
+        conflicts: Number of changed entries that conflict with existing entries.
+        version_hash: Root hash of the tree that the file was exported from.
+        head_promoted: Whether the import changed the tree. False if it contained nothing new.
     """
 
     status: str
@@ -77,14 +77,14 @@ class ImportReply(msgspec.Struct, frozen=True):
 
 
 class HeadReply(msgspec.Struct, frozen=True):
-    """All files are what they were.
+    """The result of restoring the whole tree by root hash.
 
     Attributes:
-        status: ``promoted``.
-        head: Root that was asked for.
-        auto_snapshot: Name of the snapshot of what was replaced; None when nothing was.
-        changed: Paths that are different now.
-        private: Private folders that were different, and stay as they are; absent without any.
+        status: Always ``promoted``.
+        head: The requested root hash.
+        auto_snapshot: Name of the snapshot of the replaced state. None if nothing was replaced.
+        changed: Number of paths that changed.
+        private: Private folders that differed and were left unchanged. Absent if there are none.
     """
 
     status: str
@@ -106,7 +106,7 @@ class HeadReply(msgspec.Struct, frozen=True):
     tells=(ATTACHMENT,),
 )
 async def export(call: Call) -> Response:
-    """Send the tree, or that of a snapshot, as a file."""
+    """Export the current tree or a snapshot as a file."""
     query = Query.of(call)
     name = query.text("snapshot") or query.text("hash") or None
     return await _send(call, "export", snapshot=name, base=None)
@@ -126,7 +126,7 @@ async def export(call: Call) -> Response:
     tells=(ATTACHMENT,),
 )
 async def diff(call: Call) -> Response:
-    """Send what differs between two trees as a file."""
+    """Export the difference between two trees as a patch file."""
     query = Query.of(call)
     base = query.text("from")
     if not base:
@@ -145,7 +145,8 @@ async def _send(call: Call, word: str, *, snapshot: str | None, base: str | None
     )
     if node.repository.placement.is_limited:
         await bridge.run(_require_holders, node)
-    # The first pieces raise all refusals, and most other errors, before the answer begins.
+    # Generating the first pieces raises all client errors, and most other errors, before the
+    # response starts.
     first = await bridge.run(gather, made)
     fields = {"Content-Disposition": f'attachment; filename="{word}.aeorsync"'}
     return StreamingResponse(
@@ -154,7 +155,7 @@ async def _send(call: Call, word: str, *, snapshot: str | None, base: str | None
 
 
 def _require_holders(node: Node) -> None:
-    """Check that each file that other nodes keep is on one that can be reached. Blocking."""
+    """Check that every file stored only on other nodes is on a reachable node. Blocking."""
     links = active_nodes(node.member.links.all.values())
     reached = {link.record.node_id for link in links} | {node.member.node_id}
     with node.repository.view() as view:
@@ -193,7 +194,7 @@ def _from(first: bytes, rest: Generator[bytes, None, None]) -> Generator[bytes, 
     takes_bytes=True,
 )
 async def import_(call: Call) -> Json[ImportReply]:
-    """Join what a file holds into the tree."""
+    """Import an exported file by merging its entries into the tree."""
     query = Query.of(call)
     system = query.flag("system")
     query.flag("force")
@@ -255,7 +256,7 @@ async def _receive(call: Call, path: Path) -> None:
     except ClientDisconnect as error:
         raise BadRequestError("the body was cut off; nothing was changed") from error
     finally:
-        await bridge.run_surely(file.close)  # writes the rest, so a full disk may refuse it
+        await bridge.run_surely(file.close)  # flushes, which may fail on a full disk
 
 
 def _import(node: Node, path: Path, *, system: bool) -> Imported:
@@ -265,7 +266,7 @@ def _import(node: Node, path: Path, *, system: bool) -> Imported:
         # The client must not learn the path of the file on this node.
         raise type(error)(error.message.replace(str(path), "the body")) from error
     except CorruptError as error:
-        # Nothing is damaged here: the file is a patch to a tree that this node does not have.
+        # Nothing is corrupt: the file is a patch against a tree that this node does not have.
         raise ConflictError(error.message) from error
 
 
@@ -276,7 +277,7 @@ def _import(node: Node, path: Path, *, system: bool) -> Imported:
     parameters=(ID, Parameter("hash", {"type": "string"}, "Root of the tree of a snapshot.")),
 )
 async def promote(call: Call) -> Json[HeadReply]:
-    """Make all files what they were in a snapshot, named by its root."""
+    """Restore the whole tree to a snapshot, identified by its root hash."""
     root = (Query.of(call).text("hash") or "").lower()
     if not root or not revision.is_root(root):
         raise BadRequestError("hash must be the root of a snapshot")

@@ -1,8 +1,8 @@
-"""Restores without a snapshot: one past version, or a path and all below it as it was at a moment.
+"""Restores without a snapshot: one past version, or a subtree to a point in time.
 
-A version may have been replaced, deleted, or given up in a conflict. Whoever may write to all
-paths in question may make such a decision, and so may take it back. No snapshot is made before:
-what is replaced is kept like a version that was given up.
+A past version may have been replaced, deleted, or discarded in a conflict. Anyone who may write to
+all affected paths could have made that change, and so may also undo it. No snapshot is taken
+first. Instead, each replaced version is retained like a discarded version.
 """
 
 from collections.abc import Callable, Container, Sequence
@@ -43,22 +43,22 @@ from aeorsync.wire.answers import MomentChange
 from aeorsync.wire.conflicts import Kept
 
 _MOST: Final = 1000
-"""Paths that an answer lists."""
+"""Maximum number of paths listed in a response."""
 
 
 class RestoredPathReply(msgspec.Struct, frozen=True):
-    """A path is what it was.
+    """The result of restoring a path.
 
     Attributes:
-        restored: True.
-        path: Which.
-        auto_snapshot: Name of the snapshot of what was replaced; None when nothing was.
-        size: Bytes of the file; 0 for a folder.
-        changed: Paths that are different now.
-        from_snapshot: Name of the snapshot it came from.
-        from_version: What was asked for as ``version``.
-        kept: What was replaced, where it is kept without a snapshot, and how each comes back.
-        private: Private folders that were different, and stay as they are; absent without any.
+        restored: Always true.
+        path: The restored path.
+        auto_snapshot: Name of the snapshot of the replaced state. None if there is none.
+        size: Size of the file in bytes. 0 for a folder.
+        changed: Number of paths that changed.
+        from_snapshot: Name of the source snapshot.
+        from_version: The ``version`` from the request.
+        kept: Replaced versions that are retained without a snapshot, and how to restore each.
+        private: Private folders that differed and were left unchanged. Absent if there are none.
     """
 
     restored: bool
@@ -73,29 +73,29 @@ class RestoredPathReply(msgspec.Struct, frozen=True):
 
 
 class MomentReply(msgspec.Struct, frozen=True):
-    """What a path, and all below it, was at a moment, where that is different.
+    """The result or preview of restoring a subtree to a point in time.
 
     Attributes:
-        restored: Whether it is that again; false after a dry run.
-        path: Which.
-        at: The moment.
-        changed: How many paths are, or were, different.
-        changes: The first of them; with ``unknown`` at most 1000, or ``limit``.
-        unknown: Paths that changed since, and of which no version from before is kept, or no node
-            that can be reached has its bytes: they stay as they are.
-        stays: How many these are in all.
-        next: The path that the other ones of both lists come after, for ``after``; null without
-            any.
-        before: The moment right before it was restored: ``at`` to undo that. Null after a dry run.
-        private: Private folders that were different, and stay as they are; absent without any.
-            What is different in one is only told by a dry run of a path in it.
-        content_checked: True after a dry run with ``check_content``; else absent.
-        earliest: Only if the path had never had a file by then, so that all its files would be
-            deleted: the earliest time at which the first of them had all arrived.
-        unversioned: After a dry run: the path itself, or folders in it, if they keep replaced
-            versions for less than an hour. What is replaced there cannot be brought back.
-        blocked: Those of ``unknown`` that were files, and are now directories with entries that
-            stay, such as files hidden from the key; absent without any.
+        restored: Whether the restore was performed. False for a dry run.
+        path: The root of the subtree.
+        at: The point in time.
+        changed: Number of paths that changed or would change.
+        changes: The first of those paths. Together with ``unknown``, at most 1000 or ``limit``.
+        unknown: Paths that have changed since then but are left as they are, because no earlier
+            version is retained or no reachable node has its data.
+        stays: Total number of paths that are left as they are.
+        next: The value of ``after`` for the next page of both lists. Null if there are no more.
+        before: The time just before the restore. Pass it as ``at`` to undo the restore. Null for a
+            dry run.
+        private: Private folders that differed and were left unchanged. Absent if there are none.
+            Only a dry run on a path inside such a folder reports its differences.
+        content_checked: True for a dry run with ``check_content``. Otherwise absent.
+        earliest: The earliest time at which the first files had all arrived. Present only if the
+            path had never contained a file by ``at``, so that all its files would be deleted.
+        unversioned: For a dry run, the path itself or the folders in it that retain replaced
+            versions for less than an hour. Versions replaced there cannot be restored.
+        blocked: The paths in ``unknown`` that were files and are now directories with entries that
+            must remain, such as files hidden from the key. Absent if there are none.
     """
 
     restored: bool
@@ -115,7 +115,7 @@ class MomentReply(msgspec.Struct, frozen=True):
 
 
 def unless_changed(call: Call) -> Callable[[Draft], object]:
-    """Return what refuses a change if the path is not what the headers of the request say."""
+    """Return a check that rejects a change if the request's conditional headers fail."""
     path, headers = call.path, call.headers()
     conditions = etag_headers.conditions(call.node, path, headers)
     if conditions == NO_CONDITIONS:
@@ -126,7 +126,7 @@ def unless_changed(call: Call) -> Callable[[Draft], object]:
 async def bring_back(
     call: Call, path: TreePath, version_id: str
 ) -> Json[RestoredPathReply] | None:
-    """Restore a version of a path; None if no version with this id is kept there."""
+    """Restore a version of a path. Return None if no such version is retained."""
     node, access = call.node, call.caller.access
     if not access.may(path, Op.READ):
         return None
@@ -176,13 +176,14 @@ async def restore_at(
     limit: int | None = None,
     check_content: bool = False,
 ) -> Json[MomentReply]:
-    """Restore a path to a moment, or with ``is_dry`` only tell what would change.
+    """Restore a path to a point in time, or with ``is_dry`` only report what would change.
 
-    A dry run lists at most ``limit`` paths that come ``after`` one; with ``check_content`` it
-    knows whose content is gone. Nothing changes if the caller may not write to one of the paths.
+    A dry run lists at most ``limit`` paths after ``after``. With ``check_content``, it also
+    detects missing content. Nothing changes if the caller lacks write permission on any of the
+    paths.
     """
     node, access = call.node, call.caller.access
-    # Versions have later times than the clock while that of a peer is ahead.
+    # Version timestamps can be ahead of this clock while a peer's clock is ahead.
     if when_ms >= max(node.wall.now_ms(), hlc.wall_ms(node.repository.head.stamp)):
         raise BadRequestError("at must be a moment in the past, in ms; nothing was changed")
     if not access.may_enter(path):
@@ -193,7 +194,7 @@ async def restore_at(
         with node.repository.view() as view:
             found = differences(view, path, when_ms, access, around)
             if is_dry and (root := private_root(view, path)):
-                return around, found, [root]  # its clients read the past this way
+                return around, found, [root]  # its clients read history this way
             refuse_restore(view, path)
             return around, *without_private(view, found)
 
@@ -215,7 +216,7 @@ async def restore_at(
 
         def preview() -> MomentReply:
             changes = [] if is_hopeless else possible
-            # Without the check, clients read the past this way: they need every difference.
+            # Without the check, clients use this to read history, so they need every difference.
             listed = _in_order([*changes, *unknown]) if is_checked else found
             rest = [one for one in listed if to_key(one.path) > key_of(after)] if after else listed
             with node.repository.view() as view:
@@ -245,7 +246,7 @@ async def restore_at(
 
 
 def _unversioned(call: Call, path: TreePath) -> list[str]:
-    """Return a path, or else the folders in it, if replaced versions are dropped there soon."""
+    """Return the path, or else its subfolders, where replaced versions expire quickly."""
     repository, access = call.node.repository, call.caller.access
 
     def is_unversioned(one: TreePath) -> bool:
@@ -271,7 +272,7 @@ def _reply(
     before: int | None,
     limit: int,
 ) -> MomentReply:
-    """Tell what was found, and list the first of ``rest``."""
+    """Build the response from the differences, listing the first page of ``rest``."""
     page = rest[:limit]
     changed = sum(one.is_known for one in found)
     return MomentReply(

@@ -1,4 +1,4 @@
-"""`/system/lifecycle`: the settings for snapshots: whether they are made, and how long kept."""
+"""`/system/lifecycle`: the settings for creating and retaining snapshots."""
 
 from typing import TypeVar
 
@@ -15,14 +15,14 @@ routes = Routes()
 
 
 class RetentionChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """How long snapshots are to be kept; what is left out stays."""
+    """Changes to snapshot retention. Omitted fields are unchanged."""
 
     auto_months: Months | UnsetType = UNSET
     manual_months: Months | UnsetType = UNSET
 
 
 class LifecycleChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What is to be different; what is left out stays."""
+    """Changes to the snapshot settings. Omitted fields are unchanged."""
 
     snapshot_writes_enabled: bool | UnsetType = UNSET
     snapshot_retention: RetentionChange = RetentionChange()
@@ -31,13 +31,13 @@ class LifecycleChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @routes.add("GET", "/system/lifecycle")
 async def show(call: Call) -> Json[Lifecycle]:
-    """How long snapshots are kept."""
+    """Get the snapshot retention settings."""
     return json_response(await bridge.run(lifecycle, call.node.repository))
 
 
 @routes.add("PUT", "/system/lifecycle", request=LifecycleChange, parameters=(ID,))
 async def change(call: Call) -> Json[Lifecycle]:
-    """Change how long snapshots are kept."""
+    """Update the snapshot retention settings."""
     request = await call.body(LifecycleChange)
 
     def changed(old: Lifecycle) -> Lifecycle:

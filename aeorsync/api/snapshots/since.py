@@ -1,4 +1,4 @@
-"""`/versions/.../changes`: tells what is different since a snapshot, and what a fork changed."""
+"""`/versions/.../changes`: lists the changes since a snapshot or in a fork."""
 
 from collections.abc import Iterable, Iterator
 
@@ -20,20 +20,20 @@ from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.answers import Difference
 
 _Rows = Iterable[tuple[bytes, bytes | None, bytes | None]]
-"""Keys with their entries then and now."""
+"""Keys with their old and new entries."""
 routes = Routes()
 
 
 class ChangeSince(Difference, frozen=True):
-    """A path that is not what it was."""
+    """A path that has changed."""
 
 
 class ChangesSinceReply(msgspec.Struct, frozen=True):
-    """What is different now, by path.
+    """A page of changes, sorted by path.
 
     Attributes:
         items: The changes.
-        next: The path to go on after; null at the end.
+        next: Cursor for the next page, or null on the last page.
     """
 
     items: list[ChangeSince]
@@ -47,7 +47,7 @@ class ChangesSinceReply(msgspec.Struct, frozen=True):
     parameters=BY_NAME,
 )
 async def show_changes(call: Call) -> Json[ChangesSinceReply]:
-    """Tell what is different now from a snapshot."""
+    """List the changes since a snapshot."""
     paging = Paging.read(Query.of(call))
     name = call.request.path_params["id_or_name"]
     return json_response(await bridge.run(_show, call.node, name, paging))
@@ -60,7 +60,7 @@ async def show_changes(call: Call) -> Json[ChangesSinceReply]:
     parameters=BY_NAME,
 )
 async def show_changes_of_fork(call: Call) -> Json[ChangesSinceReply]:
-    """Tell what was changed in a fork."""
+    """List the changes in a fork."""
     paging = Paging.read(Query.of(call))
     name = call.request.path_params["name"]
     return json_response(await bridge.run(_show_fork, call.node, name, paging))

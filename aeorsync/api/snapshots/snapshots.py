@@ -1,8 +1,8 @@
-"""`/versions/snapshots` and `/versions/restore`: makes snapshots, and restores files from them.
+"""`/versions/snapshots` and `/versions/restore`: creates and restores snapshots.
 
-A caller with rules may list the snapshots, and read in them the paths that its rules allow. Only
-root makes and restores snapshots, because they hold all files, also those that users delete later.
-One exception: a caller that may write at a path may restore a version that was given up there
+A caller with rules may list snapshots and read the paths in them that its rules allow. Only root
+may create and restore snapshots, because they contain all files, including those that users delete
+later. As an exception, a caller that may write to a path may restore a discarded version of it
 (`api.snapshots.restores`).
 """
 
@@ -64,11 +64,11 @@ routes = Routes()
 
 
 class SnapshotRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A snapshot to make.
+    """A request to create a snapshot.
 
     Attributes:
-        name: Its name.
-        metadata: Texts by name, 16 KiB in all.
+        name: Name of the snapshot.
+        metadata: String keys and values, at most 16 KiB in total.
     """
 
     name: str
@@ -76,31 +76,31 @@ class SnapshotRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class NameRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A new name."""
+    """A request to rename a snapshot."""
 
     name: str
 
 
 class WhichRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A snapshot, by one of the two."""
+    """Identifies a snapshot by either its id or its name."""
 
     id: str | None = None
     name: str | None = None
 
 
 class SourceRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What to bring back, by one of the first four.
+    """The source of a restore. Exactly one of the first four fields must be set.
 
     Attributes:
-        id: Of a snapshot.
+        id: Id of a snapshot.
         snapshot: Name or id of a snapshot.
-        version: Id of a version, or root of a snapshot's tree.
-        at: A moment, in milliseconds since the Unix epoch; no snapshot is needed.
-        dry_run: Only tell what would change; with ``at``.
-        after: With ``dry_run``: only tell of what comes after this path.
-        limit: With ``dry_run``: list at most so many paths; 1000 by default.
-        check_content: With ``dry_run``: also find out whose content no reachable node has. This
-            node fetches what it lacks, as the restore would.
+        version: Id of a version, or root hash of a snapshot.
+        at: A point in time, in milliseconds since the Unix epoch. No snapshot is needed.
+        dry_run: With ``at``, only report what would change.
+        after: With ``dry_run``, list only paths after this one.
+        limit: With ``dry_run``, the maximum number of paths to list. Defaults to 1000.
+        check_content: With ``dry_run``, also detect content that no reachable node has. This node
+            fetches missing content, as the restore would.
     """
 
     id: str | None = None
@@ -114,17 +114,17 @@ class SourceRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class SnapshotReply(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A tree of the past.
+    """A snapshot of the tree.
 
     Attributes:
-        id: Names it for ever.
-        name: For people.
-        root_hash: Of its tree.
-        created_at: When.
-        metadata: As given, and ``type``: ``manual`` or ``auto``.
-        node_id: Node that made it.
+        id: Permanent id of the snapshot.
+        name: Name of the snapshot.
+        root_hash: Root hash of its tree.
+        created_at: When the snapshot was created.
+        metadata: The supplied metadata, plus ``type``: ``manual`` or ``auto``.
+        node_id: The node that created it.
         available: Whether it can be read on this node.
-        duplicate: It was there already, and nothing has changed since.
+        duplicate: Whether the snapshot already existed and nothing has changed since.
     """
 
     id: str
@@ -144,7 +144,7 @@ class SnapshotsReply(ListReply, frozen=True):
 
 
 class RenamedSnapshotReply(msgspec.Struct, frozen=True):
-    """A snapshot has another name."""
+    """The result of renaming a snapshot."""
 
     renamed: bool
     source: str = msgspec.field(name="from")
@@ -153,7 +153,7 @@ class RenamedSnapshotReply(msgspec.Struct, frozen=True):
 
 
 class DeletedSnapshotReply(msgspec.Struct, frozen=True):
-    """A snapshot is forgotten."""
+    """The result of deleting a snapshot."""
 
     deleted: bool
     id: str
@@ -161,15 +161,15 @@ class DeletedSnapshotReply(msgspec.Struct, frozen=True):
 
 
 class RestoredTreeReply(msgspec.Struct, frozen=True):
-    """All files are what they were.
+    """The result of restoring the whole tree to a snapshot.
 
     Attributes:
-        restored: True.
-        id: Of the snapshot.
-        name: Of the snapshot.
-        auto_snapshot: Name of the snapshot of what was replaced; None when nothing was.
-        changed: Paths that are different now.
-        private: Private folders that were different, and stay as they are; absent without any.
+        restored: Always true.
+        id: Id of the snapshot.
+        name: Name of the snapshot.
+        auto_snapshot: Name of the snapshot of the replaced state. None if nothing was replaced.
+        changed: Number of paths that changed.
+        private: Private folders that differed and were left unchanged. Absent if there are none.
     """
 
     restored: bool
@@ -183,7 +183,7 @@ class RestoredTreeReply(msgspec.Struct, frozen=True):
 async def commit_alone(
     call: Call, operation: Callable[[Repository, Draft], T], reply: Callable[[T], Reply]
 ) -> Reply:
-    """Run an operation that may make snapshots or forks, and answer; see `Call.commit`."""
+    """Commit an operation that may create snapshots or forks; see `Call.commit`."""
     repository = call.node.repository
     on_draft = partial(operation, repository)
     return await call.commit(lambda by: snapshots.commit(repository, on_draft, by), reply)
@@ -198,7 +198,7 @@ async def commit_alone(
     parameters=(ID,),
 )
 async def make_snapshot(call: Call) -> Json[SnapshotReply]:
-    """Keep the present tree under a name."""
+    """Create a named snapshot of the current tree."""
     request = await call.body(SnapshotRequest)
     name = snapshots.check_name(request.name)
     snapshots.check_metadata(request.metadata)
@@ -214,7 +214,7 @@ async def make_snapshot(call: Call) -> Json[SnapshotReply]:
 
 @routes.add("GET", "/versions/snapshots", access=Access.USER, parameters=BY_NAME)
 async def list_snapshots(call: Call) -> Json[SnapshotsReply]:
-    """List the snapshots, oldest first; none for a key that may not read the root."""
+    """List snapshots, oldest first. The list is empty for a key that cannot read the root."""
     permissions.require_login(call)
     found = []
     if call.caller.access.may_know(ROOT):
@@ -230,7 +230,7 @@ async def list_snapshots(call: Call) -> Json[SnapshotsReply]:
     parameters=(ID,),
 )
 async def rename_snapshot(call: Call) -> Json[RenamedSnapshotReply]:
-    """Give a snapshot another name."""
+    """Rename a snapshot."""
     name = snapshots.check_name((await call.body(NameRequest)).name)
     return await commit_alone(
         call,
@@ -248,7 +248,7 @@ async def rename_snapshot(call: Call) -> Json[RenamedSnapshotReply]:
     parameters=(ID,),
 )
 async def delete_snapshot(call: Call) -> Json[DeletedSnapshotReply]:
-    """Forget a snapshot, on all nodes."""
+    """Delete a snapshot on all nodes."""
     return await commit_alone(
         call,
         partial(snapshots.delete_snapshot, text=call.request.path_params["id_or_name"]),
@@ -265,7 +265,7 @@ async def delete_snapshot(call: Call) -> Json[DeletedSnapshotReply]:
     parameters=(ID,),
 )
 async def restore_tree(call: Call) -> Json[RestoredTreeReply]:
-    """Make all files what they were in a snapshot."""
+    """Restore the whole tree to a snapshot."""
     request = await call.body(WhichRequest)
     snapshot = await find_whole(call.node, _one_of(id=request.id, name=request.name)[1])
     return await commit_alone(
@@ -294,7 +294,7 @@ async def restore_tree(call: Call) -> Json[RestoredTreeReply]:
     parameters=(ID, _IF_MATCH),
 )
 async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply]:
-    """Make a file, or a folder with all below it, what it was."""
+    """Restore a file, or a folder with its contents, to an earlier state."""
     path = call.path
     request = await call.body(SourceRequest)
     moment = None if request.at is None else str(request.at)
@@ -335,7 +335,7 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
 
 
 def _one_of(**fields: str | None) -> tuple[str, str]:
-    """Return the name and the value of the one field that says what to restore."""
+    """Return the name and value of the single field that specifies the source."""
     given = [(word, text) for word, text in fields.items() if text]
     if len(given) != 1:
         words = " or ".join((", ".join([*fields][:-1]), [*fields][-1]))
@@ -401,7 +401,7 @@ def _list(node: Node, positions: FeedPositions) -> list[SnapshotReply]:
 
 
 async def find_whole(node: Node, text: str) -> Snapshot:
-    """Return a snapshot by its id, name or root, once every byte that a restore needs is here."""
+    """Find a snapshot by id, name or root hash, and fetch all data that a restore needs."""
     snapshot = await bridge.run(revision.find_snapshot, node, text)
     root = snapshot.trees[0]
     await have_here(node, lambda: restore.contents_of_tree(node.repository, root))
