@@ -81,7 +81,7 @@ _FILE_AND_FOLDER = "FileDirectory"
 _WORDS = frozenset({"winner", "loser"})
 
 _IF_MATCH = Parameter(
-    "If-Match", {"type": "string"}, "Only if the conflict is still so.", "header"
+    "If-Match", {"type": "string"}, "Proceed only if the conflict still has this ETag.", "header"
 )
 T = TypeVar("T")
 _Begun: TypeAlias = "list[tuple[TreePath, Future[Settled] | AeorError]]"
@@ -348,7 +348,7 @@ async def pick_version(call: Call) -> Json[ResolvedReply]:
     is_new = request.keep_both is not None or request.undo is not None
     gives_up = request.give_up is not None and not (is_new and not request.give_up)
     if resolves + gives_up + (request.undo is not None) > 1:
-        raise BadRequestError("pick a version, or give one up, or undo: one at a time")
+        raise BadRequestError("specify only one action: pick a version, discard one, or undo")
     if request.undo is not None:
         return await _decide(call, await undoing(call, call.path, request.undo))
     if request.give_up is not None and gives_up:
@@ -456,7 +456,7 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
         ]
     else:
         if any((request.pick, request.paths, request.prefix)):
-            raise BadRequestError("undo names the paths itself, and picks nothing")
+            raise BadRequestError("undo names its own paths: omit pick, paths and prefix")
         begun = await _undo(call, steps, request.undo)
     items = [await _settled(path, future) for path, future in begun]
     return json_response(SettledReply(items, more))
@@ -517,9 +517,9 @@ async def _first_places(call: Call, request: SettleRequest) -> tuple[list[TreePa
 def _places(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
     """Return the paths to resolve, and whether the folder has further conflicts."""
     if request.pick is None:
-        raise InvalidFieldError("say what to pick, or what to undo")
+        raise InvalidFieldError("specify pick or undo")
     if (request.paths is None) == (request.prefix is None):
-        raise BadRequestError("name the paths, or a prefix")
+        raise BadRequestError("specify either paths or prefix")
     if request.paths is not None:
         _require_few(request.paths)
         return list(dict.fromkeys(map(paths.parse, request.paths))), False
@@ -535,4 +535,4 @@ def _places(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
 
 def _require_few(named: Sized) -> None:
     if len(named) > limits.MAX_PAGE:
-        raise TooLargeError(f"at most {limits.MAX_PAGE} paths are settled at a time")
+        raise TooLargeError(f"at most {limits.MAX_PAGE} paths can be resolved at a time")

@@ -74,7 +74,7 @@ _NO_PATH = (KeyRule("**", "--------"),)
 WITH_MADE = Parameter(
     "with_made",
     {"type": "boolean", "default": False},
-    "Revoke all keys that were made with it, too, directly or not.",
+    "Also revoke all keys that were created with this key, directly or indirectly.",
 )
 routes = Routes()
 
@@ -157,7 +157,9 @@ async def change_key(call: Call) -> Json[KeyUpdated]:
     await bridge.run(_require_own, call.node, call.caller, key_id)
     is_bare = all(one is UNSET for one in (patch.rules, patch.expires_in_days, patch.user_id))
     if not is_bare and not call.caller.is_root:
-        raise DeniedError("only a root key without rules changes what a key opens, or its end")
+        raise DeniedError(
+            "only a root key without rules can change the rules or the expiry of a key"
+        )
     return await change(call, key_id, patch)
 
 
@@ -243,7 +245,7 @@ async def make_link(call: Call, request: KeyRequest) -> Json[PublicLinkMade]:
 
     def reply(_: str, record: KeyRecord) -> Json[PublicLinkMade]:
         if record.public_link is None:
-            raise BadRequestError("this key is no public link")
+            raise BadRequestError("this key is not a public link")
         made = link_made(base, seal, record, record.public_link)
         return json_response(
             msgspec.structs.replace(made, warnings=warnings or UNSET), 201, NO_STORE
@@ -360,7 +362,7 @@ async def change(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdated]:
         return msgspec.structs.replace(old, **changes)
 
     if not changes:
-        raise BadRequestError("say what to change: label, rules or expires_in_days")
+        raise BadRequestError("specify what to change: label, rules or expires_in_days")
     return await call.commit(
         lambda by: call.node.accounts.change(key_id, changed, by),
         lambda record: json_response(
@@ -380,7 +382,7 @@ def id_of(call: Call, name: str) -> UUID:
     try:
         return UUID(call.request.scope["path_params"][name])
     except ValueError as error:
-        raise BadRequestError("an id is a UUID") from error
+        raise BadRequestError("the id must be a UUID") from error
 
 
 def usernames(accounts: Accounts) -> dict[UUID, str]:

@@ -159,9 +159,9 @@ def _give_entry(path: TreePath, draft: Draft) -> None:
 
 def _check(asked: PublicLinkRequest) -> None:
     if asked.downloads is not None and (asked.hand_in or asked.downloads < 1):
-        raise BadRequestError("downloads is how often it may be downloaded, 1 at least")
+        raise BadRequestError("downloads must be at least 1, and is not valid for an upload link")
     if asked.space is not None and (not asked.hand_in or asked.space < 1):
-        raise BadRequestError("space is for links by which people hand in files")
+        raise BadRequestError("space must be at least 1, and is only valid for an upload link")
     if asked.password is not None and not 1 <= len(asked.password) <= MAX_PASSWORD:
         raise BadRequestError(f"a password has 1 to {MAX_PASSWORD} characters")
 

@@ -126,7 +126,7 @@ def _changes(patch: UserPatch) -> dict[str, object]:
     if patch.is_active is not UNSET:
         changes["is_active"] = patch.is_active
     if not changes:
-        raise BadRequestError("say what to change: username, email, tags, rules or is_active")
+        raise BadRequestError("specify what to change: username, email, tags, rules or is_active")
     return changes
 
 

@@ -189,7 +189,7 @@ async def download(call: Call) -> Response:
     """Download files and folders as one ZIP archive."""
     request = await call.body(DownloadRequest)
     if not request.paths:
-        raise BadRequestError("paths must name something")
+        raise BadRequestError("paths must not be empty")
     return await archive(call, request.paths)
 
 
@@ -202,7 +202,7 @@ async def download(call: Call) -> Response:
         Parameter(
             "path",
             {"type": "array", "items": {"type": "string"}},
-            "A file or folder to put into the archive; may be repeated.",
+            "A file or folder to include in the archive. May be repeated.",
         ),
         SNAPSHOT,
         FORK,

@@ -41,10 +41,12 @@ _PROGRAMS: Final = (b"aria2/", b"curl/", b"httpie/", b"wget/", b"wget2/", b"xh/"
 _TEXT: Final = {"type": "string"}
 _LOOKING: Final = (
     *WHO,
-    Parameter("User-Agent", _TEXT, "Tells programs that want the bytes from browsers.", "header"),
-    Parameter("download", {"type": "boolean"}, "The file, or the folder as a ZIP archive."),
-    Parameter("preview", {"type": "boolean"}, "The file, for a page that shows it."),
-    Parameter("pass", _TEXT, "What a counted download goes on with."),
+    Parameter("User-Agent", _TEXT, "Distinguishes download tools from browsers.", "header"),
+    Parameter(
+        "download", {"type": "boolean"}, "Download the file, or the folder as a ZIP archive."
+    ),
+    Parameter("preview", {"type": "boolean"}, "Return the file for a preview on the page."),
+    Parameter("pass", _TEXT, "The token that continues a download that was already counted."),
     *BY_NAME,
     *READ_CONDITIONS,
     *RANGE_HEADERS,
@@ -81,7 +83,7 @@ routes = Routes()
 @routes.add(
     "HEAD",
     _PATH,
-    summary="The fields of `GET /s/{path}`, without the body.",
+    summary="Get the headers of `GET /s/{path}`, without the body.",
     access=Access.OPEN,
     errors=(*_ERRORS, PreconditionError),
     parameters=_LOOKING,

@@ -80,7 +80,7 @@ async def hand_in(call: Call) -> Json[HandedIn]:
     """Upload a file through an upload link."""
     here = await visit(call)
     if not here.link.hand_in:
-        raise DeniedError("nothing can be handed in by this link")
+        raise DeniedError("this link does not accept uploads")
     if not here.below or call.raw_path.endswith("/"):
         raise BadRequestError("say what to call the file: curl -T FILE LINK/")
     if here.path.startswith(HIDDEN):

@@ -43,9 +43,17 @@ from aeorsync.storage.records.public_links import LinkUse
 HOME: Final = "/s/"
 WHO: Final = (
     Parameter(
-        "Authorization", {"type": "string"}, "HTTP Basic: any name, and the password.", "header"
+        "Authorization",
+        {"type": "string"},
+        "HTTP Basic with any user name and the link's password.",
+        "header",
     ),
-    Parameter("Cookie", {"type": "string"}, "Has what a browser got for the password.", "header"),
+    Parameter(
+        "Cookie",
+        {"type": "string"},
+        "The cookie that a browser received after entering the password.",
+        "header",
+    ),
 )
 """The headers that authenticate a visitor of a password-protected link."""
 _COOKIE: Final = "aeorsync-link"

@@ -122,7 +122,7 @@ class HistoryReply(msgspec.Struct, frozen=True):
         Parameter(
             "limit",
             {"type": "integer", "minimum": 1, "maximum": _MOST},
-            f"Rows at most; {_DEFAULT} when absent.",
+            f"Maximum number of rows. Defaults to {_DEFAULT}.",
         ),
     ),
     sees=Revisions.PRESENT,

@@ -100,7 +100,7 @@ class HeadReply(msgspec.Struct, frozen=True):
     errors=(NotFoundError, CorruptError),
     parameters=(
         _SNAPSHOT,
-        Parameter("hash", {"type": "string"}, "Root of a snapshot, or the present one."),
+        Parameter("hash", {"type": "string"}, "Root hash of a snapshot or of the current tree."),
     ),
     media=("application/octet-stream",),
     tells=(ATTACHMENT,),
@@ -117,9 +117,11 @@ async def export(call: Call) -> Response:
     "/versions/diff",
     errors=(NotFoundError, CorruptError),
     parameters=(
-        Parameter("from", {"type": "string"}, "Name, id or root of a snapshot."),
+        Parameter("from", {"type": "string"}, "Name, id or root hash of the base snapshot."),
         Parameter(
-            "to", {"type": "string"}, "Name, id or root of another; the present when left out."
+            "to",
+            {"type": "string"},
+            "Name, id or root hash of the target snapshot. Defaults to the current tree.",
         ),
     ),
     media=("application/octet-stream",),
@@ -130,7 +132,9 @@ async def diff(call: Call) -> Response:
     query = Query.of(call)
     base = query.text("from")
     if not base:
-        raise BadRequestError("from must name the snapshot whose reader has all of it")
+        raise BadRequestError(
+            "from must name the base snapshot, which the importer must already have in full"
+        )
     return await _send(call, "patch", snapshot=query.text("to") or None, base=base)
 
 
@@ -186,10 +190,10 @@ def _from(first: bytes, rest: Generator[bytes, None, None]) -> Generator[bytes, 
     "/versions/import",
     errors=(ConflictError, TooLargeError),
     parameters=(
-        Parameter("system", {"type": "boolean"}, "Keys, snapshots and rules as well."),
-        Parameter("mode", {"enum": ["merge", "restore"]}, "Only `merge`."),
-        Parameter("force", {"type": "boolean"}, "Without effect."),
-        Parameter("promote", {"type": "boolean"}, "Without effect."),
+        Parameter("system", {"type": "boolean"}, "Also import keys, snapshots and rules."),
+        Parameter("mode", {"enum": ["merge", "restore"]}, "Only `merge` is supported."),
+        Parameter("force", {"type": "boolean"}, "Ignored."),
+        Parameter("promote", {"type": "boolean"}, "Ignored."),
     ),
     takes_bytes=True,
 )
@@ -205,7 +209,7 @@ async def import_(call: Call) -> Json[ImportReply]:
             " snapshot you want by POST /versions/restore; nothing was changed"
         )
     if call.node.folder is None:
-        raise UnavailableError("this node has no folder to take files in")
+        raise UnavailableError("this node has no data folder to store the import in")
     path = call.node.folder / FOLDER / randomness.token_hex(8)
     try:
         try:
@@ -274,7 +278,7 @@ def _import(node: Node, path: Path, *, system: bool) -> Imported:
     "POST",
     "/versions/promote",
     errors=(NotFoundError,),
-    parameters=(ID, Parameter("hash", {"type": "string"}, "Root of the tree of a snapshot.")),
+    parameters=(ID, Parameter("hash", {"type": "string"}, "Root hash of a snapshot.")),
 )
 async def promote(call: Call) -> Json[HeadReply]:
     """Restore the whole tree to a snapshot, identified by its root hash."""

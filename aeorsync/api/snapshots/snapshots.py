@@ -54,7 +54,7 @@ from aeorsync.storage.snapshots.snapshots import Snapshot
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
 _IF_MATCH: Final = Parameter(
-    "If-Match", {"type": "string"}, "Only if the path still has this ETag.", "header"
+    "If-Match", {"type": "string"}, "Restore only if the path still has this ETag.", "header"
 )
 
 T = TypeVar("T")
@@ -302,7 +302,7 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
         id=request.id, snapshot=request.snapshot, version=request.version, at=moment
     )
     if not request.dry_run and (request.limit is not None or request.check_content):
-        raise BadRequestError("limit and check_content go with dry_run; nothing was changed")
+        raise BadRequestError("limit and check_content require dry_run; nothing was changed")
     if request.at is not None:
         return await restore_at(
             call,
@@ -314,7 +314,7 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
             check_content=request.check_content,
         )
     if request.dry_run or request.after is not None:
-        raise BadRequestError("dry_run goes with at; nothing was changed")
+        raise BadRequestError("dry_run requires at; nothing was changed")
     if path != ROOT and word == "version":
         reply = await bring_back(call, path, text)
         if reply is not None:
