@@ -321,9 +321,9 @@ def _rules(terms: Terms) -> tuple[KeyRule, ...]:
     return (KeyRule(inside, flags), KeyRule(folder, _READS), KeyRule("**", _NOTHING))
 
 
-def _name(said: str) -> str:
+def _name(requested: str) -> str:
     """Return a printable machine name, short enough to append a number."""
-    shown = "".join(letter for letter in said if letter.isprintable())
+    shown = "".join(letter for letter in requested if letter.isprintable())
     return shown.strip()[: delegation.MAX_LABEL - 8] or _UNNAMED
 
 
