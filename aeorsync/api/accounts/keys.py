@@ -136,10 +136,10 @@ async def list_names(call: Call) -> Json[UserNames]:
 )
 async def revoke_key(call: Call) -> Json[KeyRevoked]:
     """Revoke an API key permanently on all nodes."""
-    is_wide = Query.of(call).flag("with_made")
+    with_descendants = Query.of(call).flag("with_made")
     key_id = id_of(call, "key_id")
     await bridge.run(_require_own, call.node, call.caller, key_id)
-    return await revoke(call, key_id, with_made=is_wide)
+    return await revoke(call, key_id, with_made=with_descendants)
 
 
 @routes.add(
@@ -214,8 +214,8 @@ async def list_all_keys(call: Call) -> Json[KeysReply]:
 )
 async def revoke_any_key(call: Call) -> Json[KeyRevoked]:
     """Revoke any API key permanently on all nodes."""
-    is_wide = Query.of(call).flag("with_made")
-    return await revoke(call, id_of(call, "key_id"), with_made=is_wide)
+    with_descendants = Query.of(call).flag("with_made")
+    return await revoke(call, id_of(call, "key_id"), with_made=with_descendants)
 
 
 @routes.add(
@@ -402,10 +402,10 @@ class OwnKeys:
 def own_keys(node: Node, caller: Caller) -> OwnKeys:
     """Return the keys visible to a caller; see the module docstring. Blocking."""
     known = node.accounts.all()
-    asking = next((one for one in known if one.key_id == caller.key_id), None)
-    if asking is None or not asking.is_limited:
+    caller_key = next((one for one in known if one.key_id == caller.key_id), None)
+    if caller_key is None or not caller_key.is_limited:
         return OwnKeys([one for one in known if one.user_id == caller.user], is_limited=False)
-    ids = delegation.descendants(known, asking.key_id) | {asking.key_id}
+    ids = delegation.descendants(known, caller_key.key_id) | {caller_key.key_id}
     return OwnKeys([one for one in known if one.key_id in ids], is_limited=True)
 
 
