@@ -119,27 +119,27 @@ def address(call: Call) -> str:
     return call.node.sharing.url or base_url(call.request.scope)
 
 
-async def linked(call: Call, record: KeyRecord, asked: PublicLinkRequest) -> KeyRecord:
+async def linked(call: Call, record: KeyRecord, request: PublicLinkRequest) -> KeyRecord:
     """Convert the record of a new key into that of a public link."""
-    node, path = call.node, paths.parse(asked.path)
+    node, path = call.node, paths.parse(request.path)
     if not node.sharing.is_on:
         raise DeniedError("public links are turned off at this node")
-    _check(asked)
-    created = await bridge.run(_find, node, call.caller.access, path, hand_in=asked.hand_in)
-    title = delegation.check_label((asked.title or "").strip()) or public_links.title_of(path)
-    password = asked.password
+    _check(request)
+    created = await bridge.run(_find, node, call.caller.access, path, hand_in=request.hand_in)
+    title = delegation.check_label((request.title or "").strip()) or public_links.title_of(path)
+    password = request.password
     link = PublicLink(
         secret_hash=public_links.digest(public_links.secret_of(record.key_id, node.seal_secret)),
         path=path,
         thing_created=created,
         title=title,
-        hand_in=asked.hand_in,
+        hand_in=request.hand_in,
         password_hash=await bridge.run(passwords.hash_password, password) if password else None,
-        downloads=asked.downloads,
-        space=asked.space or USUAL_SPACE,
+        downloads=request.downloads,
+        space=request.space or USUAL_SPACE,
     )
     record = msgspec.structs.replace(record, label=record.label or title).linking(link)
-    may_write = asked.hand_in or call.caller.access.may(path, Op.CREATE)
+    may_write = request.hand_in or call.caller.access.may(path, Op.CREATE)
     if created == 0 and path != ROOT and may_write:
         by = msgspec.structs.replace(call.intent, witness=None)
         with suppress(ReadOnlyError):
@@ -157,40 +157,40 @@ def _give_entry(path: TreePath, draft: Draft) -> None:
         draft.write(path, path_state.State(Kind.DIRECTORY, mtime=draft.now_ms * 1_000_000))
 
 
-def _check(asked: PublicLinkRequest) -> None:
-    if asked.downloads is not None and (asked.hand_in or asked.downloads < 1):
+def _check(request: PublicLinkRequest) -> None:
+    if request.downloads is not None and (request.hand_in or request.downloads < 1):
         raise BadRequestError("downloads must be at least 1, and is not valid for an upload link")
-    if asked.space is not None and (not asked.hand_in or asked.space < 1):
+    if request.space is not None and (not request.hand_in or request.space < 1):
         raise BadRequestError("space must be at least 1, and is only valid for an upload link")
-    if asked.password is not None and not 1 <= len(asked.password) <= MAX_PASSWORD:
+    if request.password is not None and not 1 <= len(request.password) <= MAX_PASSWORD:
         raise BadRequestError(f"a password has 1 to {MAX_PASSWORD} characters")
 
 
 def _find(node: Node, access: Access, path: TreePath, *, hand_in: bool) -> int:
     """Check the entry to be shared and return its creation time. Blocking."""
     with node.repository.view() as view:
-        sight = view.sight(path)
-        if sight is not None:
-            is_folder = sight.winner.kind == Kind.DIRECTORY
+        visible = view.sight(path)
+        if visible is not None:
+            is_folder = visible.winner.kind == Kind.DIRECTORY
         elif hand_in or path == ROOT:
             is_folder = view.is_folder(path)
         else:
             is_folder = has_visible_entry(access, view, path)
-        is_private = is_private_part(view, path, None if sight is None else sight.winner)
+        is_private = is_private_part(view, path, None if visible is None else visible.winner)
     if hand_in:
         is_known = access.may_enter(path) or access.may(path, Op.CREATE)
         if not (is_folder and is_known and access.may_near(path, Op.CREATE)):
             raise missing(path)
-    elif not (access.may_enter(path) if is_folder else sight and access.may(path, Op.READ)):
+    elif not (access.may_enter(path) if is_folder else visible and access.may(path, Op.READ)):
         raise missing(path)
-    if sight is not None and sight.winner.kind == Kind.SYMLINK:
+    if visible is not None and visible.winner.kind == Kind.SYMLINK:
         raise BadRequestError(f"{path} is a symlink; share what it leads to")
     if is_private:
         raise BadRequestError(
             f"{path} belongs to a private folder, which a public link cannot show; no link was"
             " made. To share that folder: aeorsync private invite"
         )
-    return 0 if sight is None else sight.winner.created
+    return 0 if visible is None else visible.winner.created
 
 
 def link_made(base: str, seal: bytes, record: KeyRecord, link: PublicLink) -> PublicLinkMade:
@@ -227,10 +227,10 @@ def link_item(
     is_known = public_links.digest(secret) == link.secret_hash
     with node.repository.view() as view:
         state = state_of(node, view, record, link, use)
-    is_told = not is_hidden(record, access)
+    is_visible = not is_hidden(record, access)
     return PublicLinkItem(
-        url=f"{base}/s/{secret}" if is_known and is_told else None,
-        path=link.path if is_told else "",
+        url=f"{base}/s/{secret}" if is_known and is_visible else None,
+        path=link.path if is_visible else "",
         title=link.title,
         hand_in=link.hand_in,
         has_password=link.password_hash is not None,
@@ -239,7 +239,7 @@ def link_item(
         downloads=use.downloads,
         handed_in=use.handed_in,
         last_used_at=use.last_used_at or None,
-        state="resting" if state == "open" and not is_told else state,
+        state="resting" if state == "open" and not is_visible else state,
     )
 
 
@@ -249,6 +249,6 @@ def state_of(node: Node, view: View, record: KeyRecord, link: PublicLink, use: L
     if not record.usable(node.wall.now_ms()) or is_spent or not node.accounts.has_user(record):
         return "ended"
     path = TreePath(link.path)
-    sight = view.sight(path)
-    is_here = sight is not None or view.is_folder(path)
-    return "open" if is_here and is_there(link, sight) else "resting"
+    visible = view.sight(path)
+    is_here = visible is not None or view.is_folder(path)
+    return "open" if is_here and is_there(link, visible) else "resting"
