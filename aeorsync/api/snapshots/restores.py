@@ -202,32 +202,32 @@ async def restore_at(
     files = [was.content for one in found for was in one.versions if was.kind == Kind.FILE]
     is_checked = check_content or not is_dry
     absent = frozenset(await bring_here(node, lambda: files) if is_checked else ())
-    is_hopeless = bool(absent) and absent.issuperset(files)
+    is_all_missing = bool(absent) and absent.issuperset(files)
 
     def plan() -> tuple[list[Then], list[Then]]:
         with node.repository.view() as view:
             return restorable(view, found, when_ms, absent)
 
     possible, blocked = await call.run_queued(plan) if is_checked else ([], [])
-    tell = partial(_reply, path, when_ms, private, {one.path for one in blocked})
+    build_reply = partial(_reply, path, when_ms, private, {one.path for one in blocked})
     stays = [one for one in found if not one.is_known or one.lacks(absent)]
     unknown = [msgspec.structs.replace(one, is_known=False) for one in (*stays, *blocked)]
     if is_dry:
 
         def preview() -> MomentReply:
-            changes = [] if is_hopeless else possible
+            changes = [] if is_all_missing else possible
             # Without the check, clients use this to read history, so they need every difference.
             listed = _in_order([*changes, *unknown]) if is_checked else found
             rest = [one for one in listed if to_key(one.path) > key_of(after)] if after else listed
             with node.repository.view() as view:
                 earliest = earliest_time(view, path, when_ms, found, access)
-            reply = tell(listed, rest, None, limit or _MOST)
+            reply = build_reply(listed, rest, None, limit or _MOST)
             facts = {"content_checked": is_checked or UNSET, "earliest": earliest or UNSET}
             unversioned = _unversioned(call, path) or UNSET
             return msgspec.structs.replace(reply, **facts, unversioned=unversioned)
 
         return json_response(await call.run_queued(preview))
-    if is_hopeless:
+    if is_all_missing:
         raise bytes_not_here()
     require = unless_changed(call)
 
@@ -239,7 +239,7 @@ async def restore_at(
     def reply(done: tuple[list[Then], int]) -> Json[MomentReply]:
         restored, before = done
         all_of_it = _in_order([*restored, *unknown])
-        return json_response(tell(all_of_it, all_of_it, before, _MOST))
+        return json_response(build_reply(all_of_it, all_of_it, before, _MOST))
 
     ready = await call.run_queued(partial(node.repository.run_apart, operation, call.intent))
     return await call.commit(lambda by: node.repository.commit(ready, by, alone=True), reply)
