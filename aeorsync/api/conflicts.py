@@ -394,11 +394,11 @@ async def dismiss(call: Call) -> Json[DismissedReply]:
 async def _pick(call: Call, pick: str | None, name: str | None = None) -> Json[ResolvedReply]:
     if pick is not None and pick not in _WORDS and not VERSION_ID.match(pick):
         raise BadRequestError("pick must be winner, loser or the id of a version")
-    said = pick or ("winner" if name is None else None)
-    return await _decide(call, picking(call, call.path, pick, name), pick=said)
+    echoed = pick or ("winner" if name is None else None)
+    return await _decide(call, picking(call, call.path, pick, name), pick=echoed)
 
 
-async def _decide(call: Call, decision: Decision, **said: str | None) -> Json[ResolvedReply]:
+async def _decide(call: Call, decision: Decision, **echoed: str | None) -> Json[ResolvedReply]:
     def reply(done: Decided) -> ResolvedReply:
         return ResolvedReply(
             resolved=done.resolved,
@@ -407,7 +407,7 @@ async def _decide(call: Call, decision: Decision, **said: str | None) -> Json[Re
             etag=etag_headers.version_etag(call.node, call.path, done.version),
             kept=done.kept,
             copies=done.copies,
-            **said,
+            **echoed,
         )
 
     return await _carry_out(call, decision, reply)
@@ -447,12 +447,12 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
     request = await call.body(SettleRequest, limits.MAX_BLOBS_JSON)
     steps, more = Steps(call, Settled), False
     if request.undo is None:
-        places, more = await _first_places(call, request)
+        selected, more = await _first_places(call, request)
         how = (None, "") if request.pick == "both" else (request.pick, None)
-        await steps.load_results(places)
+        await steps.load_results(selected)
         begun: _Begun = [
             (path, steps.commit(path, partial(_decide_one, call, path, picking(call, path, *how))))
-            for path in places
+            for path in selected
         ]
     else:
         if any((request.pick, request.paths, request.prefix)):
@@ -506,12 +506,12 @@ async def _settled(path: TreePath, begun: "Future[Settled] | AeorError") -> Sett
 
 async def _first_places(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
     """Return the paths selected by the first attempt, so that a retry reports the same paths."""
-    places = await bridge.run(_places, call, request)
+    selected = await bridge.run(_places, call, request)
     if request.prefix is None:
-        return places
+        return selected
     choice = Steps(call, tuple[list[TreePath], bool])
     await choice.load_results([_CHOICE])
-    return await bridge.await_result(choice.commit(_CHOICE, lambda _: places))
+    return await bridge.await_result(choice.commit(_CHOICE, lambda _: selected))
 
 
 def _places(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
