@@ -105,15 +105,15 @@ routes = Routes()
 )
 async def look(call: Call) -> Response:
     """Open a public link, returning a page, a file or a listing."""
-    way = _way(call)
+    responder = _way(call)
     try:
-        here = await visit(call)
-        response = _page(here.link.title) if way is None else await way(here)
+        link_visit = await visit(call)
+        response = _page(link_visit.link.title) if responder is None else await responder(link_visit)
     except AeorError as error:
-        if way is not None or b"text/html" not in call.headers().get(b"accept", b""):
+        if responder is not None or b"text/html" not in call.headers().get(b"accept", b""):
             raise
         return _guarded(_refusal_page(error), None)
-    return _guarded(response, here)
+    return _guarded(response, link_visit)
 
 
 @routes.add(
@@ -143,7 +143,7 @@ def _way(call: Call) -> Callable[[Visit], Awaitable[Response]] | None:
     return contents.sent if is_program else None
 
 
-def _guarded(response: Response, here: Visit | None) -> Response:
+def _guarded(response: Response, link_visit: Visit | None) -> Response:
     """Add headers that keep a response out of search engines and shared caches."""
     response.headers["X-Robots-Tag"] = "noindex"
     response.headers["Referrer-Policy"] = "no-referrer"
@@ -151,8 +151,8 @@ def _guarded(response: Response, here: Visit | None) -> Response:
     # show it as text.
     is_list = response.headers.get("Content-Type") == "application/json"
     response.headers["Cache-Control"] = "no-store" if is_list else "private, no-cache"
-    if here is not None and here.cookie is not None:
-        response.headers["Set-Cookie"] = here.cookie
+    if link_visit is not None and link_visit.cookie is not None:
+        response.headers["Set-Cookie"] = link_visit.cookie
     return response
 
 
