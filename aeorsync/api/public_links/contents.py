@@ -104,18 +104,18 @@ class SharedReply(msgspec.Struct, frozen=True, kw_only=True):
     next: str | None = None
 
 
-async def listed(here: Visit) -> Json[SharedReply]:
+async def listed(visit: Visit) -> Json[SharedReply]:
     """Return the JSON listing of the visited path."""
-    return await walk_response(here.call, partial(_list, here))
+    return await walk_response(visit.call, partial(_list, visit))
 
 
-def _list(here: Visit) -> SharedReply:
+def _list(visit: Visit) -> SharedReply:
     """Build the listing of the visited path. Blocking."""
-    link = here.link
+    link = visit.link
     reply = SharedReply(
         title=link.title,
         hand_in=link.hand_in,
-        expires_at=here.key.expires_at,
+        expires_at=visit.key.expires_at,
         entry_type=Kind.DIRECTORY,
         items=[],
         has_previews=not link.hand_in and link.downloads is None,
@@ -123,15 +123,15 @@ def _list(here: Visit) -> SharedReply:
     )
     if link.hand_in:
         return reply
-    query = Query.of(here.call)
+    query = Query.of(visit.call)
     is_paged = query.text("after") is not None or query.text("limit") is not None
     paging = Paging.read(query) if is_paged else Paging("", MAX_DOWNLOAD_ENTRIES)
-    with here.call.node.repository.view() as view:
-        found = _find(view, here)
+    with visit.call.node.repository.view() as view:
+        found = _find(view, visit)
         if found.visible is not None and found.kind != Kind.DIRECTORY:
             only = [_item(paths.name(found.requested_path), found.visible.winner)]
             return msgspec.structs.replace(reply, entry_type=Kind.FILE, items=only)
-        rows = _rows(view, here, found.path, paging.after)
+        rows = _rows(view, visit, found.path, paging.after)
         items, last = paging.take_page(rows, lambda one: one.name)
     if not is_paged:
         if last is not None:
@@ -140,53 +140,53 @@ def _list(here: Visit) -> SharedReply:
     return msgspec.structs.replace(reply, items=items, next=last)
 
 
-def _rows(view: View, here: Visit, folder: TreePath, after: str) -> Iterator[SharedItem]:
+def _rows(view: View, visit: Visit, folder: TreePath, after: str) -> Iterator[SharedItem]:
     """Yield the visible entries of a folder that sort after a name."""
-    figures = cache(partial(_Figures.of, view, here, folder))
+    figures = cache(partial(_Figures.of, view, visit, folder))
     for child in view.children(folder, after=key_of(f"{folder}/{after}") if after else b""):
         wait_for_end()
-        here.call.share.queue_acknowledgement(_ROW_COST)
-        item = _shown(view, here, child, figures)
+        visit.call.share.queue_acknowledgement(_ROW_COST)
+        item = _shown(view, visit, child, figures)
         if item is not None:
             yield item
 
 
-def _find(view: View, here: Visit) -> ResolvedEntry:
+def _find(view: View, visit: Visit) -> ResolvedEntry:
     """Resolve the visited path."""
-    shared = view.sight(TreePath(here.link.path)) if here.below else None
+    shared = view.sight(TreePath(visit.link.path)) if visit.below else None
     if shared is not None and shared.winner.kind != Kind.DIRECTORY:
         raise nothing_here()  # after a conflict, a folder may have the file's name
-    found = _resolved(view, here, here.path)
+    found = _resolved(view, visit, visit.path)
     if found is None:
         raise nothing_here()
     return found
 
 
-def _resolved(view: View, here: Visit, path: TreePath) -> ResolvedEntry | None:
+def _resolved(view: View, visit: Visit, path: TreePath) -> ResolvedEntry | None:
     """Resolve a path. Return None if links must not expose it."""
     try:
-        found = resolve.find(view, path, access=here.call.caller.access)
+        found = resolve.find(view, path, access=visit.call.caller.access)
     except AeorError:
         return None
     version = None if found.visible is None else found.visible.winner
-    is_hidden = path.startswith(HIDDEN) or _is_hidden(view, here, found.path, version)
+    is_hidden = path.startswith(HIDDEN) or _is_hidden(view, visit, found.path, version)
     return None if is_hidden else found
 
 
-def _is_hidden(view: View, here: Visit, path: TreePath, version: Version | None) -> bool:
-    return path.startswith(HIDDEN) or is_withheld(view, here.link.path, path, version)
+def _is_hidden(view: View, visit: Visit, path: TreePath, version: Version | None) -> bool:
+    return path.startswith(HIDDEN) or is_withheld(view, visit.link.path, path, version)
 
 
 def _shown(
-    view: View, here: Visit, child: Child, counted: Callable[[], "_Figures"]
+    view: View, visit: Visit, child: Child, counted: Callable[[], "_Figures"]
 ) -> SharedItem | None:
     """Return a listing item, or None if the link hides the entry."""
     if child.version is not None and child.kind == Kind.FILE:
-        is_shown = here.call.caller.access.may(child.path, Op.READ) and not _is_hidden(
-            view, here, child.path, child.version
+        is_shown = visit.call.caller.access.may(child.path, Op.READ) and not _is_hidden(
+            view, visit, child.path, child.version
         )
         return _item(paths.name(child.path), child.version) if is_shown else None
-    found = _resolved(view, here, child.path)
+    found = _resolved(view, visit, child.path)
     if found is None:
         return None
     name = paths.name(child.path)
@@ -221,8 +221,8 @@ class _Figures:
     is_whole: bool = True  # whether all were counted
 
     @classmethod
-    def of(cls, view: View, here: Visit, folder: TreePath) -> "_Figures":
-        figures, access = cls(), here.call.caller.access
+    def of(cls, view: View, visit: Visit, folder: TreePath) -> "_Figures":
+        figures, access = cls(), visit.call.caller.access
         cut = len(to_key(folder)) + 1 if to_key(folder) else 0
         walk = view.walk(folder)
         for key, data in islice(walk, _MOST_COUNTED):
@@ -232,36 +232,36 @@ class _Figures:
             if version is None or version.kind != Kind.FILE:
                 continue
             path = paths.from_key(key)
-            if access.may_know(path) and not _is_hidden(view, here, path, version):
+            if access.may_know(path) and not _is_hidden(view, visit, path, version):
                 figures.files[top.decode()] += 1
                 figures.sizes[top.decode()] += version.content.size
         return figures if next(walk, None) is None else replace(figures, is_whole=False)
 
 
-async def sent(here: Visit) -> Response:
+async def sent(visit: Visit) -> Response:
     """Send the file at the path, or the folder as a ZIP archive."""
-    if here.link.hand_in:
+    if visit.link.hand_in:
         raise DeniedError("files are handed in here, and none can be had: curl -T FILE LINK/")
-    call, node = here.call, here.call.node
+    call, node = visit.call, visit.call.node
     is_head = call.request.method == "HEAD"
     query = Query.of(call)
     is_preview = bool(query.texts("preview"))
-    if is_preview and here.link.downloads is not None:
+    if is_preview and visit.link.downloads is not None:
         raise DeniedError("this link has a number of downloads, so there are no previews")
-    found = await bridge.run(_look_up, here)
-    name = paths.name(found.requested_path) or here.link.title
+    found = await bridge.run(_look_up, visit)
+    name = paths.name(found.requested_path) or visit.link.title
     if found.kind == Kind.DIRECTORY:
         if is_head:
             whole = Response(media_type="application/zip")
             del whole.headers["content-length"]
         else:
-            whole = await _archived(here, found)
-            await count_download(here)
+            whole = await _archived(visit, found)
+            await count_download(visit)
         return _saved_as(f"{name}.zip", whole)
     headers = call.headers()
-    if here.link.downloads is not None and not here.is_paid:
+    if visit.link.downloads is not None and not visit.is_paid:
         headers.pop(b"range", None)  # each request counts, so send the whole file
-    question = ReadRequest(
+    request = ReadRequest(
         path=found.requested_path,
         is_folder=False,
         follow=True,
@@ -273,11 +273,11 @@ async def sent(here: Visit) -> Response:
         share=call.share,
     )
     try:
-        response = await with_recovery(node, respond, node, question)
+        response = await with_recovery(node, respond, node, request)
     except NotFoundError as error:
         raise nothing_here() from error
     if response.status_code in {200, 206} and not (is_head or is_preview or _goes_on(response)):
-        await count_download(here)
+        await count_download(visit)
     response.raw_headers[:] = [one for one in response.raw_headers if one[0] in _TOLD]
     return _saved_as(name, response)
 
@@ -288,9 +288,9 @@ def _saved_as(name: str, response: Response) -> Response:
     return response
 
 
-def _look_up(here: Visit) -> ResolvedEntry:
-    with here.call.node.repository.view() as view:
-        return _find(view, here)
+def _look_up(visit: Visit) -> ResolvedEntry:
+    with visit.call.node.repository.view() as view:
+        return _find(view, visit)
 
 
 def _goes_on(response: Response) -> bool:
@@ -299,9 +299,9 @@ def _goes_on(response: Response) -> bool:
     return part != "" and not part.startswith("bytes 0-")
 
 
-async def _archived(here: Visit, found: ResolvedEntry) -> Response:
+async def _archived(visit: Visit, found: ResolvedEntry) -> Response:
     try:
-        return await archive(here.call, [found.path], shared=TreePath(here.link.path))
+        return await archive(visit.call, [found.path], shared=TreePath(visit.link.path))
     except NotFoundError as error:
         raise nothing_here() from error
 
@@ -316,14 +316,14 @@ class DownloadAddress(msgspec.Struct, frozen=True):
     url: str
 
 
-async def begun(here: Visit) -> Json[DownloadAddress]:
+async def begun(visit: Visit) -> Json[DownloadAddress]:
     """Count a download and return its URL."""
-    if here.link.hand_in:
+    if visit.link.hand_in:
         raise nothing_here()
-    found = await bridge.run(_look_up, here)
+    found = await bridge.run(_look_up, visit)
     if found.kind == Kind.DIRECTORY:
         # Check the archive now, while the page can show an error and no download is used up.
-        await _archived(here, found)
-    await count_download(here)
-    paid = here.make_pass(here.paid_for())
-    return json_response(DownloadAddress(f"{here.address()}?download=1&pass={paid}"), 201)
+        await _archived(visit, found)
+    await count_download(visit)
+    paid = visit.make_pass(visit.paid_for())
+    return json_response(DownloadAddress(f"{visit.address()}?download=1&pass={paid}"), 201)
