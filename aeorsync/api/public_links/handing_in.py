@@ -78,28 +78,28 @@ class HandedIn(msgspec.Struct, frozen=True):
 )
 async def hand_in(call: Call) -> Json[HandedIn]:
     """Upload a file through an upload link."""
-    here = await visit(call)
-    if not here.link.hand_in:
+    link_visit = await visit(call)
+    if not link_visit.link.hand_in:
         raise DeniedError("this link does not accept uploads")
-    if not here.below or call.raw_path.endswith("/"):
+    if not link_visit.below or call.raw_path.endswith("/"):
         raise BadRequestError("say what to call the file: curl -T FILE LINK/")
-    if here.path.startswith(HIDDEN):
+    if link_visit.path.startswith(HIDDEN):
         raise BadRequestError("this name is for the node itself")
-    if here.path[len(here.link.path) :].strip("/").count("/") > MAX_DEPTH:
+    if link_visit.path[len(link_visit.link.path) :].strip("/").count("/") > MAX_DEPTH:
         raise BadRequestError(
             f"a file may be at most {MAX_DEPTH} folders deep; nothing was stored. Use a shorter"
             " path, or send an archive"
         )
     headers = call.headers()
     check_body(headers)
-    await bridge.run(_refuse_early, here)
-    before = await bridge.run(call.node.accounts.public_links.use, here.key.key_id)
+    await bridge.run(_refuse_early, link_visit)
+    before = await bridge.run(call.node.accounts.public_links.use, link_visit.key.key_id)
     if call.idempotency is not None and await call.idempotency.may_be_done():
         before = LinkUse()  # the recorded use already includes this file
     unfinished = call.node.limits.link_tally.unfinished
-    meter = UploadMeter(unfinished, here.key.key_id, here.link.space, call.node.wall)
+    meter = UploadMeter(unfinished, link_visit.key.key_id, link_visit.link.space, call.node.wall)
     try:
-        reply = await _store(call, here, _Body(here, headers, before, meter))
+        reply = await _store(call, link_visit, _Body(link_visit, headers, before, meter))
     except BaseException:
         meter.abandon()
         raise
@@ -107,36 +107,36 @@ async def hand_in(call: Call) -> Json[HandedIn]:
     return reply
 
 
-async def _store(call: Call, here: Visit, body: UploadBody) -> Json[HandedIn]:
+async def _store(call: Call, link_visit: Visit, body: UploadBody) -> Json[HandedIn]:
     """Receive a file and commit it under an unused name."""
     headers = call.headers()
     head, store = await receive_file(call, body)
     stated = headers.get(b"x-aeorsync-mtime")
-    kind = media_types.content_type(headers.get(b"content-type"), paths.name(here.path), head)
+    kind = media_types.content_type(headers.get(b"content-type"), paths.name(link_visit.path), head)
     mtime = None if stated is None else parse_mtime(stated.decode("latin-1"))
-    intent = msgspec.structs.replace(call.intent, author=here.call.caller.mark)
+    intent = msgspec.structs.replace(call.intent, author=link_visit.call.caller.mark)
     await call.stop_if_repeated()
     # During the upload, the link may have expired or its folder may have moved.
-    here = await visit(call)
-    adding = _Adding(here, lambda: FileState(store(), kind, mtime=mtime))
+    link_visit = await visit(call)
+    adding = _Adding(link_visit, lambda: FileState(store(), kind, mtime=mtime))
     try:
-        reply = await replace(here.call, intent=intent).commit(
+        reply = await replace(link_visit.call, intent=intent).commit(
             lambda by: call.node.repository.commit(adding, by),
             lambda size: json_response(HandedIn(handed_in=True, size=size), 201),
         )
     except (NotFoundError, ConflictError, ReadOnlyError) as error:
         # These errors contain paths that the visitor must not see.
         raise DeniedError("this cannot be handed in now; ask whoever sent the link") from error
-    tell(here, "hand_in", adding.path)
+    tell(link_visit, "hand_in", adding.path)
     return reply
 
 
 class _Body(UploadBody):
     """An upload body that is rejected as soon as it exceeds the link's quota."""
 
-    def __init__(self, here: Visit, headers: Headers, before: LinkUse, meter: UploadMeter) -> None:
-        self._link, self._before, self._meter = here.link, before, meter
-        super().__init__(here.call, headers)
+    def __init__(self, link_visit: Visit, headers: Headers, before: LinkUse, meter: UploadMeter) -> None:
+        self._link, self._before, self._meter = link_visit.link, before, meter
+        super().__init__(link_visit.call, headers)
 
     async def next(self) -> bytes:
         data = await super().next()
@@ -151,18 +151,18 @@ class _Body(UploadBody):
 class _Adding:
     """The writer thread operation that stores a file under an unused name and counts it."""
 
-    def __init__(self, here: Visit, file: Callable[[], FileState]) -> None:
-        self._here = here
+    def __init__(self, link_visit: Visit, file: Callable[[], FileState]) -> None:
+        self._here = link_visit
         self._file = file
-        self.path = here.path
+        self.path = link_visit.path
 
     def __call__(self, draft: Draft) -> int:
         """Store the file and return its size."""
-        here, path = self._here, TreePath(self._here.link.path)
-        if not is_there(here.link, draft.live(path)):
+        link_visit, path = self._here, TreePath(self._here.link.path)
+        if not is_there(link_visit.link, draft.live(path)):
             raise missing(path)  # do not recreate a deleted folder
-        _refuse_private(draft.view, here)
-        names = here.path[len(path) :].strip("/").split("/")
+        _refuse_private(draft.view, link_visit)
+        names = link_visit.path[len(path) :].strip("/").split("/")
         *folders, name = (one.lstrip(".") or "file" for one in names)
         made = 0
         for folder in folders:
@@ -170,23 +170,23 @@ class _Adding:
             made += draft.live(path) is None
         # Removing dots or adding a number may have made the name invalid.
         path = self.path = paths.parse(_free(draft, path, name))
-        require_new(draft, path, here.call.caller.access)
+        require_new(draft, path, link_visit.call.caller.access)
         file = self._file()
         put_file(draft, path, file)
-        node, size = here.call.node, file.content.size
+        node, size = link_visit.call.node, file.content.size
         use = LinkUse(handed_in=1, size=size, folders=made, last_used_at=draft.now_ms)
-        node.accounts.public_links.count(draft, here.key, node.member.node_id, use)
+        node.accounts.public_links.count(draft, link_visit.key, node.member.node_id, use)
         return size
 
 
-def _refuse_early(here: Visit) -> None:
+def _refuse_early(link_visit: Visit) -> None:
     """Reject an upload to a private folder before any plaintext is stored."""
-    with here.call.node.repository.view() as view:
-        _refuse_private(view, here)
+    with link_visit.call.node.repository.view() as view:
+        _refuse_private(view, link_visit)
 
 
-def _refuse_private(view: View, here: Visit) -> None:
-    if private_root(view, TreePath(here.link.path)):
+def _refuse_private(view: View, link_visit: Visit) -> None:
+    if private_root(view, TreePath(link_visit.link.path)):
         raise DeniedError(
             "this link leads into a private folder, which takes no plain files. Nothing was"
             " stored; ask whoever sent the link"
