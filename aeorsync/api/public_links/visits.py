@@ -122,20 +122,20 @@ async def visit(call: Call) -> Visit:
     key, link, access, use = found
     if not key.usable(node.wall.now_ms()) or access is None:
         raise EndedError("this link has ended; ask whoever sent it")
-    here = Visit(
+    visit = Visit(
         call=replace(call, caller=Caller(key.user_id, key_id=key.key_id, access=access)),
         key=key,
         link=link,
         home=f"{HOME}{secret}",
         below=below.strip("/"),
     )
-    here = replace(here, is_paid=_is_paid(here))
-    if link.downloads is not None and use.downloads >= link.downloads and not here.is_paid:
+    visit = replace(visit, is_paid=_is_paid(visit))
+    if link.downloads is not None and use.downloads >= link.downloads and not visit.is_paid:
         raise EndedError("this link has had its last download; ask whoever sent it")
-    here = replace(here, cookie=await _check_password(here))
+    visit = replace(visit, cookie=await _check_password(visit))
     if await bridge.run(_is_resting, node, key, link):
         raise NotFoundError("what was shared here is not there now; ask whoever sent the link")
-    return here
+    return visit
 
 
 def _find(node: Node, secret: str) -> tuple[KeyRecord, PublicLink, Access | None, LinkUse] | None:
@@ -158,23 +158,23 @@ def _is_resting(node: Node, key: KeyRecord, link: PublicLink) -> bool:
         return state_of(node, view, key, link, LinkUse()) != "open"
 
 
-def _is_paid(here: Visit) -> bool:
-    if here.call.request.method == "POST":
+def _is_paid(visit: Visit) -> bool:
+    if visit.call.request.method == "POST":
         return False  # a POST starts a new download; a pass must not renew itself
-    text = Query.of(here.call).texts("pass")
-    return bool(text) and here.is_pass(text[0], here.paid_for())
+    text = Query.of(visit.call).texts("pass")
+    return bool(text) and visit.is_pass(text[0], visit.paid_for())
 
 
-async def _check_password(here: Visit) -> str | None:
+async def _check_password(visit: Visit) -> str | None:
     """Check the link's password, if any. Return a cookie if it was just entered."""
-    stored, call = here.link.password_hash, here.call
+    stored, call = visit.link.password_hash, visit.call
     if stored is None:
         return None
     node, scope = call.node, call.request.scope
     fields = dict(scope["headers"])
     for part in fields.get(b"cookie", b"").decode("latin-1").split(";"):
         name, _, text = part.strip().partition("=")
-        if name == _COOKIE and here.is_pass(text, stored):
+        if name == _COOKIE and visit.is_pass(text, stored):
             return None
     kind, _, given = fields.get(b"authorization", b"").partition(b" ")
     if kind.lower() != b"basic":
@@ -182,32 +182,32 @@ async def _check_password(here: Visit) -> str | None:
     password = credentials.read_password(given).encode("latin-1").decode(errors="replace")
     address, _ = scope.get("client") or ("unknown", 0)
     if not await node.limits.link_passwords.check(
-        here.key.key_id, stored, password, address, node.wall.monotonic()
+        visit.key.key_id, stored, password, address, node.wall.monotonic()
     ):
         raise UnauthorizedError("this is not the password of this link")
     secure = "; Secure" if scope.get("scheme") == "https" else ""
-    made = here.make_pass(stored)
-    reach = f"Path={here.home}; Max-Age={PASS_LIFE_S}"
+    made = visit.make_pass(stored)
+    reach = f"Path={visit.home}; Max-Age={PASS_LIFE_S}"
     return f"{_COOKIE}={made}; {reach}; HttpOnly; SameSite=Lax{secure}"
 
 
-async def count_download(here: Visit) -> None:
+async def count_download(visit: Visit) -> None:
     """Count a download. With a download limit, it may start only after it is counted.
 
     Raises `EndedError` if someone else has used the last download in the meantime.
     """
-    if here.is_paid:
+    if visit.is_paid:
         return
-    node, key = here.call.node, here.key
+    node, key = visit.call.node, visit.key
     use, note = LinkUse(downloads=1, last_used_at=node.wall.now_ms()), node.note_link_use
-    if here.link.downloads is not None:
+    if visit.link.downloads is not None:
         await bridge.await_result(note(key, use))
     elif not await node.limits.link_tally.count(key, use, node.wall.monotonic(), note):
         return
-    tell(here, "download", here.path)
+    tell(visit, "download", visit.path)
 
 
-def tell(here: Visit, action: Literal["download", "hand_in"], path: TreePath) -> None:
+def tell(visit: Visit, action: Literal["download", "hand_in"], path: TreePath) -> None:
     """Publish an event about the use of a link."""
-    used = LinkUsed(here.key.key_id, here.key.label, action, path)
-    announce(here.call.node, LINKS_USED, LinksUsed((used,)))
+    used = LinkUsed(visit.key.key_id, visit.key.label, action, path)
+    announce(visit.call.node, LINKS_USED, LinksUsed((used,)))
