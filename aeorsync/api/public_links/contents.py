@@ -325,5 +325,5 @@ async def begun(visit: Visit) -> Json[DownloadAddress]:
         # Check the archive now, while the page can show an error and no download is used up.
         await _archived(visit, found)
     await count_download(visit)
-    paid = visit.make_pass(visit.paid_for())
+    paid = visit.make_pass(visit.download_purpose())
     return json_response(DownloadAddress(f"{visit.address()}?download=1&pass={paid}"), 201)

@@ -98,7 +98,7 @@ class Visit:
         said = self.call.node.seal_secret + f"{until}\0{self.key.key_id}\0{purpose}".encode()
         return blake3(said, derive_key_context=_CONTEXT).hexdigest()[:32]
 
-    def paid_for(self) -> str:
+    def download_purpose(self) -> str:
         """Return the purpose of a pass for the download of this path."""
         return f"download {self.below}"
 
@@ -162,7 +162,7 @@ def _is_paid(visit: Visit) -> bool:
     if visit.call.request.method == "POST":
         return False  # a POST starts a new download; a pass must not renew itself
     text = Query.of(visit.call).texts("pass")
-    return bool(text) and visit.is_pass(text[0], visit.paid_for())
+    return bool(text) and visit.is_pass(text[0], visit.download_purpose())
 
 
 async def _check_password(visit: Visit) -> str | None:
