@@ -82,7 +82,7 @@ class Visit:
     def make_pass(self, purpose: str) -> str:
         """Return a new pass for this link."""
         until = self.call.node.wall.now_ms() // 1000 + PASS_LIFE_S
-        return f"{until}.{self._proof(purpose, until)}"
+        return f"{until}.{self._signature(purpose, until)}"
 
     def is_pass(self, text: str, purpose: str) -> bool:
         """Whether a string is an unexpired pass of this link for this purpose."""
@@ -91,10 +91,10 @@ class Visit:
         if not (digits.isascii() and digits.isdigit() and len(digits) <= len(str(now_ms))):
             return False
         until = int(digits)
-        wanted = self._proof(purpose, until)
+        wanted = self._signature(purpose, until)
         return now_ms // 1000 < until and hmac.compare_digest(proof.encode(), wanted.encode())
 
-    def _proof(self, purpose: str, until: int) -> str:
+    def _signature(self, purpose: str, until: int) -> str:
         said = self.call.node.seal_secret + f"{until}\0{self.key.key_id}\0{purpose}".encode()
         return blake3(said, derive_key_context=_CONTEXT).hexdigest()[:32]
 
