@@ -50,7 +50,7 @@ async def prepare_archive(call: Call) -> Json[ArchiveLink]:
     request = await call.body(DownloadRequest, MAX_OWN)
     if not request.paths:
         raise BadRequestError("paths must name something")
-    chosen = await zip_download.checked(call, request.paths)
+    chosen = await zip_download.check_archive_paths(call, request.paths)
     name = call.node.chosen.keep(call.caller.owner, chosen, call.node.wall.monotonic())
     return json_response(ArchiveLink(f"/console/archives/{name}"), 201)
 

@@ -235,7 +235,7 @@ async def archive(call: Call, texts: Sequence[str], shared: TreePath | None = No
     return StreamingResponse(streamed(made), headers=fields, media_type="application/zip")
 
 
-async def checked(call: Call, texts: Sequence[str]) -> list[TreePath]:
+async def check_archive_paths(call: Call, texts: Sequence[str]) -> list[TreePath]:
     """Return the paths of an archive, raising any error that `archive` would raise now."""
     chosen = await bridge.run(_distinct, texts)
     await bridge.run(_plan, call, chosen)
