@@ -150,7 +150,7 @@ class _Plan:
                 continue
             if self.shared is not None and is_withheld(self.view, self.shared, path, version):
                 continue
-            inner = safe(f"{top}{path[cut:]}".lstrip("/"))
+            inner = safe_name(f"{top}{path[cut:]}".lstrip("/"))
             self._take_entry(inner + "/" * is_folder, path, data, version)
 
     def _shows(self, path: TreePath, *, is_folder: bool) -> bool:
@@ -250,7 +250,7 @@ def _title(chosen: list[TreePath]) -> str:
     """Return the name of the only path, or of the folder that contains all paths."""
     inside = {paths.parent(path) for path in chosen}
     one = chosen[0] if len(chosen) == 1 else inside.pop() if len(inside) == 1 else paths.ROOT
-    return safe(paths.name(one)) or "files"
+    return safe_name(paths.name(one)) or "files"
 
 
 def _plan(call: Call, chosen: list[TreePath], shared: TreePath | None = None) -> list[_Member]:
@@ -364,7 +364,7 @@ class Names:
         """
         if path == ROOT:
             return ""
-        first = safe(name(path))
+        first = safe_name(name(path))
         stem, dot, ending = first.rpartition(".") if "." in first[1:] else (first, "", "")
         chosen, number = first, 1
         while chosen.casefold() in self._taken:
@@ -374,7 +374,7 @@ class Names:
         return chosen
 
 
-def safe(relative: str) -> str:
+def safe_name(relative: str) -> str:
     """Convert a relative tree path to a name that is safe in an archive."""
     return _DRIVE.sub(r"\1_", relative.replace("\\", "_"))
 

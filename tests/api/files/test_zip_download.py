@@ -11,7 +11,7 @@ from httpx import Response
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aeorsync.api.files.zip_download import Names, safe
+from aeorsync.api.files.zip_download import Names, safe_name
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.wire import limits
@@ -196,8 +196,8 @@ def test_names_at_the_top_do_not_clash() -> None:
 
 
 def test_what_other_systems_read_as_more_than_a_letter_is_replaced() -> None:
-    assert safe("..\\..\\evil") == ".._.._evil"
-    assert (safe("C:evil"), safe("a:b/c:d")) == ("C_evil", "a_b/c:d")
+    assert safe_name("..\\..\\evil") == ".._.._evil"
+    assert (safe_name("C:evil"), safe_name("a:b/c:d")) == ("C_evil", "a_b/c:d")
 
 
 @settings(max_examples=30)
@@ -207,7 +207,7 @@ def test_no_name_leaves_the_folder_it_is_unpacked_into(parts: list[str]) -> None
         path = parse("/".join(parts))
     except (BadRequestError, NotFoundError):
         return
-    name = safe(path.lstrip("/"))
+    name = safe_name(path.lstrip("/"))
     for kind in (PurePosixPath, PureWindowsPath):
         assert not kind(name).is_absolute()
         assert ".." not in kind(name).parts
