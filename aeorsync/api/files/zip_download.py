@@ -261,7 +261,7 @@ def _plan(call: Call, chosen: list[TreePath], shared: TreePath | None = None) ->
         for path in chosen:
             plan.add(path, names.top(path))
     # Omit a symlink with the same name as a folder, or files would be extracted through it.
-    taken = folders(member.name for member in plan.members)
+    taken = parent_folders(member.name for member in plan.members)
     symlinks = [m for m in plan.members if m.target is not None and fold(m.name) not in taken]
     return [m for m in plan.members if m.target is None] + symlinks
 
@@ -379,7 +379,7 @@ def safe_name(relative: str) -> str:
     return _DRIVE.sub(r"\1_", relative.replace("\\", "_"))
 
 
-def folders(names: Iterable[str]) -> set[str]:
+def parent_folders(names: Iterable[str]) -> set[str]:
     """Return the folders, as folded names, that contain any of the names."""
     found: set[str] = set()
     for one in names:
