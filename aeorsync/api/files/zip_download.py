@@ -255,7 +255,7 @@ def _title(chosen: list[TreePath]) -> str:
 
 def _plan(call: Call, chosen: list[TreePath], shared: TreePath | None = None) -> list[_Member]:
     """Return every entry of the archive. Blocking."""
-    names = Names()
+    names = TopLevelNames()
     with call.node.tree.view() as view:
         plan = _Plan(view, call.caller, call.share, shared)
         for path in chosen:
@@ -351,7 +351,7 @@ def _time(mtime_ns: int) -> datetime:
     return datetime.fromtimestamp(min(max(mtime_ns // _NS, _FIRST_S), _LAST_S), UTC)
 
 
-class Names:
+class TopLevelNames:
     """Assigns each requested path a unique top-level name in the archive."""
 
     def __init__(self) -> None:

@@ -11,7 +11,7 @@ from httpx import Response
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aeorsync.api.files.zip_download import Names, safe_name
+from aeorsync.api.files.zip_download import TopLevelNames, safe_name
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.wire import limits
@@ -189,7 +189,7 @@ NAMES = st.text(alphabet="ab.\\:C/ é", min_size=1, max_size=8)
 
 
 def test_names_at_the_top_do_not_clash() -> None:
-    names = Names()
+    names = TopLevelNames()
     paths = ["/a/x.txt", "/b/x.txt", "/c/X.TXT", "/.hidden", "/d/.hidden", "/", "/e/x"]
     tops = [names.top(TreePath(path)) for path in paths]
     assert tops == ["x.txt", "x (2).txt", "X (3).TXT", ".hidden", ".hidden (2)", "", "x"]
