@@ -266,7 +266,7 @@ def _plan(call: Call, chosen: list[TreePath], shared: TreePath | None = None) ->
     return [m for m in plan.members if m.target is None] + symlinks
 
 
-class _Unsent:
+class _OutputBuffer:
     """Buffers the output of `zipfile`. It has no `seek`, so `zipfile` writes sequentially."""
 
     def __init__(self) -> None:
@@ -290,7 +290,7 @@ class _Unsent:
 
 
 def _zip(members: list[_Member], reader: GeneratedBody) -> Generator[bytes, None, None]:
-    unsent = _Unsent()
+    unsent = _OutputBuffer()
     with ZipFile(unsent, "w") as archive:
         for member in members:
             info, content = _member(member, reader)
