@@ -78,7 +78,7 @@ _MEMBER_COST: Final = 1000
 """Memory per entry in the plan and the index, excluding its name and data."""
 _STREAM_COST: Final = 10 * MIB
 """Memory for bytes that are being compressed and sent."""
-_TRIED: Final = 1
+_FAST_LEVEL: Final = 1
 _STORED: Final = 0
 _SAMPLE: Final = 65_536  # bytes of a large file that are test-compressed
 _PACKED_TYPES: Final = ("image/", "video/", "audio/", "font/woff")
@@ -340,11 +340,11 @@ def _mode(version: Version | None) -> int:
 def _level(version: Version, head: bytes) -> int:
     """Return the compression level: 0 if the type or a sample shows there is no gain."""
     sample = head[:_SAMPLE]
-    if version.content.size > MIB and len(zlib.compress(sample, _TRIED)) >= len(sample):
+    if version.content.size > MIB and len(zlib.compress(sample, _FAST_LEVEL)) >= len(sample):
         return _STORED
     kind = version.media_type.partition(";")[0].strip().lower()
     is_packed = kind in _PACKED or (kind.startswith(_PACKED_TYPES) and kind != "image/svg+xml")
-    return _STORED if is_packed else _TRIED
+    return _STORED if is_packed else _FAST_LEVEL
 
 
 def _time(mtime_ns: int) -> datetime:
