@@ -194,7 +194,7 @@ async def greet(call: Call) -> Json[HelloReply]:
     request=TakeRequest,
     errors=(UnauthorizedError, NotFoundError, StaleError, ConflictError),
 )
-async def take(call: Call) -> Json[TakeReply]:
+async def redeem_invitation(call: Call) -> Json[TakeReply]:
     """Redeem an invitation. A retry within a minute receives the same response."""
     node = call.node
     request = await call.body(TakeRequest, limits.MAX_LOGIN_JSON)
