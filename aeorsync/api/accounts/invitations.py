@@ -123,7 +123,7 @@ class InvitationState(msgspec.Struct, frozen=True):
     status=201,
     errors=(NotFoundError, ConflictError),
 )
-async def invite(call: Call) -> Json[InvitationMade]:
+async def create_invitation(call: Call) -> Json[InvitationMade]:
     """Create a single-use invitation code for a key with at most the caller's permissions."""
     node, caller = call.node, call.caller
     request = await call.body(InvitationRequest)
