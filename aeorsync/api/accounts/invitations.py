@@ -156,7 +156,7 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
 
 
 @routes.add("GET", "/invitations/{number}", access=Access.USER, errors=(NotFoundError,))
-async def show(call: Call) -> Json[InvitationState]:
+async def show_invitation(call: Call) -> Json[InvitationState]:
     """Get the status of an invitation that the caller created."""
     found = _find(call)
     if found.terms.maker != call.caller.key_id and not call.caller.is_root:
