@@ -220,7 +220,7 @@ async def redeem_invitation(call: Call) -> Json[TakeReply]:
     return json_response(TakeReply(secret.seal(msgspec.json.encode(welcome))), headers=NO_STORE)
 
 
-async def key_of_code(call: Call, text: str, name: str) -> KeyRecord:
+async def redeem_code(call: Call, text: str, name: str) -> KeyRecord:
     """Redeem a code that someone typed or scanned, and return the new key's record.
 
     The code itself is sent in this request. An eavesdropper learns it, but it is already used by

@@ -11,7 +11,7 @@ import msgspec
 from starlette.responses import Response
 
 from aeorsync import __version__
-from aeorsync.api.accounts.invitations import key_of_code
+from aeorsync.api.accounts.invitations import redeem_code
 from aeorsync.api.accounts.logins import check_key, require_usable
 from aeorsync.api.request.authenticator import ANONYMOUS
 from aeorsync.api.request.credentials import base_url, format_cookie
@@ -91,7 +91,7 @@ async def sign_in(call: Call) -> Json[Session]:
         raise BadRequestError("a key is needed to sign in, or a link")
     given = asked.key or asked.link
     if looks_like_code(given):
-        record = await key_of_code(call, given, asked.name)
+        record = await redeem_code(call, given, asked.name)
     else:
         record = await (check_key(call, given) if asked.key else _check_link(call, given))
     token = await bridge.await_result(
