@@ -265,7 +265,7 @@ async def admit(node: Node, found: Invitation, guest: Guest, by: str) -> Admissi
                 node.signing_key, ROOT, issued=now, expires=now + _NODE_LIFE_S, key_id=terms.maker
             )
             return Admission(name, token, None)
-        text, record = new_key(_record(node, terms, _free(name, kept)))
+        text, record = new_key(_record(node, terms, _unused_label(name, kept)))
         by = Intent(author=dots.NOBODY if terms.maker is None else dots.mark_of(terms.maker))
         adding = await bridge.run(node.accounts.add, record, terms.maker, by)
         made = await bridge.await_result(adding)
@@ -327,7 +327,7 @@ def _name(requested: str) -> str:
     return shown.strip()[: delegation.MAX_LABEL - 8] or _UNNAMED
 
 
-def _free(name: str, kept: Iterable[KeyRecord]) -> str:
+def _unused_label(name: str, kept: Iterable[KeyRecord]) -> str:
     """Return a label that none of the keys has: ``laptop``, then ``laptop 2`` and so on."""
     taken, number = {one.label for one in kept}, 1
     label = name
