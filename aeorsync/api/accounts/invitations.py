@@ -257,7 +257,7 @@ async def admit(node: Node, found: Invitation, guest: Guest, by: str) -> Admissi
         raise ConflictError(f"this code is for a node: {command}")
 
     async def make() -> Admission:
-        kept = await bridge.run(_known_to_maker, node, terms)
+        kept = await bridge.run(_keys_visible_to_inviter, node, terms)
         name = _name(guest.name)
         if terms.is_for_node:
             now = node.wall.now_ms() // 1000
@@ -282,7 +282,7 @@ def _may_write(node: Node, terms: Terms, record: KeyRecord | None) -> bool:
     return access.may_near(terms.path, Op.CREATE, Op.UPDATE) and access.may_write_somewhere()
 
 
-def _known_to_maker(node: Node, terms: Terms) -> list[KeyRecord]:
+def _keys_visible_to_inviter(node: Node, terms: Terms) -> list[KeyRecord]:
     """Return the valid keys visible to the inviter. Fail if the inviter's key is invalid."""
     now = node.wall.now_ms()
     known: Sequence[KeyRecord] = node.accounts.all()
