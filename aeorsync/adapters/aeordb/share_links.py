@@ -16,7 +16,7 @@ from uuid import UUID
 import msgspec
 from starlette.requests import Request
 
-from aeorsync.api.accounts.keys import mint, own_keys
+from aeorsync.api.accounts.keys import issue_key, own_keys
 from aeorsync.api.accounts.public_links import PublicLinkRequest, address, is_hidden, link_made
 from aeorsync.api.accounts.replies import KeyRequest
 from aeorsync.api.files import changes
@@ -117,7 +117,7 @@ async def make(call: Call) -> Json[ShareLink]:
     link = PublicLinkRequest(path=asked.paths[0], hand_in=allowed == _HAND_IN)
     request = KeyRequest(expires_in_days=asked.expires_in_days, public_link=link)
     base = _origin(asked.base_url) or address(call)
-    return await mint(
+    return await issue_key(
         call,
         request,
         lambda _, record: json_response(_shown(call.node, base, record), 201, NO_STORE),

@@ -93,7 +93,7 @@ async def make_key(call: Call) -> Json[KeyMade] | Json[PublicLinkMade]:
     request = await call.body(KeyRequest)
     if request.public_link is not None:
         return await make_link(call, request)
-    return await mint(call, request, lambda *made: json_response(_made(*made), 201, NO_STORE))
+    return await issue_key(call, request, lambda *made: json_response(_made(*made), 201, NO_STORE))
 
 
 def _made(text: str, record: KeyRecord) -> KeyMade:
@@ -180,7 +180,7 @@ async def make_any_key(call: Call) -> Json[AdminKeyMade] | Json[PublicLinkMade]:
     request = call.parse(data, KeyRequest) if data.strip() else KeyRequest()
     if request.public_link is not None:
         return await make_link(call, request)
-    return await mint(
+    return await issue_key(
         call, request, lambda *made: json_response(_made_by_admin(*made), 201, NO_STORE)
     )
 
@@ -251,7 +251,7 @@ async def make_link(call: Call, request: KeyRequest) -> Json[PublicLinkMade]:
             msgspec.structs.replace(made, warnings=warnings or UNSET), 201, NO_STORE
         )
 
-    return await mint(call, request, reply)
+    return await issue_key(call, request, reply)
 
 
 def _link_warnings(node: Node, caller: Caller, request: KeyRequest) -> tuple[str, ...]:
@@ -261,7 +261,7 @@ def _link_warnings(node: Node, caller: Caller, request: KeyRequest) -> tuple[str
     return link_warnings(node, caller, known, paths.parse(link.path), is_upload=link.hand_in)
 
 
-async def mint(
+async def issue_key(
     call: Call, request: KeyRequest, reply: Callable[[str, KeyRecord], Json[T]]
 ) -> Json[T]:
     """Create a key with at most the permissions of the caller's own key.
