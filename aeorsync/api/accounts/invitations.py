@@ -16,7 +16,7 @@ from uuid import UUID
 
 import msgspec
 
-from aeorsync.api.accounts.keys import own_keys, owner
+from aeorsync.api.accounts.keys import own_keys, new_key_owner
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import base_url
 from aeorsync.api.state.invitations import LIFE_S, Admission, Invitation, Terms
@@ -129,7 +129,7 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
     request = await call.body(InvitationRequest)
     if node.is_open:
         raise ConflictError("auth is disabled here, so nobody needs a key")
-    path, user_id = paths.parse(request.path), owner(caller, request.user_id)
+    path, user_id = paths.parse(request.path), new_key_owner(caller, request.user_id)
     if request.is_for_node:
         permissions.require_person(call, "cannot invite a node")
         if not caller.is_root:

@@ -269,7 +269,7 @@ async def issue_key(
     ``reply`` receives the text of the key and its record.
     """
     caller, node = call.caller, call.node
-    user_id = owner(caller, request.user_id)
+    user_id = new_key_owner(caller, request.user_id)
     now, link = node.wall.now_ms(), request.public_link
     days, minutes = request.expires_in_days, request.expires_in_minutes
     if link is not None:
@@ -296,7 +296,7 @@ async def issue_key(
     )
 
 
-def owner(caller: Caller, wanted: UUID | None) -> UUID:
+def new_key_owner(caller: Caller, wanted: UUID | None) -> UUID:
     """Return the user that a new key will belong to, after checking the caller's rights."""
     user_id = caller.user if wanted is None else wanted
     if user_id != caller.user and not caller.is_root:
