@@ -232,7 +232,7 @@ async def change_any_key(call: Call) -> Json[KeyUpdated]:
 
 
 def _list_all(node: Node, caller: Caller, base: str) -> KeysReply:
-    return KeysReply(shown(node, base, node.accounts.all(), caller, shows_bounds=True))
+    return KeysReply(key_items(node, base, node.accounts.all(), caller, shows_bounds=True))
 
 
 # Shared by both sets of endpoints
@@ -409,7 +409,7 @@ def own_keys(node: Node, caller: Caller) -> OwnKeys:
     return OwnKeys([one for one in known if one.key_id in ids], is_limited=True)
 
 
-def shown(
+def key_items(
     node: Node,
     base: str,
     records: Sequence[KeyRecord],
@@ -447,7 +447,7 @@ def _rules_for(caller: Caller, record: KeyRecord) -> tuple[KeyRule, ...]:
 
 def _list(node: Node, caller: Caller, base: str) -> list[KeyItem]:
     own = own_keys(node, caller)
-    items = shown(node, base, own.records, caller, shows_bounds=not own.is_limited)
+    items = key_items(node, base, own.records, caller, shows_bounds=not own.is_limited)
     ids = {record.key_id for record in own.records}
     # The caller must not learn the id of a key that it may not see.
     return [
