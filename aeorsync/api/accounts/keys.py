@@ -160,7 +160,7 @@ async def change_key(call: Call) -> Json[KeyUpdated]:
         raise DeniedError(
             "only a root key without rules can change the rules or the expiry of a key"
         )
-    return await change(call, key_id, patch)
+    return await update_key(call, key_id, patch)
 
 
 # The keys of all users
@@ -228,7 +228,7 @@ async def revoke_any_key(call: Call) -> Json[KeyRevoked]:
 async def change_any_key(call: Call) -> Json[KeyUpdated]:
     """Change the label, rules or expiry of any API key."""
     patch = await call.body(KeyPatch)
-    return await change(call, id_of(call, "key_id"), patch)
+    return await update_key(call, id_of(call, "key_id"), patch)
 
 
 def _list_all(node: Node, caller: Caller, base: str) -> KeysReply:
@@ -323,7 +323,7 @@ async def revoke(call: Call, key_id: UUID, *, with_made: bool) -> Json[KeyRevoke
     )
 
 
-async def change(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdated]:
+async def update_key(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdated]:
     """Update a key that the caller may update.
 
     Raises:
