@@ -93,10 +93,10 @@ async def make_key(call: Call) -> Json[KeyMade] | Json[PublicLinkMade]:
     request = await call.body(KeyRequest)
     if request.public_link is not None:
         return await make_link(call, request)
-    return await issue_key(call, request, lambda *made: json_response(_made(*made), 201, NO_STORE))
+    return await issue_key(call, request, lambda *made: json_response(_key_reply(*made), 201, NO_STORE))
 
 
-def _made(text: str, record: KeyRecord) -> KeyMade:
+def _key_reply(text: str, record: KeyRecord) -> KeyMade:
     return KeyMade(
         key_id=record.key_id,
         key=text,
