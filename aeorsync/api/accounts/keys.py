@@ -181,11 +181,11 @@ async def make_any_key(call: Call) -> Json[AdminKeyMade] | Json[PublicLinkMade]:
     if request.public_link is not None:
         return await make_link(call, request)
     return await issue_key(
-        call, request, lambda *made: json_response(_made_by_admin(*made), 201, NO_STORE)
+        call, request, lambda *made: json_response(_admin_key_reply(*made), 201, NO_STORE)
     )
 
 
-def _made_by_admin(text: str, record: KeyRecord) -> AdminKeyMade:
+def _admin_key_reply(text: str, record: KeyRecord) -> AdminKeyMade:
     made = datetime.fromtimestamp(record.created_at / 1000, UTC)
     return AdminKeyMade(
         key_id=record.key_id,
