@@ -30,7 +30,7 @@ async def make_token(call: Call) -> Json[TokenReply]:
         refresh = await bridge.await_result(
             node.accounts.chains.begin(record.key_id, record.expires_at)
         )
-    return _answer(call, record, refresh)
+    return _token_response(call, record, refresh)
 
 
 async def check_key(call: Call, text: str) -> KeyRecord:
@@ -88,7 +88,7 @@ async def refresh_token(call: Call) -> Json[TokenReply]:
     if following is None:
         node.count_failed_login(call.request.scope)
         raise refresh_tokens.refusal()
-    return _answer(call, record, following)
+    return _token_response(call, record, following)
 
 
 def _key_of(accounts: Accounts, token: RefreshToken, now_ms: int) -> KeyRecord | None:
@@ -100,7 +100,7 @@ def _key_of(accounts: Accounts, token: RefreshToken, now_ms: int) -> KeyRecord |
     return record
 
 
-def _answer(call: Call, record: KeyRecord, following: RefreshToken | None) -> Json[TokenReply]:
+def _token_response(call: Call, record: KeyRecord, following: RefreshToken | None) -> Json[TokenReply]:
     """Return a token that expires no later than its key, and the next refresh token."""
     node = call.node
     now_ms = node.wall.now_ms()
