@@ -17,7 +17,7 @@ import msgspec
 from starlette.requests import Request
 
 from aeorsync.api.accounts.keys import issue_key, own_keys
-from aeorsync.api.accounts.public_links import PublicLinkRequest, address, is_hidden, link_made
+from aeorsync.api.accounts.public_links import PublicLinkRequest, link_base_url, is_hidden, link_made
 from aeorsync.api.accounts.replies import KeyRequest
 from aeorsync.api.files import changes
 from aeorsync.api.request.parameters import Query
@@ -116,7 +116,7 @@ async def make(call: Call) -> Json[ShareLink]:
         raise BadRequestError("a public link is for looking (-r--l---) or handing in (c-------)")
     link = PublicLinkRequest(path=asked.paths[0], hand_in=allowed == _HAND_IN)
     request = KeyRequest(expires_in_days=asked.expires_in_days, public_link=link)
-    base = _origin(asked.base_url) or address(call)
+    base = _origin(asked.base_url) or link_base_url(call)
     return await issue_key(
         call,
         request,
@@ -137,7 +137,7 @@ async def list_links(call: Call) -> Json[ShareLinks]:
     path = paths.parse(Query.of(call).text("path") or "")
     found = await bridge.run(_links_to, call.node, call.caller, path)
     told = (record for record in found if not is_hidden(record, call.caller.access))
-    links = [_shown(call.node, address(call), record) for record in told]
+    links = [_shown(call.node, link_base_url(call), record) for record in told]
     return json_response(ShareLinks(path, links), headers=NO_STORE)
 
 

@@ -22,7 +22,7 @@ from msgspec import UNSET
 from aeorsync.api.accounts.link_warnings import link_warnings
 from aeorsync.api.accounts.public_links import (
     PublicLinkMade,
-    address,
+    link_base_url,
     is_hidden,
     link_item,
     link_made,
@@ -112,7 +112,7 @@ def _key_reply(text: str, record: KeyRecord) -> KeyMade:
 @routes.add("GET", "/auth/keys", access=Access.USER, parameters=BY_NAME)
 async def list_keys(call: Call) -> Json[list[KeyItem]]:
     """List the caller's API keys, including revoked keys."""
-    reply = await bridge.run(_list, call.node, call.caller, address(call))
+    reply = await bridge.run(_list, call.node, call.caller, link_base_url(call))
     return list_response(call, reply, lambda one: one.key_id)
 
 
@@ -202,7 +202,7 @@ def _admin_key_reply(text: str, record: KeyRecord) -> AdminKeyMade:
 @routes.add("GET", "/auth/keys/admin", parameters=BY_NAME)
 async def list_all_keys(call: Call) -> Json[KeysReply]:
     """List the API keys of all users."""
-    reply = await bridge.run(_list_all, call.node, call.caller, address(call))
+    reply = await bridge.run(_list_all, call.node, call.caller, link_base_url(call))
     return list_response(call, reply, lambda one: one.key_id)
 
 
@@ -240,7 +240,7 @@ def _list_all(node: Node, caller: Caller, base: str) -> KeysReply:
 
 async def make_link(call: Call, request: KeyRequest) -> Json[PublicLinkMade]:
     """Create a public link; see `issue_key`."""
-    base, seal = address(call), call.node.seal_secret
+    base, seal = link_base_url(call), call.node.seal_secret
     warnings = await bridge.run(_link_warnings, call.node, call.caller, request)
 
     def reply(_: str, record: KeyRecord) -> Json[PublicLinkMade]:

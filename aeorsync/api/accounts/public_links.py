@@ -114,7 +114,7 @@ class PublicLinkItem(msgspec.Struct, frozen=True, kw_only=True):
     state: State
 
 
-def address(call: Call) -> str:
+def link_base_url(call: Call) -> str:
     """Return the base URL at which people reach public links."""
     return call.node.sharing.url or base_url(call.request.scope)
 
