@@ -26,7 +26,7 @@ from aeorsync.api.accounts.public_links import (
     is_hidden,
     link_item,
     link_made,
-    linked,
+    as_public_link,
 )
 from aeorsync.api.accounts.replies import (
     AdminKeyMade,
@@ -288,7 +288,7 @@ async def issue_key(
         )
     )
     if link is not None:
-        record = await linked(call, record, link)
+        record = await as_public_link(call, record, link)
     return await call.commit(
         lambda by: node.accounts.add(record, caller.key_id, by),
         lambda made: reply(text, made),

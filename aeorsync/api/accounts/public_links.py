@@ -119,7 +119,7 @@ def link_base_url(call: Call) -> str:
     return call.node.sharing.url or base_url(call.request.scope)
 
 
-async def linked(call: Call, record: KeyRecord, request: PublicLinkRequest) -> KeyRecord:
+async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkRequest) -> KeyRecord:
     """Convert the record of a new key into that of a public link."""
     node, path = call.node, paths.parse(request.path)
     if not node.sharing.is_on:
