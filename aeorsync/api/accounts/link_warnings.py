@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
-from aeorsync.api.accounts.public_links import is_hidden, state_of
+from aeorsync.api.accounts.public_links import is_hidden, link_state
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.core.auth.access import Op
 from aeorsync.core.auth.api_keys import KeyRecord
@@ -49,7 +49,7 @@ def _open_links(
         for key in keys:
             if (link := key.public_link) is not None and not is_hidden(key, caller.access):
                 use = node.accounts.public_links.use(key.key_id)
-                if state_of(node, view, key, link, use) == "open":
+                if link_state(node, view, key, link, use) == "open":
                     yield TreePath(link.path), link.hand_in
 
 

@@ -226,7 +226,7 @@ def link_item(
     secret = public_links.secret_of(record.key_id, node.seal_secret)
     is_known = public_links.digest(secret) == link.secret_hash
     with node.repository.view() as view:
-        state = state_of(node, view, record, link, use)
+        state = link_state(node, view, record, link, use)
     is_visible = not is_hidden(record, access)
     return PublicLinkItem(
         url=f"{base}/s/{secret}" if is_known and is_visible else None,
@@ -243,7 +243,7 @@ def link_item(
     )
 
 
-def state_of(node: Node, view: View, record: KeyRecord, link: PublicLink, use: LinkUse) -> State:
+def link_state(node: Node, view: View, record: KeyRecord, link: PublicLink, use: LinkUse) -> State:
     """Return the state of a link in a view of the tree."""
     is_spent = link.downloads is not None and use.downloads >= link.downloads
     if not record.usable(node.wall.now_ms()) or is_spent or not node.accounts.has_user(record):

@@ -24,7 +24,7 @@ from urllib.parse import quote
 
 from blake3 import blake3
 
-from aeorsync.api.accounts.public_links import state_of
+from aeorsync.api.accounts.public_links import link_state
 from aeorsync.api.operations.jobs import announce
 from aeorsync.api.request import credentials
 from aeorsync.api.request.parameters import Query
@@ -155,7 +155,7 @@ def _find(node: Node, secret: str) -> tuple[KeyRecord, PublicLink, Access | None
 
 def _is_resting(node: Node, key: KeyRecord, link: PublicLink) -> bool:
     with node.repository.view() as view:
-        return state_of(node, view, key, link, LinkUse()) != "open"
+        return link_state(node, view, key, link, LinkUse()) != "open"
 
 
 def _is_paid(visit: Visit) -> bool:
