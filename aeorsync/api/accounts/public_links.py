@@ -143,11 +143,11 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
     if created == 0 and path != ROOT and may_write:
         by = msgspec.structs.replace(call.intent, witness=None)
         with suppress(ReadOnlyError):
-            await bridge.await_result(node.repository.commit(partial(_give_entry, path), by))
+            await bridge.await_result(node.repository.commit(partial(_create_folder_entry, path), by))
     return record
 
 
-def _give_entry(path: TreePath, draft: Draft) -> None:
+def _create_folder_entry(path: TreePath, draft: Draft) -> None:
     """Create an entry for an implicit folder.
 
     Otherwise the next write into the folder would create one, and links would treat it as a
