@@ -61,7 +61,7 @@ async def make_user(call: Call) -> Json[UserReply]:
     )
     return await call.commit(
         lambda by: call.node.accounts.users.add(user, by),
-        lambda made: json_response(_among(made, []), 201),
+        lambda made: json_response(_user_reply(made, []), 201),
     )
 
 
@@ -97,7 +97,7 @@ async def change_user(call: Call) -> Json[UserReply]:
     others = [user for user in await bridge.run(users.all) if user.user_id != user_id]
     return await call.commit(
         lambda by: users.change(user_id, lambda old: msgspec.structs.replace(old, **changes), by),
-        lambda changed: json_response(_among(changed, others)),
+        lambda changed: json_response(_user_reply(changed, others)),
     )
 
 
@@ -130,7 +130,7 @@ def _changes(patch: UserPatch) -> dict[str, object]:
     return changes
 
 
-def _among(user: UserRecord, others: list[UserRecord]) -> UserReply:
+def _user_reply(user: UserRecord, others: list[UserRecord]) -> UserReply:
     is_duplicate = user.user_id in duplicates([user, *others])
     return UserReply(**msgspec.structs.asdict(user), is_duplicate=is_duplicate)
 
