@@ -147,8 +147,8 @@ def _show(call: Call, paging: Paging, positions: FeedPositions) -> HistoryReply:
     head = positions.root(found.head.hex())
     # Cursors from servers that listed versions only on the first page have no second part.
     step_mark, _, past_mark = paging.after.partition("/")
-    older = (step for step in found.steps if not step_mark or _place(step) < step_mark)
-    page, last_step = paging.take_page(older, _place)
+    older = (step for step in found.steps if not step_mark or _step_sort_key(step) < step_mark)
+    page, last_step = paging.take_page(older, _step_sort_key)
     past = (one for one in found.past if not paging.after or _past_place(one) < past_mark)
     versions, last_past = paging.take_page(past, _past_place)
     rows = [_row(call, head, step) for step in page]
@@ -177,7 +177,7 @@ def _past_place(one: PastVersion) -> str:
     return f"{one.until:016d} {one.version.id}"
 
 
-def _place(step: Step) -> str:
+def _step_sort_key(step: Step) -> str:
     """Return the sort key of a row, newest last. It survives deletion of the snapshot."""
     snapshot = step.snapshot
     return "now" if snapshot is None else f"{snapshot.created_at:016d} {snapshot.id}"
