@@ -149,8 +149,8 @@ def _show(call: Call, paging: Paging, positions: FeedPositions) -> HistoryReply:
     step_mark, _, past_mark = paging.after.partition("/")
     older = (step for step in found.steps if not step_mark or _step_sort_key(step) < step_mark)
     page, last_step = paging.take_page(older, _step_sort_key)
-    past = (one for one in found.past if not paging.after or _past_place(one) < past_mark)
-    versions, last_past = paging.take_page(past, _past_place)
+    past = (one for one in found.past if not paging.after or _version_sort_key(one) < past_mark)
+    versions, last_past = paging.take_page(past, _version_sort_key)
     rows = [_row(call, head, step) for step in page]
     given_up = [_kept(call, one) for one in versions]
     unseen = [_called(call, one) for one in found.unseen]
@@ -172,7 +172,7 @@ def _kept(call: Call, one: PastVersion) -> Kept:
     )
 
 
-def _past_place(one: PastVersion) -> str:
+def _version_sort_key(one: PastVersion) -> str:
     """Return the permanent sort key of a past version. The newest sorts last."""
     return f"{one.until:016d} {one.version.id}"
 
