@@ -153,7 +153,7 @@ def _show(call: Call, paging: Paging, positions: FeedPositions) -> HistoryReply:
     versions, last_past = paging.take_page(past, _version_sort_key)
     rows = [_row(call, head, step) for step in page]
     given_up = [_kept(call, one) for one in versions]
-    unseen = [_called(call, one) for one in found.unseen]
+    unseen = [_snapshot_label(call, one) for one in found.unseen]
     following = None
     if last_step or last_past:
         following = f"{last_step or _NO_MORE}/{last_past or _NO_MORE}"
@@ -183,7 +183,7 @@ def _step_sort_key(step: Step) -> str:
     return "now" if snapshot is None else f"{snapshot.created_at:016d} {snapshot.id}"
 
 
-def _called(call: Call, snapshot: Snapshot) -> str:
+def _snapshot_label(call: Call, snapshot: Snapshot) -> str:
     """Return the name of a snapshot, or its id for a caller that may not list snapshots."""
     return snapshot.name if call.caller.access.may_know(ROOT) else snapshot.id
 
@@ -191,7 +191,7 @@ def _called(call: Call, snapshot: Snapshot) -> str:
 def _row(call: Call, head: str, step: Step) -> HistoryRow:
     node, path = call.node, call.path
     version, snapshot = step.version, step.snapshot
-    name, at = ("HEAD", head) if snapshot is None else (_called(call, snapshot), snapshot.id)
+    name, at = ("HEAD", head) if snapshot is None else (_snapshot_label(call, snapshot), snapshot.id)
     if step.entry is None:
         return HistoryRow(at, name, step.when, step.change, version.kind, conflict=False)
     is_file = version.kind == Kind.FILE
