@@ -29,7 +29,7 @@ from aeorsync.storage.snapshots.history import Step, history
 from aeorsync.storage.tree.snapshot_records import Snapshot
 from aeorsync.wire.conflicts import Author, Kept
 
-_DEFAULT, _MOST = 200, 1000
+_DEFAULT, _MAX_LIMIT = 200, 1000
 _NO_MORE = "-"
 """The cursor that marks the end. All other cursors start with a digit or a letter."""
 
@@ -121,7 +121,7 @@ class HistoryReply(msgspec.Struct, frozen=True):
         AFTER,
         Parameter(
             "limit",
-            {"type": "integer", "minimum": 1, "maximum": _MOST},
+            {"type": "integer", "minimum": 1, "maximum": _MAX_LIMIT},
             f"Maximum number of rows. Defaults to {_DEFAULT}.",
         ),
     ),
@@ -129,7 +129,7 @@ class HistoryReply(msgspec.Struct, frozen=True):
 )
 async def show(call: Call) -> Json[HistoryReply]:
     """Get the version history of a path, newest first."""
-    paging = Paging.read(Query.of(call), _DEFAULT, _MOST)
+    paging = Paging.read(Query.of(call), _DEFAULT, _MAX_LIMIT)
     path = call.path
     permissions.require(call, path, Op.READ, _unknown(path).message)
     return json_response(await bridge.run(_show, call, paging, permissions.positions_of(call)))
