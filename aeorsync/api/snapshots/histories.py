@@ -127,7 +127,7 @@ class HistoryReply(msgspec.Struct, frozen=True):
     ),
     sees=Revisions.PRESENT,
 )
-async def show(call: Call) -> Json[HistoryReply]:
+async def show_history(call: Call) -> Json[HistoryReply]:
     """Get the version history of a path, newest first."""
     paging = Paging.read(Query.of(call), _DEFAULT, _MAX_LIMIT)
     path = call.path
