@@ -29,7 +29,7 @@ from aeorsync.adapters.aeordb.book import FILE_NAME, AeordbPeerBook
 from aeorsync.adapters.aeordb.peers import AeordbPeers
 from aeorsync.adapters.dnsplane.port import ClusterPort, with_changes
 from aeorsync.api.console.links import first_link
-from aeorsync.api.snapshots.import_export import sweep
+from aeorsync.api.snapshots.import_export import remove_unfinished_imports
 from aeorsync.api.state.caretaker import Caretaker
 from aeorsync.api.state.counters import Counters
 from aeorsync.api.state.files import Files
@@ -276,7 +276,7 @@ async def _start(
     stack.push_async_callback(_stop, node, supervisor, web)
     stack.callback(gate.close)
     await tls.begin(member.roster, port, wall)
-    await bridge.run(sweep, folder.path)  # leftovers of the last run
+    await bridge.run(remove_unfinished_imports, folder.path)  # leftovers of the last run
     await Background(node, data, settings, srv, supervisor).begin(port, restart)
     gate.open(node)
     supervisor.start("certificate", tls.keep)

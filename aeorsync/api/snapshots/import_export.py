@@ -298,6 +298,6 @@ async def promote(call: Call) -> Json[HeadReply]:
     return await commit_alone(call, partial(restore.restore_tree, snapshot=snapshot), make_reply)
 
 
-def sweep(folder: Path) -> None:
+def remove_unfinished_imports(folder: Path) -> None:
     """Delete files that were being imported when the node stopped. Blocking."""
     shutil.rmtree(folder / FOLDER, ignore_errors=True)
