@@ -154,7 +154,7 @@ async def _send(call: Call, word: str, *, snapshot: str | None, base: str | None
     first = await bridge.run(gather, made)
     fields = {"Content-Disposition": f'attachment; filename="{word}.aeorsync"'}
     return StreamingResponse(
-        streamed(_from(first, made)), headers=fields, media_type="application/octet-stream"
+        streamed(_prepend(first, made)), headers=fields, media_type="application/octet-stream"
     )
 
 
@@ -177,7 +177,7 @@ def _require_holders(node: Node) -> None:
                 )
 
 
-def _from(first: bytes, rest: Generator[bytes, None, None]) -> Generator[bytes, None, None]:
+def _prepend(first: bytes, rest: Generator[bytes, None, None]) -> Generator[bytes, None, None]:
     try:
         yield first
         yield from rest
