@@ -123,7 +123,7 @@ def unless_changed(call: Call) -> Callable[[Draft], object]:
     return lambda draft: check(draft, path, conditions)
 
 
-async def bring_back(
+async def restore_past_version(
     call: Call, path: TreePath, version_id: str
 ) -> Json[RestoredPathReply] | None:
     """Restore a version of a path. Return None if no such version is retained."""

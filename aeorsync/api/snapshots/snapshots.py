@@ -21,7 +21,7 @@ from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.snapshots.restores import (
     MomentReply,
     RestoredPathReply,
-    bring_back,
+    restore_past_version,
     restore_at,
     unless_changed,
 )
@@ -316,7 +316,7 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
     if request.dry_run or request.after is not None:
         raise BadRequestError("dry_run requires at; nothing was changed")
     if path != ROOT and word == "version":
-        reply = await bring_back(call, path, text)
+        reply = await restore_past_version(call, path, text)
         if reply is not None:
             return reply
     if not call.caller.is_root:
