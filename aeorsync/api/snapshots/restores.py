@@ -114,7 +114,7 @@ class MomentReply(msgspec.Struct, frozen=True):
     blocked: list[str] | UnsetType = UNSET
 
 
-def unless_changed(call: Call) -> Callable[[Draft], object]:
+def precondition_check(call: Call) -> Callable[[Draft], object]:
     """Return a check that rejects a change if the request's conditional headers fail."""
     path, headers = call.path, call.headers()
     conditions = etag_headers.conditions(call.node, path, headers)
@@ -135,7 +135,7 @@ async def restore_past_version(
         return None
     if version.kind == Kind.FILE:
         await have_here(node, lambda: [version.content])
-    require = unless_changed(call)
+    require = precondition_check(call)
 
     def operation(draft: Draft) -> list[Kept] | None:
         require(draft)
@@ -229,7 +229,7 @@ async def restore_at(
         return json_response(await call.run_queued(preview))
     if is_all_missing:
         raise bytes_not_here()
-    require = unless_changed(call)
+    require = precondition_check(call)
 
     def operation(draft: Draft) -> tuple[list[Then], int]:
         require(draft)

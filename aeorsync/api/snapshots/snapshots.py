@@ -23,7 +23,7 @@ from aeorsync.api.snapshots.restores import (
     RestoredPathReply,
     restore_past_version,
     restore_at,
-    unless_changed,
+    precondition_check,
 )
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
@@ -373,7 +373,7 @@ async def _restore(
     from_snapshot: str | UnsetType = UNSET,
     from_version: str | UnsetType = UNSET,
 ) -> Json[RestoredPathReply]:
-    path, require = call.path, unless_changed(call)
+    path, require = call.path, precondition_check(call)
 
     def operation(repository: Repository, draft: Draft) -> RestoredPathReply:
         require(draft)
