@@ -42,7 +42,7 @@ from aeorsync.storage.tree.snapshot_records import Snapshot
 from aeorsync.wire.answers import MomentChange
 from aeorsync.wire.conflicts import Kept
 
-_MOST: Final = 1000
+_MAX_LISTED: Final = 1000
 """Maximum number of paths listed in a response."""
 
 
@@ -221,7 +221,7 @@ async def restore_at(
             rest = [one for one in listed if to_key(one.path) > key_of(after)] if after else listed
             with node.repository.view() as view:
                 earliest = earliest_time(view, path, when_ms, found, access)
-            reply = build_reply(listed, rest, None, limit or _MOST)
+            reply = build_reply(listed, rest, None, limit or _MAX_LISTED)
             facts = {"content_checked": is_checked or UNSET, "earliest": earliest or UNSET}
             unversioned = _unversioned(call, path) or UNSET
             return msgspec.structs.replace(reply, **facts, unversioned=unversioned)
@@ -239,7 +239,7 @@ async def restore_at(
     def reply(done: tuple[list[Then], int]) -> Json[MomentReply]:
         restored, before = done
         all_of_it = _in_order([*restored, *unknown])
-        return json_response(build_reply(all_of_it, all_of_it, before, _MOST))
+        return json_response(build_reply(all_of_it, all_of_it, before, _MAX_LISTED))
 
     ready = await call.run_queued(partial(node.repository.run_apart, operation, call.intent))
     return await call.commit(lambda by: node.repository.commit(ready, by, alone=True), reply)

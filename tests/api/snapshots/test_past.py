@@ -100,7 +100,7 @@ def test_a_deleted_file_of_a_camera_with_a_wrong_clock_comes_back_with_its_folde
 def test_a_path_of_which_nothing_from_then_is_kept_is_told_of_and_stays_as_it_is(
     call: Browser, days: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(restores, "_MOST", 2)
+    monkeypatch.setattr(restores, "_MAX_LISTED", 2)
     call("PUT", "/sync/policies", json={"path": "/d", "keep_versions": "0"})
     put(call, "/d/b.txt", b"changed while nothing was kept")
     url, body, told = "/versions/restore/d", {"at": days[0], "dry_run": True}, []
