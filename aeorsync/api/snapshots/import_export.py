@@ -22,7 +22,7 @@ from aeorsync.api.bodies.sending import GeneratedBody, gather, streamed
 from aeorsync.api.operations.jobs import announce
 from aeorsync.api.request import revision
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.snapshots.snapshots import commit_alone, find_whole
+from aeorsync.api.snapshots.snapshots import commit_alone, fetch_snapshot
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ATTACHMENT, ID, Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.links.link import active_nodes
@@ -287,7 +287,7 @@ async def promote(call: Call) -> Json[HeadReply]:
         raise BadRequestError("hash must be the root of a snapshot")
     if root == call.node.repository.head.root.hex():
         return json_response(HeadReply("promoted", root, None, 0))
-    snapshot = await find_whole(call.node, root)
+    snapshot = await fetch_snapshot(call.node, root)
 
     def make_reply(restored: Restored) -> Json[HeadReply]:
         private: list[str] = [*restored.private]

@@ -267,7 +267,7 @@ async def delete_snapshot(call: Call) -> Json[DeletedSnapshotReply]:
 async def restore_tree(call: Call) -> Json[RestoredTreeReply]:
     """Restore the whole tree to a snapshot."""
     request = await call.body(WhichRequest)
-    snapshot = await find_whole(call.node, _one_of(id=request.id, name=request.name)[1])
+    snapshot = await fetch_snapshot(call.node, _one_of(id=request.id, name=request.name)[1])
     return await commit_alone(
         call,
         partial(restore.restore_tree, snapshot=snapshot),
@@ -400,7 +400,7 @@ def _list(node: Node, positions: FeedPositions) -> list[SnapshotReply]:
     ]
 
 
-async def find_whole(node: Node, text: str) -> Snapshot:
+async def fetch_snapshot(node: Node, text: str) -> Snapshot:
     """Find a snapshot by id, name or root hash, and fetch all data that a restore needs."""
     snapshot = await bridge.run(revision.find_snapshot, node, text)
     root = snapshot.trees[0]
