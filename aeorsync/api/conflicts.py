@@ -243,7 +243,7 @@ class Decided(msgspec.Struct, frozen=True):
 Decision: TypeAlias = Callable[[Draft], Decided]
 
 
-def picking(
+def pick_decision(
     call: Call, path: TreePath, pick: str | None = None, name: str | None = None
 ) -> Decision:
     """Return the decision that keeps one version, by default the winner.
@@ -388,14 +388,14 @@ async def dismiss(call: Call) -> Json[DismissedReply]:
             dismissed=True, path=call.path, version=done.version.id, kept=done.kept
         )
 
-    return await _carry_out(call, picking(call, call.path), reply)
+    return await _carry_out(call, pick_decision(call, call.path), reply)
 
 
 async def _pick(call: Call, pick: str | None, name: str | None = None) -> Json[ResolvedReply]:
     if pick is not None and pick not in _WORDS and not VERSION_ID.match(pick):
         raise BadRequestError("pick must be winner, loser or the id of a version")
     echoed = pick or ("winner" if name is None else None)
-    return await _decide(call, picking(call, call.path, pick, name), pick=echoed)
+    return await _decide(call, pick_decision(call, call.path, pick, name), pick=echoed)
 
 
 async def _decide(call: Call, decision: Decision, **echoed: str | None) -> Json[ResolvedReply]:
@@ -451,7 +451,7 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
         how = (None, "") if request.pick == "both" else (request.pick, None)
         await steps.load_results(selected)
         begun: _Begun = [
-            (path, steps.commit(path, partial(_decide_one, call, path, picking(call, path, *how))))
+            (path, steps.commit(path, partial(_decide_one, call, path, pick_decision(call, path, *how))))
             for path in selected
         ]
     else:
