@@ -268,7 +268,7 @@ def pick_decision(
     return decide
 
 
-def giving_up(call: Call, path: TreePath, version_id: str) -> Decision:
+def discard_decision(call: Call, path: TreePath, version_id: str) -> Decision:
     """Return the decision that discards one losing version."""
 
     def decide(draft: Draft) -> Decided:
@@ -352,7 +352,7 @@ async def pick_version(call: Call) -> Json[ResolvedReply]:
     if request.undo is not None:
         return await _decide(call, await undoing(call, call.path, request.undo))
     if request.give_up is not None and gives_up:
-        decision = giving_up(call, call.path, request.give_up)
+        decision = discard_decision(call, call.path, request.give_up)
         return await _decide(call, decision, given_up=request.give_up)
     return await _pick(call, request.pick, request.keep_both)
 
