@@ -282,7 +282,7 @@ def discard_decision(call: Call, path: TreePath, version_id: str) -> Decision:
     return decide
 
 
-async def undoing(call: Call, path: TreePath, version_id: str) -> Decision:
+async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision:
     """Return the decision that restores the conflict that a version resolved.
 
     If this node lacks the data of the conflicting versions, it fetches the data from its peers.
@@ -350,7 +350,7 @@ async def pick_version(call: Call) -> Json[ResolvedReply]:
     if resolves + gives_up + (request.undo is not None) > 1:
         raise BadRequestError("specify only one action: pick a version, discard one, or undo")
     if request.undo is not None:
-        return await _decide(call, await undoing(call, call.path, request.undo))
+        return await _decide(call, await undo_decision(call, call.path, request.undo))
     if request.give_up is not None and gives_up:
         decision = discard_decision(call, call.path, request.give_up)
         return await _decide(call, decision, given_up=request.give_up)
@@ -472,7 +472,7 @@ async def _undo(call: Call, steps: Steps[Settled], wanted: dict[str, str]) -> _B
             begun.append((path, steps.replay(path)))
             continue
         try:
-            decision = await undoing(call, path, version_id)
+            decision = await undo_decision(call, path, version_id)
             begun.append((path, steps.commit(path, partial(_decide_one, call, path, decision))))
         except AeorError as error:
             begun.append((path, error))
