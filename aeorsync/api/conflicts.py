@@ -231,7 +231,7 @@ def _version(node: Node, conflict: Conflict, version: Version) -> VersionMeta:
 # Decisions
 
 
-class Decided(msgspec.Struct, frozen=True):
+class DecisionResult(msgspec.Struct, frozen=True):
     """The outcome of a decision."""
 
     version: Version  # the version that readers see from now on
@@ -240,7 +240,7 @@ class Decided(msgspec.Struct, frozen=True):
     resolved: bool = True  # whether the path is no longer in conflict
 
 
-Decision: TypeAlias = Callable[[Draft], Decided]
+Decision: TypeAlias = Callable[[Draft], DecisionResult]
 
 
 def pick_decision(
@@ -261,9 +261,9 @@ def pick_decision(
             return keep_both(draft, path, name, pick, access)
         return resolve(draft, path, pick or "winner", access), []
 
-    def decide(draft: Draft) -> Decided:
+    def decide(draft: Draft) -> DecisionResult:
         (version, copies), kept = with_given_up(draft, path, pick_one, access)
-        return Decided(version, kept, _beside(copies))
+        return DecisionResult(version, kept, _beside(copies))
 
     return decide
 
@@ -271,13 +271,13 @@ def pick_decision(
 def discard_decision(call: Call, path: TreePath, version_id: str) -> Decision:
     """Return the decision that discards one losing version."""
 
-    def decide(draft: Draft) -> Decided:
+    def decide(draft: Draft) -> DecisionResult:
         _require_asked(call, draft, path)
         version, kept = with_given_up(
             draft, path, lambda draft: give_up(draft, path, version_id), call.caller.access
         )
         sight = draft.live(path)
-        return Decided(version, kept, resolved=sight is None or not sight.losers)
+        return DecisionResult(version, kept, resolved=sight is None or not sight.losers)
 
     return decide
 
@@ -301,7 +301,7 @@ async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision
     files = [side for side in known.sides if side.kind == Kind.FILE and not side.deleted]
     await have_here(node, lambda: [file.content for file in files])
 
-    def decide(draft: Draft) -> Decided:
+    def decide(draft: Draft) -> DecisionResult:
         if not access.may(path, Op.UPDATE):
             raise unknown
         entry = draft.entry(to_key(path))
@@ -309,7 +309,7 @@ async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision
         # The resolving version is discarded, unless it is one of the restored versions.
         resolving = None if entry is None else entry.version(version_id)
         gone = [] if resolving is None or not access.may(path, Op.READ) else [resolving]
-        return Decided(version, kept_now(draft, path, gone), _beside(copies), resolved=False)
+        return DecisionResult(version, kept_now(draft, path, gone), _beside(copies), resolved=False)
 
     return decide
 
@@ -383,7 +383,7 @@ async def resolve_conflict(call: Call) -> Json[ResolvedReply]:
 async def dismiss(call: Call) -> Json[DismissedReply]:
     """Resolve a conflict by keeping the winner."""
 
-    def reply(done: Decided) -> DismissedReply:
+    def reply(done: DecisionResult) -> DismissedReply:
         return DismissedReply(
             dismissed=True, path=call.path, version=done.version.id, kept=done.kept
         )
@@ -399,7 +399,7 @@ async def _pick(call: Call, pick: str | None, name: str | None = None) -> Json[R
 
 
 async def _decide(call: Call, decision: Decision, **echoed: str | None) -> Json[ResolvedReply]:
-    def reply(done: Decided) -> ResolvedReply:
+    def reply(done: DecisionResult) -> ResolvedReply:
         return ResolvedReply(
             resolved=done.resolved,
             path=call.path,
@@ -413,12 +413,12 @@ async def _decide(call: Call, decision: Decision, **echoed: str | None) -> Json[
     return await _carry_out(call, decision, reply)
 
 
-async def _carry_out(call: Call, decision: Decision, reply: Callable[[Decided], T]) -> Json[T]:
+async def _carry_out(call: Call, decision: Decision, reply: Callable[[DecisionResult], T]) -> Json[T]:
     path = call.path
     permissions.require(call, path, Op.UPDATE, no_conflict(path).message)
     tags = etag_headers.conditions(call.node, path, call.headers()).if_match
 
-    def operation(draft: Draft) -> Decided:
+    def operation(draft: Draft) -> DecisionResult:
         entry = draft.entry(to_key(path))
         if isinstance(tags, tuple) and (entry is None or entry.context not in tags):
             raise PreconditionError(f"{path} is not what If-Match names; nothing was changed")
