@@ -256,7 +256,7 @@ def pick_decision(
     def pick_one(draft: Draft) -> tuple[Version, list[Copy]]:
         if not access.may(path, Op.UPDATE):
             raise no_conflict(path)
-        _require_asked(call, draft, path)
+        _require_manual_policy(call, draft, path)
         if name is not None:
             return keep_both(draft, path, name, pick, access)
         return resolve(draft, path, pick or "winner", access), []
@@ -272,7 +272,7 @@ def discard_decision(call: Call, path: TreePath, version_id: str) -> Decision:
     """Return the decision that discards one losing version."""
 
     def decide(draft: Draft) -> DecisionResult:
-        _require_asked(call, draft, path)
+        _require_manual_policy(call, draft, path)
         version, kept = with_given_up(
             draft, path, lambda draft: give_up(draft, path, version_id), call.caller.access
         )
@@ -314,7 +314,7 @@ async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision
     return decide
 
 
-def _require_asked(call: Call, draft: Draft, path: TreePath) -> None:
+def _require_manual_policy(call: Call, draft: Draft, path: TreePath) -> None:
     """Reject a decision on a path whose policy resolves conflicts automatically.
 
     A file and a folder with the same name are still a conflict, if the caller may know of it.
