@@ -388,7 +388,7 @@ async def dismiss(call: Call) -> Json[DismissedReply]:
             dismissed=True, path=call.path, version=done.version.id, kept=done.kept
         )
 
-    return await _carry_out(call, pick_decision(call, call.path), reply)
+    return await _commit_decision(call, pick_decision(call, call.path), reply)
 
 
 async def _pick(call: Call, pick: str | None, name: str | None = None) -> Json[ResolvedReply]:
@@ -410,10 +410,10 @@ async def _decide(call: Call, decision: Decision, **echoed: str | None) -> Json[
             **echoed,
         )
 
-    return await _carry_out(call, decision, reply)
+    return await _commit_decision(call, decision, reply)
 
 
-async def _carry_out(call: Call, decision: Decision, reply: Callable[[DecisionResult], T]) -> Json[T]:
+async def _commit_decision(call: Call, decision: Decision, reply: Callable[[DecisionResult], T]) -> Json[T]:
     path = call.path
     permissions.require(call, path, Op.UPDATE, no_conflict(path).message)
     tags = etag_headers.conditions(call.node, path, call.headers()).if_match
