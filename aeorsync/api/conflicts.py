@@ -506,7 +506,7 @@ async def _settled(path: TreePath, begun: "Future[Settled] | AeorError") -> Sett
 
 async def _first_places(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
     """Return the paths selected by the first attempt, so that a retry reports the same paths."""
-    selected = await bridge.run(_places, call, request)
+    selected = await bridge.run(_select_paths, call, request)
     if request.prefix is None:
         return selected
     choice = Steps(call, tuple[list[TreePath], bool])
@@ -514,7 +514,7 @@ async def _first_places(call: Call, request: SettleRequest) -> tuple[list[TreePa
     return await bridge.await_result(choice.commit(_CHOICE, lambda _: selected))
 
 
-def _places(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
+def _select_paths(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
     """Return the paths to resolve, and whether the folder has further conflicts."""
     if request.pick is None:
         raise InvalidFieldError("specify pick or undo")
