@@ -447,7 +447,7 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
     request = await call.body(SettleRequest, limits.MAX_BLOBS_JSON)
     steps, more = Steps(call, Settled), False
     if request.undo is None:
-        selected, more = await _first_places(call, request)
+        selected, more = await _select_paths_once(call, request)
         how = (None, "") if request.pick == "both" else (request.pick, None)
         await steps.load_results(selected)
         begun: _Begun = [
@@ -504,7 +504,7 @@ async def _settled(path: TreePath, begun: "Future[Settled] | AeorError") -> Sett
         return Settled(path=path, resolved=False, error=error.message, code=error.code)
 
 
-async def _first_places(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
+async def _select_paths_once(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
     """Return the paths selected by the first attempt, so that a retry reports the same paths."""
     selected = await bridge.run(_select_paths, call, request)
     if request.prefix is None:
