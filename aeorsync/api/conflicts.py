@@ -463,7 +463,7 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
 
 
 async def _undo(call: Call, steps: Steps[Settled], wanted: dict[str, str]) -> _Begun:
-    _require_few(wanted)
+    _check_path_count(wanted)
     begun: _Begun = []
     versions = {paths.parse(path): wanted[path] for path in wanted}
     await steps.load_results(versions)
@@ -521,7 +521,7 @@ def _select_paths(call: Call, request: SettleRequest) -> tuple[list[TreePath], b
     if (request.paths is None) == (request.prefix is None):
         raise BadRequestError("specify either paths or prefix")
     if request.paths is not None:
-        _require_few(request.paths)
+        _check_path_count(request.paths)
         return list(dict.fromkeys(map(paths.parse, request.paths))), False
     folder = paths.parse(request.prefix or "")
     node, access = call.node, call.caller.access
@@ -533,6 +533,6 @@ def _select_paths(call: Call, request: SettleRequest) -> tuple[list[TreePath], b
     return list(islice(found, limits.MAX_PAGE)), next(found, None) is not None
 
 
-def _require_few(named: Sized) -> None:
+def _check_path_count(named: Sized) -> None:
     if len(named) > limits.MAX_PAGE:
         raise TooLargeError(f"at most {limits.MAX_PAGE} paths can be resolved at a time")
