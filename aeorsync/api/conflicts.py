@@ -458,7 +458,7 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
         if any((request.pick, request.paths, request.prefix)):
             raise BadRequestError("undo names its own paths: omit pick, paths and prefix")
         begun = await _undo(call, steps, request.undo)
-    items = [await _settled(path, future) for path, future in begun]
+    items = [await _await_decision(path, future) for path, future in begun]
     return json_response(SettledReply(items, more))
 
 
@@ -492,7 +492,7 @@ def _decide_one(call: Call, path: TreePath, decision: Decision, draft: Draft) ->
     )
 
 
-async def _settled(path: TreePath, begun: "Future[Settled] | AeorError") -> Settled:
+async def _await_decision(path: TreePath, begun: "Future[Settled] | AeorError") -> Settled:
     """Wait for a decision and return its result for the response."""
     try:
         if isinstance(begun, AeorError):
