@@ -263,7 +263,7 @@ def pick_decision(
 
     def decide(draft: Draft) -> DecisionResult:
         (version, copies), kept = with_given_up(draft, path, pick_one, access)
-        return DecisionResult(version, kept, _beside(copies))
+        return DecisionResult(version, kept, _conflict_copies(copies))
 
     return decide
 
@@ -309,7 +309,7 @@ async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision
         # The resolving version is discarded, unless it is one of the restored versions.
         resolving = None if entry is None else entry.version(version_id)
         gone = [] if resolving is None or not access.may(path, Op.READ) else [resolving]
-        return DecisionResult(version, kept_now(draft, path, gone), _beside(copies), resolved=False)
+        return DecisionResult(version, kept_now(draft, path, gone), _conflict_copies(copies), resolved=False)
 
     return decide
 
@@ -324,7 +324,7 @@ def _require_manual_policy(call: Call, draft: Draft, path: TreePath) -> None:
         raise no_conflict(path)
 
 
-def _beside(copies: list[Copy]) -> list[BesideCopy]:
+def _conflict_copies(copies: list[Copy]) -> list[BesideCopy]:
     return [BesideCopy(copy.path, copy.version.id) for copy in copies]
 
 
