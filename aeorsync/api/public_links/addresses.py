@@ -103,7 +103,7 @@ routes = Routes()
     is_watched=True,
     tells=(*VALIDATOR_HEADERS, ATTACHMENT),
 )
-async def look(call: Call) -> Response:
+async def open_link(call: Call) -> Response:
     """Open a public link, returning a page, a file or a listing."""
     responder = _way(call)
     try:
