@@ -105,7 +105,7 @@ routes = Routes()
 )
 async def open_link(call: Call) -> Response:
     """Open a public link, returning a page, a file or a listing."""
-    responder = _way(call)
+    responder = _select_responder(call)
     try:
         link_visit = await visit(call)
         response = _page(link_visit.link.title) if responder is None else await responder(link_visit)
@@ -130,7 +130,7 @@ async def begin_download(call: Call) -> Json[DownloadAddress]:
     return await contents.begun(await visit(call))
 
 
-def _way(call: Call) -> Callable[[Visit], Awaitable[Response]] | None:
+def _select_responder(call: Call) -> Callable[[Visit], Awaitable[Response]] | None:
     """Return the function that builds the requested response, or None for the page."""
     query = Query.of(call)
     fields = call.headers()
