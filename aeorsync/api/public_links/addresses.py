@@ -112,8 +112,8 @@ async def open_link(call: Call) -> Response:
     except AeorError as error:
         if responder is not None or b"text/html" not in call.headers().get(b"accept", b""):
             raise
-        return _guarded(_refusal_page(error), None)
-    return _guarded(response, link_visit)
+        return _with_privacy_headers(_refusal_page(error), None)
+    return _with_privacy_headers(response, link_visit)
 
 
 @routes.add(
@@ -143,7 +143,7 @@ def _select_responder(call: Call) -> Callable[[Visit], Awaitable[Response]] | No
     return contents.sent if is_program else None
 
 
-def _guarded(response: Response, link_visit: Visit | None) -> Response:
+def _with_privacy_headers(response: Response, link_visit: Visit | None) -> Response:
     """Add headers that keep a response out of search engines and shared caches."""
     response.headers["X-Robots-Tag"] = "noindex"
     response.headers["Referrer-Policy"] = "no-referrer"
