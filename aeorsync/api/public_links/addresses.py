@@ -112,7 +112,7 @@ async def open_link(call: Call) -> Response:
     except AeorError as error:
         if responder is not None or b"text/html" not in call.headers().get(b"accept", b""):
             raise
-        return _with_privacy_headers(_refusal_page(error), None)
+        return _with_privacy_headers(_error_page(error), None)
     return _with_privacy_headers(response, link_visit)
 
 
@@ -171,7 +171,7 @@ def _page(title: str = UNTITLED, state: str = "open", status: int = 200) -> Resp
     return Response(text, status, FIELDS, "text/html; charset=utf-8")
 
 
-def _refusal_page(error: AeorError) -> Response:
+def _error_page(error: AeorError) -> Response:
     """Return the page for a visitor who has no access, or no access yet."""
     if isinstance(error, UnauthorizedError):
         return _page(state="password", status=error.status)
