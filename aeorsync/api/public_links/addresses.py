@@ -39,7 +39,7 @@ from aeorsync.errors import (
 
 _PROGRAMS: Final = (b"aria2/", b"curl/", b"httpie/", b"wget/", b"wget2/", b"xh/")
 _TEXT: Final = {"type": "string"}
-_LOOKING: Final = (
+_OPEN_PARAMETERS: Final = (
     *WHO,
     Parameter("User-Agent", _TEXT, "Distinguishes download tools from browsers.", "header"),
     Parameter(
@@ -86,7 +86,7 @@ routes = Routes()
     summary="Get the headers of `GET /s/{path}`, without the body.",
     access=Access.OPEN,
     errors=(*_ERRORS, PreconditionError),
-    parameters=_LOOKING,
+    parameters=_OPEN_PARAMETERS,
     also=(304,),
     is_watched=True,
     tells=(*VALIDATOR_HEADERS, ATTACHMENT),
@@ -98,7 +98,7 @@ routes = Routes()
     reply=SharedReply,
     media=("text/html", "*/*"),
     errors=(*_ERRORS, PreconditionError, BadRangeError),
-    parameters=_LOOKING,
+    parameters=_OPEN_PARAMETERS,
     also=(206, 304),
     is_watched=True,
     tells=(*VALIDATOR_HEADERS, ATTACHMENT),
