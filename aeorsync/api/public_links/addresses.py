@@ -138,7 +138,7 @@ def _select_responder(call: Call) -> Callable[[Visit], Awaitable[Response]] | No
         return contents.sent
     wanted = fields.get(b"accept", b"")
     if b"application/json" in wanted and b"text/html" not in wanted:
-        return contents.listed
+        return contents.list_contents
     is_program = fields.get(b"user-agent", b"").lower().startswith(_PROGRAMS)
     return contents.sent if is_program else None
 

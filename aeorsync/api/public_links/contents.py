@@ -104,7 +104,7 @@ class SharedReply(msgspec.Struct, frozen=True, kw_only=True):
     next: str | None = None
 
 
-async def listed(visit: Visit) -> Json[SharedReply]:
+async def list_contents(visit: Visit) -> Json[SharedReply]:
     """Return the JSON listing of the visited path."""
     return await walk_response(visit.call, partial(_list, visit))
 
