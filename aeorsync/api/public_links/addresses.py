@@ -135,12 +135,12 @@ def _select_responder(call: Call) -> Callable[[Visit], Awaitable[Response]] | No
     query = Query.of(call)
     fields = call.headers()
     if query.texts("download") or query.texts("preview"):
-        return contents.sent
+        return contents.send_contents
     wanted = fields.get(b"accept", b"")
     if b"application/json" in wanted and b"text/html" not in wanted:
         return contents.list_contents
     is_program = fields.get(b"user-agent", b"").lower().startswith(_PROGRAMS)
-    return contents.sent if is_program else None
+    return contents.send_contents if is_program else None
 
 
 def _with_privacy_headers(response: Response, link_visit: Visit | None) -> Response:

@@ -238,7 +238,7 @@ class _Figures:
         return figures if next(walk, None) is None else replace(figures, is_whole=False)
 
 
-async def sent(visit: Visit) -> Response:
+async def send_contents(visit: Visit) -> Response:
     """Send the file at the path, or the folder as a ZIP archive."""
     if visit.link.hand_in:
         raise DeniedError("files are handed in here, and none can be had: curl -T FILE LINK/")
