@@ -127,7 +127,7 @@ async def open_link(call: Call) -> Response:
 )
 async def begin_download(call: Call) -> Json[DownloadAddress]:
     """Count a download from the page, and return a download URL that is valid for a day."""
-    return await contents.begun(await visit(call))
+    return await contents.start_download(await visit(call))
 
 
 def _select_responder(call: Call) -> Callable[[Visit], Awaitable[Response]] | None:

@@ -316,7 +316,7 @@ class DownloadAddress(msgspec.Struct, frozen=True):
     url: str
 
 
-async def begun(visit: Visit) -> Json[DownloadAddress]:
+async def start_download(visit: Visit) -> Json[DownloadAddress]:
     """Count a download and return its URL."""
     if visit.link.hand_in:
         raise nothing_here()
