@@ -44,7 +44,7 @@ from aeorsync.wire.limits import MAX_DOWNLOAD_ENTRIES
 _ROW_COST: Final = 600
 _MOST_COUNTED: Final = 20_000
 """Maximum number of entries counted for a page's folder totals. Beyond it, totals are omitted."""
-_TOLD: Final = frozenset(
+_ALLOWED_HEADERS: Final = frozenset(
     {
         b"accept-ranges",
         b"content-length",
@@ -278,7 +278,7 @@ async def send_contents(visit: Visit) -> Response:
         raise nothing_here() from error
     if response.status_code in {200, 206} and not (is_head or is_preview or _goes_on(response)):
         await count_download(visit)
-    response.raw_headers[:] = [one for one in response.raw_headers if one[0] in _TOLD]
+    response.raw_headers[:] = [one for one in response.raw_headers if one[0] in _ALLOWED_HEADERS]
     return _saved_as(name, response)
 
 
