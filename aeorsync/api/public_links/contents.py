@@ -142,7 +142,7 @@ def _list(visit: Visit) -> SharedReply:
 
 def _rows(view: View, visit: Visit, folder: TreePath, after: str) -> Iterator[SharedItem]:
     """Yield the visible entries of a folder that sort after a name."""
-    figures = cache(partial(_Figures.of, view, visit, folder))
+    figures = cache(partial(_FolderTotals.of, view, visit, folder))
     for child in view.children(folder, after=key_of(f"{folder}/{after}") if after else b""):
         wait_for_end()
         visit.call.share.queue_acknowledgement(_ROW_COST)
@@ -178,7 +178,7 @@ def _is_hidden(view: View, visit: Visit, path: TreePath, version: Version | None
 
 
 def _shown(
-    view: View, visit: Visit, child: Child, counted: Callable[[], "_Figures"]
+    view: View, visit: Visit, child: Child, counted: Callable[[], "_FolderTotals"]
 ) -> SharedItem | None:
     """Return a listing item, or None if the link hides the entry."""
     if child.version is not None and child.kind == Kind.FILE:
@@ -213,7 +213,7 @@ def _item(name: str, version: Version) -> SharedItem:
 
 
 @dataclass(frozen=True, slots=True)
-class _Figures:
+class _FolderTotals:
     """The number and total size of the files in each subfolder, by subfolder name."""
 
     files: Counter[str] = field(default_factory=Counter)
@@ -221,7 +221,7 @@ class _Figures:
     is_whole: bool = True  # whether all were counted
 
     @classmethod
-    def of(cls, view: View, visit: Visit, folder: TreePath) -> "_Figures":
+    def of(cls, view: View, visit: Visit, folder: TreePath) -> "_FolderTotals":
         figures, access = cls(), visit.call.caller.access
         cut = len(to_key(folder)) + 1 if to_key(folder) else 0
         walk = view.walk(folder)
