@@ -276,7 +276,7 @@ async def send_contents(visit: Visit) -> Response:
         response = await with_recovery(node, respond, node, request)
     except NotFoundError as error:
         raise nothing_here() from error
-    if response.status_code in {200, 206} and not (is_head or is_preview or _goes_on(response)):
+    if response.status_code in {200, 206} and not (is_head or is_preview or _is_resumed(response)):
         await count_download(visit)
     response.raw_headers[:] = [one for one in response.raw_headers if one[0] in _ALLOWED_HEADERS]
     return _saved_as(name, response)
@@ -293,7 +293,7 @@ def _look_up(visit: Visit) -> ResolvedEntry:
         return _find(view, visit)
 
 
-def _goes_on(response: Response) -> bool:
+def _is_resumed(response: Response) -> bool:
     """Whether a response resumes an earlier download."""
     part = response.headers.get("content-range", "")
     return part != "" and not part.startswith("bytes 0-")
