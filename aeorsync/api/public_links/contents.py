@@ -257,7 +257,7 @@ async def send_contents(visit: Visit) -> Response:
         else:
             whole = await _archived(visit, found)
             await count_download(visit)
-        return _saved_as(f"{name}.zip", whole)
+        return _as_attachment(f"{name}.zip", whole)
     headers = call.headers()
     if visit.link.downloads is not None and not visit.is_paid:
         headers.pop(b"range", None)  # each request counts, so send the whole file
@@ -279,10 +279,10 @@ async def send_contents(visit: Visit) -> Response:
     if response.status_code in {200, 206} and not (is_head or is_preview or _is_resumed(response)):
         await count_download(visit)
     response.raw_headers[:] = [one for one in response.raw_headers if one[0] in _ALLOWED_HEADERS]
-    return _saved_as(name, response)
+    return _as_attachment(name, response)
 
 
-def _saved_as(name: str, response: Response) -> Response:
+def _as_attachment(name: str, response: Response) -> Response:
     response.headers["Content-Disposition"] = print_attachment(name)
     response.headers.update(GUARDS)
     return response
