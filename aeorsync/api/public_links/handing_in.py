@@ -76,7 +76,7 @@ class HandedIn(msgspec.Struct, frozen=True):
     takes_bytes=True,
     is_watched=True,
 )
-async def hand_in(call: Call) -> Json[HandedIn]:
+async def upload_file(call: Call) -> Json[HandedIn]:
     """Upload a file through an upload link."""
     link_visit = await visit(call)
     if not link_visit.link.hand_in:
