@@ -118,7 +118,7 @@ async def _store(call: Call, link_visit: Visit, body: UploadBody) -> Json[Handed
     await call.stop_if_repeated()
     # During the upload, the link may have expired or its folder may have moved.
     link_visit = await visit(call)
-    adding = _Adding(link_visit, lambda: FileState(store(), kind, mtime=mtime))
+    adding = _AddFile(link_visit, lambda: FileState(store(), kind, mtime=mtime))
     try:
         reply = await replace(link_visit.call, intent=intent).commit(
             lambda by: call.node.repository.commit(adding, by),
@@ -148,7 +148,7 @@ class _Body(UploadBody):
         require_room(self._link, self._before + LinkUse(handed_in=1, size=self._size))
 
 
-class _Adding:
+class _AddFile:
     """The writer thread operation that stores a file under an unused name and counts it."""
 
     def __init__(self, link_visit: Visit, file: Callable[[], FileState]) -> None:
