@@ -166,10 +166,10 @@ class _AddFile:
         *folders, name = (one.lstrip(".") or "file" for one in names)
         made = 0
         for folder in folders:
-            path = _free(draft, path, folder, is_folder=True)
+            path = _unused_path(draft, path, folder, is_folder=True)
             made += draft.live(path) is None
         # Removing dots or adding a number may have made the name invalid.
-        path = self.path = paths.parse(_free(draft, path, name))
+        path = self.path = paths.parse(_unused_path(draft, path, name))
         require_new(draft, path, link_visit.call.caller.access)
         file = self._file()
         put_file(draft, path, file)
@@ -193,7 +193,7 @@ def _refuse_private(view: View, link_visit: Visit) -> None:
         )
 
 
-def _free(draft: Draft, folder: TreePath, name: str, *, is_folder: bool = False) -> TreePath:
+def _unused_path(draft: Draft, folder: TreePath, name: str, *, is_folder: bool = False) -> TreePath:
     """Return an unused path in a folder. With ``is_folder``, an existing folder is allowed."""
 
     class Taken:
