@@ -22,7 +22,7 @@ from starlette.responses import Response
 from aeorsync.api.console.pages import FIELDS, FOR_LINKS
 from aeorsync.api.public_links import contents
 from aeorsync.api.public_links.contents import DownloadAddress, SharedReply
-from aeorsync.api.public_links.visits import HOME, WHO, Visit, visit
+from aeorsync.api.public_links.visits import HOME, WHO, Visit, authenticate_visit
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, VALIDATOR_HEADERS
 from aeorsync.api.request.paging import BY_NAME
 from aeorsync.api.request.parameters import Query
@@ -107,7 +107,7 @@ async def open_link(call: Call) -> Response:
     """Open a public link, returning a page, a file or a listing."""
     responder = _select_responder(call)
     try:
-        link_visit = await visit(call)
+        link_visit = await authenticate_visit(call)
         response = _page(link_visit.link.title) if responder is None else await responder(link_visit)
     except AeorError as error:
         if responder is not None or b"text/html" not in call.headers().get(b"accept", b""):
@@ -127,7 +127,7 @@ async def open_link(call: Call) -> Response:
 )
 async def begin_download(call: Call) -> Json[DownloadAddress]:
     """Count a download from the page, and return a download URL that is valid for a day."""
-    return await contents.start_download(await visit(call))
+    return await contents.start_download(await authenticate_visit(call))
 
 
 def _select_responder(call: Call) -> Callable[[Visit], Awaitable[Response]] | None:

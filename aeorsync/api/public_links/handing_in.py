@@ -21,7 +21,7 @@ import msgspec
 from aeorsync.api.bodies import media_types
 from aeorsync.api.files.listing import HIDDEN
 from aeorsync.api.files.uploads import CHECKSUMS, MTIME_FIELD, UploadBody, check_body, receive_file
-from aeorsync.api.public_links.visits import HOME, WHO, Visit, tell, visit
+from aeorsync.api.public_links.visits import HOME, WHO, Visit, tell, authenticate_visit
 from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.state.unfinished_uploads import UploadMeter
 from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, json_response
@@ -78,7 +78,7 @@ class HandedIn(msgspec.Struct, frozen=True):
 )
 async def upload_file(call: Call) -> Json[HandedIn]:
     """Upload a file through an upload link."""
-    link_visit = await visit(call)
+    link_visit = await authenticate_visit(call)
     if not link_visit.link.hand_in:
         raise DeniedError("this link does not accept uploads")
     if not link_visit.below or call.raw_path.endswith("/"):
@@ -117,7 +117,7 @@ async def _store(call: Call, link_visit: Visit, body: UploadBody) -> Json[Handed
     intent = msgspec.structs.replace(call.intent, author=link_visit.call.caller.mark)
     await call.stop_if_repeated()
     # During the upload, the link may have expired or its folder may have moved.
-    link_visit = await visit(call)
+    link_visit = await authenticate_visit(call)
     adding = _AddFile(link_visit, lambda: FileState(store(), kind, mtime=mtime))
     try:
         reply = await replace(link_visit.call, intent=intent).commit(

@@ -112,7 +112,7 @@ def nothing_here() -> NotFoundError:
     return NotFoundError("there is nothing here that this link shows")
 
 
-async def visit(call: Call) -> Visit:
+async def authenticate_visit(call: Call) -> Visit:
     """Authenticate a request to a link, or reject it as the module docstring describes."""
     node = call.node
     secret, _, below = call.raw_path.partition("/")
