@@ -21,7 +21,7 @@ import msgspec
 from aeorsync.api.bodies import media_types
 from aeorsync.api.files.listing import HIDDEN
 from aeorsync.api.files.uploads import CHECKSUMS, MTIME_FIELD, UploadBody, check_body, receive_file
-from aeorsync.api.public_links.visits import HOME, WHO, Visit, tell, authenticate_visit
+from aeorsync.api.public_links.visits import HOME, WHO, Visit, publish_link_use, authenticate_visit
 from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.state.unfinished_uploads import UploadMeter
 from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, json_response
@@ -127,7 +127,7 @@ async def _store(call: Call, link_visit: Visit, body: UploadBody) -> Json[Handed
     except (NotFoundError, ConflictError, ReadOnlyError) as error:
         # These errors contain paths that the visitor must not see.
         raise DeniedError("this cannot be handed in now; ask whoever sent the link") from error
-    tell(link_visit, "hand_in", adding.path)
+    publish_link_use(link_visit, "hand_in", adding.path)
     return reply
 
 

@@ -204,10 +204,10 @@ async def count_download(visit: Visit) -> None:
         await bridge.await_result(note(key, use))
     elif not await node.limits.link_tally.count(key, use, node.wall.monotonic(), note):
         return
-    tell(visit, "download", visit.path)
+    publish_link_use(visit, "download", visit.path)
 
 
-def tell(visit: Visit, action: Literal["download", "hand_in"], path: TreePath) -> None:
+def publish_link_use(visit: Visit, action: Literal["download", "hand_in"], path: TreePath) -> None:
     """Publish an event about the use of a link."""
     used = LinkUsed(visit.key.key_id, visit.key.label, action, path)
     announce(visit.call.node, LINKS_USED, LinksUsed((used,)))
