@@ -22,7 +22,7 @@ from starlette.responses import Response
 from aeorsync.api.console.pages import FIELDS, FOR_LINKS
 from aeorsync.api.public_links import contents
 from aeorsync.api.public_links.contents import DownloadAddress, SharedReply
-from aeorsync.api.public_links.visits import HOME, WHO, Visit, authenticate_visit
+from aeorsync.api.public_links.visits import HOME, AUTH_HEADERS, Visit, authenticate_visit
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, VALIDATOR_HEADERS
 from aeorsync.api.request.paging import BY_NAME
 from aeorsync.api.request.parameters import Query
@@ -40,7 +40,7 @@ from aeorsync.errors import (
 _PROGRAMS: Final = (b"aria2/", b"curl/", b"httpie/", b"wget/", b"wget2/", b"xh/")
 _TEXT: Final = {"type": "string"}
 _OPEN_PARAMETERS: Final = (
-    *WHO,
+    *AUTH_HEADERS,
     Parameter("User-Agent", _TEXT, "Distinguishes download tools from browsers.", "header"),
     Parameter(
         "download", {"type": "boolean"}, "Download the file, or the folder as a ZIP archive."
@@ -121,7 +121,7 @@ async def open_link(call: Call) -> Response:
     _PATH,
     access=Access.OPEN,
     errors=_ERRORS,
-    parameters=WHO,
+    parameters=AUTH_HEADERS,
     status=201,
     is_watched=True,
 )

@@ -21,7 +21,7 @@ import msgspec
 from aeorsync.api.bodies import media_types
 from aeorsync.api.files.listing import HIDDEN
 from aeorsync.api.files.uploads import CHECKSUMS, MTIME_FIELD, UploadBody, check_body, receive_file
-from aeorsync.api.public_links.visits import HOME, WHO, Visit, publish_link_use, authenticate_visit
+from aeorsync.api.public_links.visits import HOME, AUTH_HEADERS, Visit, publish_link_use, authenticate_visit
 from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.state.unfinished_uploads import UploadMeter
 from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, json_response
@@ -72,7 +72,7 @@ class HandedIn(msgspec.Struct, frozen=True):
     access=Access.OPEN,
     status=201,
     errors=(NotFoundError, EndedError, TooLargeError, MediaTypeError),
-    parameters=(*WHO, MTIME_FIELD, *CHECKSUMS, ID),
+    parameters=(*AUTH_HEADERS, MTIME_FIELD, *CHECKSUMS, ID),
     takes_bytes=True,
     is_watched=True,
 )

@@ -41,7 +41,7 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.records.public_links import LinkUse
 
 HOME: Final = "/s/"
-WHO: Final = (
+AUTH_HEADERS: Final = (
     Parameter(
         "Authorization",
         {"type": "string"},
