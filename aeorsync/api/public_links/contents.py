@@ -24,7 +24,7 @@ from aeorsync.api.files.downloads import ReadRequest, respond
 from aeorsync.api.files.listing import HIDDEN, Options
 from aeorsync.api.files.resolve import ResolvedEntry
 from aeorsync.api.files.zip_download import archive
-from aeorsync.api.public_links.visits import Visit, count_download, nothing_here
+from aeorsync.api.public_links.visits import Visit, count_download, not_shared_error
 from aeorsync.api.request.paging import Paging, key_of
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Json, json_response, walk_response
@@ -155,10 +155,10 @@ def _find(view: View, visit: Visit) -> ResolvedEntry:
     """Resolve the visited path."""
     shared = view.sight(TreePath(visit.link.path)) if visit.below else None
     if shared is not None and shared.winner.kind != Kind.DIRECTORY:
-        raise nothing_here()  # after a conflict, a folder may have the file's name
+        raise not_shared_error()  # after a conflict, a folder may have the file's name
     found = _resolved(view, visit, visit.path)
     if found is None:
-        raise nothing_here()
+        raise not_shared_error()
     return found
 
 
@@ -275,7 +275,7 @@ async def send_contents(visit: Visit) -> Response:
     try:
         response = await with_recovery(node, respond, node, request)
     except NotFoundError as error:
-        raise nothing_here() from error
+        raise not_shared_error() from error
     if response.status_code in {200, 206} and not (is_head or is_preview or _is_resumed(response)):
         await count_download(visit)
     response.raw_headers[:] = [one for one in response.raw_headers if one[0] in _ALLOWED_HEADERS]
@@ -303,7 +303,7 @@ async def _archived(visit: Visit, found: ResolvedEntry) -> Response:
     try:
         return await archive(visit.call, [found.path], shared=TreePath(visit.link.path))
     except NotFoundError as error:
-        raise nothing_here() from error
+        raise not_shared_error() from error
 
 
 class DownloadAddress(msgspec.Struct, frozen=True):
@@ -319,7 +319,7 @@ class DownloadAddress(msgspec.Struct, frozen=True):
 async def start_download(visit: Visit) -> Json[DownloadAddress]:
     """Count a download and return its URL."""
     if visit.link.hand_in:
-        raise nothing_here()
+        raise not_shared_error()
     found = await bridge.run(_look_up, visit)
     if found.kind == Kind.DIRECTORY:
         # Check the archive now, while the page can show an error and no download is used up.

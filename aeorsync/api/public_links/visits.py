@@ -107,7 +107,7 @@ class Visit:
         return f"{self.home}/{quote(self.below)}" if self.below else self.home
 
 
-def nothing_here() -> NotFoundError:
+def not_shared_error() -> NotFoundError:
     """Return the error for a path where a link shows nothing."""
     return NotFoundError("there is nothing here that this link shows")
 
