@@ -309,7 +309,9 @@ async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision
         # The resolving version is discarded, unless it is one of the restored versions.
         resolving = None if entry is None else entry.version(version_id)
         gone = [] if resolving is None or not access.may(path, Op.READ) else [resolving]
-        return DecisionResult(version, kept_now(draft, path, gone), _conflict_copies(copies), resolved=False)
+        return DecisionResult(
+            version, kept_now(draft, path, gone), _conflict_copies(copies), resolved=False
+        )
 
     return decide
 
@@ -413,7 +415,9 @@ async def _decide(call: Call, decision: Decision, **echoed: str | None) -> Json[
     return await _commit_decision(call, decision, reply)
 
 
-async def _commit_decision(call: Call, decision: Decision, reply: Callable[[DecisionResult], T]) -> Json[T]:
+async def _commit_decision(
+    call: Call, decision: Decision, reply: Callable[[DecisionResult], T]
+) -> Json[T]:
     path = call.path
     permissions.require(call, path, Op.UPDATE, no_conflict(path).message)
     tags = etag_headers.conditions(call.node, path, call.headers()).if_match
@@ -451,7 +455,12 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
         how = (None, "") if request.pick == "both" else (request.pick, None)
         await steps.load_results(selected)
         begun: _Begun = [
-            (path, steps.commit(path, partial(_decide_one, call, path, pick_decision(call, path, *how))))
+            (
+                path,
+                steps.commit(
+                    path, partial(_decide_one, call, path, pick_decision(call, path, *how))
+                ),
+            )
             for path in selected
         ]
     else:

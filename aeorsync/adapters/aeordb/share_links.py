@@ -17,7 +17,12 @@ import msgspec
 from starlette.requests import Request
 
 from aeorsync.api.accounts.keys import issue_key, own_keys
-from aeorsync.api.accounts.public_links import PublicLinkRequest, link_base_url, is_hidden, link_made
+from aeorsync.api.accounts.public_links import (
+    PublicLinkRequest,
+    is_hidden,
+    link_base_url,
+    link_made,
+)
 from aeorsync.api.accounts.replies import KeyRequest
 from aeorsync.api.files import changes
 from aeorsync.api.request.parameters import Query

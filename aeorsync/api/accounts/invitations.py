@@ -16,7 +16,7 @@ from uuid import UUID
 
 import msgspec
 
-from aeorsync.api.accounts.keys import own_keys, new_key_owner
+from aeorsync.api.accounts.keys import new_key_owner, own_keys
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import base_url
 from aeorsync.api.state.invitations import LIFE_S, Admission, Invitation, Terms

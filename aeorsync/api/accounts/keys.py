@@ -22,11 +22,11 @@ from msgspec import UNSET
 from aeorsync.api.accounts.link_warnings import link_warnings
 from aeorsync.api.accounts.public_links import (
     PublicLinkMade,
-    link_base_url,
+    as_public_link,
     is_hidden,
+    link_base_url,
     link_item,
     link_made,
-    as_public_link,
 )
 from aeorsync.api.accounts.replies import (
     AdminKeyMade,
@@ -93,7 +93,9 @@ async def make_key(call: Call) -> Json[KeyMade] | Json[PublicLinkMade]:
     request = await call.body(KeyRequest)
     if request.public_link is not None:
         return await make_link(call, request)
-    return await issue_key(call, request, lambda *made: json_response(_key_reply(*made), 201, NO_STORE))
+    return await issue_key(
+        call, request, lambda *made: json_response(_key_reply(*made), 201, NO_STORE)
+    )
 
 
 def _key_reply(text: str, record: KeyRecord) -> KeyMade:

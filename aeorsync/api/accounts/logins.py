@@ -100,7 +100,9 @@ def _key_of(accounts: Accounts, token: RefreshToken, now_ms: int) -> KeyRecord |
     return record
 
 
-def _token_response(call: Call, record: KeyRecord, following: RefreshToken | None) -> Json[TokenReply]:
+def _token_response(
+    call: Call, record: KeyRecord, following: RefreshToken | None
+) -> Json[TokenReply]:
     """Return a token that expires no later than its key, and the next refresh token."""
     node = call.node
     now_ms = node.wall.now_ms()

@@ -143,7 +143,9 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
     if created == 0 and path != ROOT and may_write:
         by = msgspec.structs.replace(call.intent, witness=None)
         with suppress(ReadOnlyError):
-            await bridge.await_result(node.repository.commit(partial(_create_folder_entry, path), by))
+            await bridge.await_result(
+                node.repository.commit(partial(_create_folder_entry, path), by)
+            )
     return record
 
 

@@ -22,7 +22,7 @@ from starlette.responses import Response
 from aeorsync.api.console.pages import FIELDS, FOR_LINKS
 from aeorsync.api.public_links import contents
 from aeorsync.api.public_links.contents import DownloadAddress, SharedReply
-from aeorsync.api.public_links.visits import HOME, AUTH_HEADERS, Visit, authenticate_visit
+from aeorsync.api.public_links.visits import AUTH_HEADERS, HOME, Visit, authenticate_visit
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, VALIDATOR_HEADERS
 from aeorsync.api.request.paging import BY_NAME
 from aeorsync.api.request.parameters import Query
@@ -108,7 +108,9 @@ async def open_link(call: Call) -> Response:
     responder = _select_responder(call)
     try:
         link_visit = await authenticate_visit(call)
-        response = _page(link_visit.link.title) if responder is None else await responder(link_visit)
+        response = (
+            _page(link_visit.link.title) if responder is None else await responder(link_visit)
+        )
     except AeorError as error:
         if responder is not None or b"text/html" not in call.headers().get(b"accept", b""):
             raise

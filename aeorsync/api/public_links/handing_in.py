@@ -21,7 +21,13 @@ import msgspec
 from aeorsync.api.bodies import media_types
 from aeorsync.api.files.listing import HIDDEN
 from aeorsync.api.files.uploads import CHECKSUMS, MTIME_FIELD, UploadBody, check_body, receive_file
-from aeorsync.api.public_links.visits import HOME, AUTH_HEADERS, Visit, publish_link_use, authenticate_visit
+from aeorsync.api.public_links.visits import (
+    AUTH_HEADERS,
+    HOME,
+    Visit,
+    authenticate_visit,
+    publish_link_use,
+)
 from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.state.unfinished_uploads import UploadMeter
 from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, json_response
@@ -112,7 +118,9 @@ async def _store(call: Call, link_visit: Visit, body: UploadBody) -> Json[Handed
     headers = call.headers()
     head, store = await receive_file(call, body)
     stated = headers.get(b"x-aeorsync-mtime")
-    kind = media_types.content_type(headers.get(b"content-type"), paths.name(link_visit.path), head)
+    kind = media_types.content_type(
+        headers.get(b"content-type"), paths.name(link_visit.path), head
+    )
     mtime = None if stated is None else parse_mtime(stated.decode("latin-1"))
     intent = msgspec.structs.replace(call.intent, author=link_visit.call.caller.mark)
     await call.stop_if_repeated()
@@ -134,7 +142,9 @@ async def _store(call: Call, link_visit: Visit, body: UploadBody) -> Json[Handed
 class _Body(UploadBody):
     """An upload body that is rejected as soon as it exceeds the link's quota."""
 
-    def __init__(self, link_visit: Visit, headers: Headers, before: LinkUse, meter: UploadMeter) -> None:
+    def __init__(
+        self, link_visit: Visit, headers: Headers, before: LinkUse, meter: UploadMeter
+    ) -> None:
         self._link, self._before, self._meter = link_visit.link, before, meter
         super().__init__(link_visit.call, headers)
 
@@ -193,7 +203,9 @@ def _refuse_private(view: View, link_visit: Visit) -> None:
         )
 
 
-def _unused_path(draft: Draft, folder: TreePath, name: str, *, is_folder: bool = False) -> TreePath:
+def _unused_path(
+    draft: Draft, folder: TreePath, name: str, *, is_folder: bool = False
+) -> TreePath:
     """Return an unused path in a folder. With ``is_folder``, an existing folder is allowed."""
 
     class Taken:

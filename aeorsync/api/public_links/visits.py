@@ -133,7 +133,7 @@ async def authenticate_visit(call: Call) -> Visit:
     if link.downloads is not None and use.downloads >= link.downloads and not visit.is_paid:
         raise EndedError("this link has had its last download; ask whoever sent it")
     visit = replace(visit, cookie=await _check_password(visit))
-    if await bridge.run(_is_resting, node, key, link):
+    if await bridge.run(_is_suspended, node, key, link):
         raise NotFoundError("what was shared here is not there now; ask whoever sent the link")
     return visit
 
@@ -153,7 +153,7 @@ def _find(node: Node, secret: str) -> tuple[KeyRecord, PublicLink, Access | None
     return key, key.public_link, access, links.use(key.key_id) if is_counted else LinkUse()
 
 
-def _is_resting(node: Node, key: KeyRecord, link: PublicLink) -> bool:
+def _is_suspended(node: Node, key: KeyRecord, link: PublicLink) -> bool:
     with node.repository.view() as view:
         return link_state(node, view, key, link, LinkUse()) != "open"
 

@@ -191,7 +191,9 @@ def _snapshot_label(call: Call, snapshot: Snapshot) -> str:
 def _row(call: Call, head: str, step: Step) -> HistoryRow:
     node, path = call.node, call.path
     version, snapshot = step.version, step.snapshot
-    name, at = ("HEAD", head) if snapshot is None else (_snapshot_label(call, snapshot), snapshot.id)
+    name, at = (
+        ("HEAD", head) if snapshot is None else (_snapshot_label(call, snapshot), snapshot.id)
+    )
     if step.entry is None:
         return HistoryRow(at, name, step.when, step.change, version.kind, conflict=False)
     is_file = version.kind == Kind.FILE

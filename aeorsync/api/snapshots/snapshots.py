@@ -21,9 +21,9 @@ from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.snapshots.restores import (
     MomentReply,
     RestoredPathReply,
-    restore_past_version,
-    restore_at,
     precondition_check,
+    restore_at,
+    restore_past_version,
 )
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
