@@ -157,11 +157,11 @@ class TransferQueue(Generic[T]):
         """
         slot = self._slots.get(path)
         if slot is None or not can_reuse(slot.transfer):
-            self.drop(path)
+            self.cancel(path)
             self._slots[path] = _Slot(make())
             self._schedule()
 
-    def drop(self, path: str) -> None:
+    def cancel(self, path: str) -> None:
         """Cancel the transfer for a path."""
         slot = self._slots.pop(path, None)
         if slot is not None:
@@ -179,12 +179,12 @@ class TransferQueue(Generic[T]):
         """
         for path in self._slots.keys() - wanted:
             if seen is None or not seen.isdisjoint(path_and_ancestors(path)):
-                self.drop(path)
+                self.cancel(path)
 
     def forget(self, path: str) -> None:
         """Discard a completed transfer that no pass has claimed."""
         if path in self._slots and self._slots[path].has_ended:
-            self.drop(path)
+            self.cancel(path)
 
     async def close(self) -> None:
         """Stop all transfers."""
