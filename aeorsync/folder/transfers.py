@@ -181,7 +181,7 @@ class TransferQueue(Generic[T]):
             if seen is None or not seen.isdisjoint(path_and_ancestors(path)):
                 self.cancel(path)
 
-    def forget(self, path: str) -> None:
+    def discard_finished(self, path: str) -> None:
         """Discard a completed transfer that no pass has claimed."""
         if path in self._slots and self._slots[path].has_ended:
             self.cancel(path)
@@ -315,8 +315,8 @@ class TransferManager:
     def forget(self, paths: Iterable[str]) -> None:
         """Discard the completed, unclaimed transfers for the given paths."""
         for path in paths:
-            self.uploads.forget(path)
-            self.downloads.forget(path)
+            self.uploads.discard_finished(path)
+            self.downloads.discard_finished(path)
 
     async def close(self) -> None:
         """Stop all transfers, keeping the data transferred so far."""
