@@ -250,7 +250,7 @@ class SyncPass:
         if is_dry or not may_continue:
             return
         await self._cancel_obsolete_transfers(plan)
-        with self._pair.traffic.first():
+        with self._pair.traffic.prioritize_small_files():
             await self._execute_plan(plan)
         await guard.finish()
         await bridge.run(stale_copies.report_removed, self._context)

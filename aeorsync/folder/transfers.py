@@ -284,7 +284,7 @@ class TransferManager:
         return not (self.uploads or self.downloads)
 
     @contextmanager
-    def first(self) -> Iterator[None]:
+    def prioritize_small_files(self) -> Iterator[None]:
         """Let small files go first while the block runs."""
         self._clear.clear()
         try:
