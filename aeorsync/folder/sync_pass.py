@@ -197,7 +197,7 @@ class SyncPass:
         # A pass that requests a full pass has planned nothing, so finished transfers must wait.
         left = arrived if remaining.needs_full_pass else arrived.intersection(remaining.deferred)
         traffic.put_back(left)
-        traffic.forget(arrived - left)
+        traffic.discard_finished(arrived - left)
         self._count_tries()
         remaining.root_hash = await bridge.run(lambda: self._ledger.journal.cursor or "")
         return remaining

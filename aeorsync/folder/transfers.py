@@ -312,7 +312,7 @@ class TransferManager:
         """Make `pop_finished` return these paths again."""
         self._ready.update(paths)
 
-    def forget(self, paths: Iterable[str]) -> None:
+    def discard_finished(self, paths: Iterable[str]) -> None:
         """Discard the completed, unclaimed transfers for the given paths."""
         for path in paths:
             self.uploads.discard_finished(path)

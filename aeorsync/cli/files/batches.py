@@ -139,7 +139,7 @@ class BatchTransfer:
                 await patience.rest(self._client, error, self._steps)
                 left = _paths(plan) - stats.synced_paths
             else:
-                traffic.forget(arrived)
+                traffic.discard_finished(arrived)
                 again = work.remaining.retry_paths - work.conflict_updates
                 tries.update(again)
                 left = {path for path in again if tries[path] < MAX_TRIES}
