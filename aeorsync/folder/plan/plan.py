@@ -231,7 +231,7 @@ class Planner:
             case Verb.UPLOAD:
                 plan.uploads.append(states.give(path, decision))
             case Verb.DELETE_LOCAL:
-                plan.local_deletes.append(DeleteLocal(path, states.here))
+                plan.local_deletes.append(DeleteLocal(path, states.required_fingerprint))
             case Verb.DELETE_REMOTE:
                 plan.remote_deletes.append(states.drop(path, decision))
             case Verb.KEEP:
@@ -265,7 +265,7 @@ class _PathStates(NamedTuple):
         return None if self.synced is None else self.synced.fingerprint
 
     @property
-    def here(self) -> Fingerprint:
+    def required_fingerprint(self) -> Fingerprint:
         fingerprint = self.fingerprint
         assert fingerprint is not None, "the plan reads a local entry that does not exist"  # noqa: S101
         return fingerprint
@@ -305,10 +305,10 @@ class _PathStates(NamedTuple):
         unread = change is not None and change.is_unread
         was, both, reported = self.synced, decision.is_conflict, self.reported
         # For a path that was never synced, the newer version is visible, not the last uploaded.
-        is_older = reported is not None and self.here.mtime_ns < reported.mtime_ns
+        is_older = reported is not None and self.required_fingerprint.mtime_ns < reported.mtime_ns
         shown = reported if both and was is None and is_older else None
         upload = Upload(
-            path, self.here, content, target, base, was, both, unread, visible_version=shown
+            path, self.required_fingerprint, content, target, base, was, both, unread, visible_version=shown
         )
         return upload._replace(has_new_mode=True) if change and change.has_new_mode else upload
 
