@@ -229,7 +229,7 @@ class Planner:
             case Verb.UPLOAD if path in self._not_to_upload:
                 self.skipped.add(path)
             case Verb.UPLOAD:
-                plan.uploads.append(states.give(path, decision))
+                plan.uploads.append(states.upload_step(path, decision))
             case Verb.DELETE_LOCAL:
                 plan.local_deletes.append(DeleteLocal(path, states.required_fingerprint))
             case Verb.DELETE_REMOTE:
@@ -298,7 +298,7 @@ class _PathStates(NamedTuple):
         )
         return Download(path, reported, self.fingerprint, self.synced, held)
 
-    def give(self, path: str, decision: Decision) -> Upload:
+    def upload_step(self, path: str, decision: Decision) -> Upload:
         change, base = self.change, self._base(decision.base)
         content = None if change is None else change.content
         target = "" if change is None else change.target
