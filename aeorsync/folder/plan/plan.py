@@ -233,7 +233,7 @@ class Planner:
             case Verb.DELETE_LOCAL:
                 plan.local_deletes.append(DeleteLocal(path, states.required_fingerprint))
             case Verb.DELETE_REMOTE:
-                plan.remote_deletes.append(states.drop(path, decision))
+                plan.remote_deletes.append(states.remote_delete_step(path, decision))
             case Verb.KEEP:
                 assert decision.reason is not None, "a KEEP decision must have a reason"  # noqa: S101
                 plan.problems.append(Problem(path, *_PROBLEM_MESSAGES[decision.reason]))
@@ -308,11 +308,19 @@ class _PathStates(NamedTuple):
         is_older = reported is not None and self.required_fingerprint.mtime_ns < reported.mtime_ns
         shown = reported if both and was is None and is_older else None
         upload = Upload(
-            path, self.required_fingerprint, content, target, base, was, both, unread, visible_version=shown
+            path,
+            self.required_fingerprint,
+            content,
+            target,
+            base,
+            was,
+            both,
+            unread,
+            visible_version=shown,
         )
         return upload._replace(has_new_mode=True) if change and change.has_new_mode else upload
 
-    def drop(self, path: str, decision: Decision) -> DeleteRemote:
+    def remote_delete_step(self, path: str, decision: Decision) -> DeleteRemote:
         synced = self.synced
         assert synced is not None, "the plan deletes a path that was never synced"  # noqa: S101
         # Delete only the synced version. The user has not deleted any other, even an equal one.
