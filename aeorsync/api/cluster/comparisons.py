@@ -138,7 +138,7 @@ def _frames(node: Node, head: Head, found: NodeBodies) -> bytes:
         head.graves.hex(),
         head.seq,
         __version__,
-        away=not node.member.absence.is_over,
+        away=not node.member.absence.may_sync,
     )
     frames = [framing.encode(framing.Kind.HEADER, _pack(header))]
     group: list[bytes] = []

@@ -159,7 +159,7 @@ async def require_not_away(call: Call) -> None:
     try:
         await member.absence.require_may_sync(for_node=node_id is not None)
     except AwayError:
-        if node_id is not None and member.absence.is_over:
+        if node_id is not None and member.absence.may_sync:
             member.wake(node_id)  # so that it is asked while it waits
         raise
 

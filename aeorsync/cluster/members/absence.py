@@ -152,7 +152,7 @@ class Absence:
         self._no_contact_since: int | None = None
         self._held_since: float | None = None  # when a peer's request was first held back
         self._began = wall.monotonic()
-        self.is_over = True  # whether this node may exchange files
+        self.may_sync = True  # whether this node may exchange files
 
     async def begin(self) -> None:
         """Load the time of the last run and any pending decision, and check the clock."""
@@ -161,39 +161,39 @@ class Absence:
             self._since = await bridge.run(self._last)
             await bridge.run(self._note_start)
             self._found = await bridge.run(_FOUND.read, self._repository)
-            self.is_over = self._found is None and not self._is_apart
+            self.may_sync = self._found is None and not self._is_apart
             await self.recheck_clock()
 
     async def recheck_clock(self) -> None:
         """Check against the current clock whether this node was offline for a long time."""
-        if self._found is not None or self._is_apart or self._is_late() != self.is_over:
+        if self._found is not None or self._is_apart or self._is_late() != self.may_sync:
             return  # nothing has changed, or a decision is pending regardless of the clock
-        if not self.is_over:
+        if not self.may_sync:
             await self._end("the absence was caused by a wrong clock")
             return
         others = await bridge.run(self._linked_members)
         if not others:
             await self._record_running()
-        elif self.is_over:
+        elif self.may_sync:
             self._others, self._unreliable_peers, self._began = (
                 others,
                 set(),
                 self._wall.monotonic(),
             )
-            self.is_over = False
+            self.may_sync = False
             _log.warning("away for long: others are asked before anything is exchanged")
 
     async def run(self) -> None:
         """Periodically record that this node is running; runs until cancelled."""
         while self._retention_s is not None:
             await self.recheck_clock()
-            if self.is_over:
+            if self.may_sync:
                 await self._record_running()
             await asyncio.sleep(interval_s(self._retention_s))
 
     def tell(self) -> Return | None:
         """Return the pending check that blocks syncing; None if there is none."""
-        if self.is_over:
+        if self.may_sync:
             return None
         since = self._no_contact_since or self._since
         if self._found is None:
@@ -207,7 +207,7 @@ class Absence:
         The message names no paths, because the caller may not be allowed to see all of them.
         """
         await self.recheck_clock()
-        if not self.is_over:
+        if not self.may_sync:
             raise AwayError(
                 "this node was away for longer than deletions are remembered; it will sync "
                 "again once the deletions that it missed are resolved: run aeorsync status "
@@ -229,7 +229,7 @@ class Absence:
         Raises AwayError if a user must decide first, or if another node must respond.
         """
         await self.recheck_clock()
-        if self.is_over and not self._is_overdue():
+        if self.may_sync and not self._is_overdue():
             await self.record_peer_contact()
             return
         if self._found is None:
@@ -250,7 +250,7 @@ class Absence:
         Files that the other nodes deleted are either deleted locally too, or restored on all
         nodes. Raises ConflictError if there is nothing to decide, or not yet.
         """
-        if self.is_over:
+        if self.may_sync:
             raise ConflictError("there is nothing to decide: this node is already syncing")
         if deletes and self._found is None:
             raise ConflictError(
@@ -269,12 +269,12 @@ class Absence:
         return count
 
     async def _evaluate(self, node_id: int, found: MissedDeletions) -> None:
-        if self._found is not None or (self.is_over and not self._is_overdue()):
+        if self._found is not None or (self.may_sync and not self._is_overdue()):
             return  # another peer responded first
         system = {key: dots for key, dots in found.entries.items() if is_system_key(key)}
         files = {key: dots for key, dots in found.entries.items() if key not in system}
         self._found = files or None  # set now, so that no other peer's response ends the absence
-        self.is_over = self.is_over and not files
+        self.may_sync = self.may_sync and not files
         try:
             await bridge.run(self._apply_findings, found, system, files)
         except BaseException:
@@ -283,7 +283,7 @@ class Absence:
             raise
         if self._found is None:
             await self.record_peer_contact()
-        if self.is_over:
+        if self.may_sync:
             return
         pending = None if self._found is None else self.tell()
         if pending is not None:  # found by this peer, or by another one meanwhile
@@ -297,7 +297,7 @@ class Absence:
         await self._end("no local file was deleted elsewhere")
 
     async def _end(self, why: str, **counts: int) -> None:
-        self.is_over, self._found, self._is_apart = True, None, False
+        self.may_sync, self._found, self._is_apart = True, None, False
         await bridge.run(end_absence, self._repository)
         _log.info("back after a long time", why=why, **counts)
         await self._record_running()

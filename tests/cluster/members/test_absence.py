@@ -69,10 +69,10 @@ def node(monkeypatch: pytest.MonkeyPatch) -> Iterator[Returning]:
 
 
 async def test_who_ran_within_the_retention_or_is_alone_asks_nobody(node: Returning) -> None:
-    assert (await node.start(after_days=29)).is_over
+    assert (await node.start(after_days=29)).may_sync
     book = LinkStore(node.repository)
     book.remove(book.links()[0])
-    assert (await node.start()).is_over
+    assert (await node.start()).may_sync
 
 
 async def test_a_clock_that_was_years_behind_at_the_start_keeps_nobody_waiting(
@@ -108,7 +108,7 @@ async def test_one_that_would_know_is_believed(node: Returning) -> None:
         await away.require_may_sync()
     await node.hear(8, SURE)
     await away.require_may_sync()
-    assert (await node.start(after_days=1)).is_over, "that it runs was noted"
+    assert (await node.start(after_days=1)).may_sync, "that it runs was noted"
 
 
 @pytest.mark.parametrize(
@@ -122,7 +122,7 @@ async def test_one_that_may_lack_the_same_counts_when_no_better_one_shows_up(
         await node.hear(8, UNSURE)
     node.clock.now += int(later_s * 1000)
     await node.hear(second, UNSURE)
-    assert away.is_over
+    assert away.may_sync
 
 
 async def test_a_better_one_that_comes_second_is_heard(node: Returning) -> None:
@@ -149,7 +149,7 @@ async def test_what_one_peer_has_forgotten_counts_when_two_answer_at_once(node: 
     away._delete = delete
     looks = node.hear(8, SURE), node.hear(9, node.forgotten())
     ends = await asyncio.gather(*looks, return_exceptions=True)
-    assert ([type(end) for end in ends], away.is_over) == ([AwayError, AwayError], False)
+    assert ([type(end) for end in ends], away.may_sync) == ([AwayError, AwayError], False)
 
 
 async def test_another_start_settles_nothing(node: Returning) -> None:
@@ -160,14 +160,14 @@ async def test_another_start_settles_nothing(node: Returning) -> None:
     with pytest.raises(AwayError, match="/x"):
         await node.hear(9, SURE)
     assert await again.decide(deletes=True) == 1
-    assert (await node.start(after_days=0)).is_over
+    assert (await node.start(after_days=0)).may_sync
 
 
 async def test_while_nobody_has_answered_there_is_nothing_to_delete(node: Returning) -> None:
     away = await node.start()
     with pytest.raises(ConflictError, match="no other node"):
         await away.decide(deletes=True)
-    assert (await away.decide(deletes=False), away.is_over) == (0, True)
+    assert (await away.decide(deletes=False), away.may_sync) == (0, True)
     with pytest.raises(AwayError, match="/x"):  # one was left after all
         await node.hear(8, node.forgotten())
     await away.decide(deletes=False)
@@ -179,7 +179,7 @@ async def test_who_joins_with_files_cannot_skip_the_comparison(node: Returning) 
     away = await node.start(after_days=0)
     with pytest.raises(ConflictError, match="aeorsync leave"):
         await away.decide(deletes=False)
-    assert not away.is_over
+    assert not away.may_sync
 
 
 async def ran_alone(node: Returning) -> Absence:
@@ -223,7 +223,7 @@ async def test_records_of_the_system_stay_deleted_and_nobody_is_asked(node: Retu
     path = old_key(node)
     away = await node.start()
     await node.hear(8, node.forgotten(path))
-    assert (away.is_over, files(node.repository)) == (True, {"/x": b"x"})
+    assert (away.may_sync, files(node.repository)) == (True, {"/x": b"x"})
     with node.repository.view() as view:
         assert view.live_data(to_key(path)) is None
 

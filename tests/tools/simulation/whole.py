@@ -262,7 +262,7 @@ class Whole(Small):
         """Somebody decides, wherever a node was away for too long: what is deleted stays so."""
         for node in self.nodes:
             live = self.live(node)
-            if live is not None and live.member and not live.member.absence.is_over:
+            if live is not None and live.member and not live.member.absence.may_sync:
                 await self.as_member(node, lambda member: member.absence.decide(deletes=True))
 
     def moved(self) -> int:
