@@ -89,7 +89,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
             root_hash=head.root.hex(),
             seq=head.seq,
             version=__version__,
-            absence=member.absence.tell(),
+            absence=member.absence.pending_check(),
             shut_out=member.shut_out.reason,
             name=names.get(member.node_id),
             address=node.address,

@@ -191,7 +191,7 @@ class Absence:
                 await self._record_running()
             await asyncio.sleep(interval_s(self._retention_s))
 
-    def tell(self) -> Return | None:
+    def pending_check(self) -> Return | None:
         """Return the pending check that blocks syncing; None if there is none."""
         if self.may_sync:
             return None
@@ -240,7 +240,7 @@ class Absence:
             finally:
                 await remote.close()
             await self._evaluate(node_id, found)
-        pending_state = self.tell()
+        pending_state = self.pending_check()
         if pending_state is not None:
             raise AwayError(_describe_pending(pending_state))
 
@@ -285,7 +285,7 @@ class Absence:
             await self.record_peer_contact()
         if self.may_sync:
             return
-        pending = None if self._found is None else self.tell()
+        pending = None if self._found is None else self.pending_check()
         if pending is not None:  # found by this peer, or by another one meanwhile
             _log.warning("a person has to decide", why=_describe_pending(pending))
             return

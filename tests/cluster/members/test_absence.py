@@ -84,7 +84,7 @@ async def test_a_clock_that_was_years_behind_at_the_start_keeps_nobody_waiting(
         await away.require_may_sync()
     node.clock.ahead = 0
     await away.require_may_sync()
-    assert away.tell() is None
+    assert away.pending_check() is None
 
 
 async def test_who_began_with_the_clock_of_long_ago_asks_when_it_is_set(node: Returning) -> None:

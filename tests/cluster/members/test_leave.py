@@ -34,12 +34,12 @@ async def test_a_node_that_left_votes_alone_and_has_nothing_to_decide(folder: Da
         APART.write(repository, value=True)
         joined = Absence(repository, FakeClock(), None)
         await joined.begin()
-        assert joined.tell() is not None, "it waits for the cluster that it joins"
+        assert joined.pending_check() is not None, "it waits for the cluster that it joins"
         make_standalone(folder, repository)
         alone = Absence(repository, FakeClock(), None)
         await alone.begin()
         await alone.require_may_sync()
-        assert (alone.tell(), JOINING.read(repository)) == (None, None)
+        assert (alone.pending_check(), JOINING.read(repository)) == (None, None)
 
 
 def test_who_is_cut_short_while_leaving_cannot_be_linked_again(folder: DataFolder) -> None:
