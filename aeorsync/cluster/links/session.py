@@ -175,7 +175,7 @@ class NodeSession:
                 self._context.shut_out.accept(link.record.peer_id)
             if absence is not None:
                 # Before any data flows, even if a person has forced the link to be active.
-                await absence.look(
+                await absence.check_with_peer(
                     link.record.peer_id, lambda: self._context.dial(link.record.address)
                 )
         except UnauthorizedError as error:

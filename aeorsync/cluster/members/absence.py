@@ -223,7 +223,7 @@ class Absence:
         if for_node:
             await self.record_peer_contact()
 
-    async def look(self, node_id: int, dial: Callable[[], Remote]) -> None:
+    async def check_with_peer(self, node_id: int, dial: Callable[[], Remote]) -> None:
         """If this node was offline, check a peer for missed deletions before syncing with it.
 
         Raises AwayError if a user must decide first, or if another node must respond.

@@ -45,7 +45,7 @@ class Returning:
         """Look at a peer, with this outcome."""
         self.answers.append(answer)
         connection = SimpleNamespace(look_only=lambda: None)
-        await self.absence.look(
+        await self.absence.check_with_peer(
             peer, lambda: SimpleNamespace(connection=connection, close=AsyncMock())
         )
 
