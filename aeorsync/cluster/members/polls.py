@@ -166,7 +166,7 @@ class TombstonePolls:
             here = {path: _hash(data) for key, data in entries if (path := _hash(key)) in paths}
         return bytes(_compared(here.get(path), entry) for path, entry in question.tombstones)
 
-    def ask(
+    def advance(
         self, unheard: Sequence[UnacknowledgedTombstone], members: frozenset[int]
     ) -> list[UnacknowledgedTombstone]:
         """Advance the poll by one step, and return the tombstones that can be dropped.
