@@ -117,7 +117,7 @@ class Mesh:
         linked = {link.record.node_id for link in self._links.all.values()}
         if None in linked or linked & staying:
             return
-        others = await self._roster.linkable(staying & await self._roster.part())
+        others = await self._roster.linkable(staying & await self._roster.unfiltered_group())
         successor = min(others | {self._context.node_id})
         if successor == self._context.node_id:
             return
@@ -138,7 +138,7 @@ class Mesh:
         await self._publish_topology(own, members)
         facts = await bridge.run(self._roster.facts.all)
         own = facts[self._context.node_id]
-        part = set() if own.topology is Topology.EXPLICIT else await self._roster.part()
+        part = set() if own.topology is Topology.EXPLICIT else await self._roster.unfiltered_group()
         await self._drop(
             node for node in facts if node not in part or facts[node].topology is Topology.EXPLICIT
         )

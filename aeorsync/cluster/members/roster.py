@@ -113,7 +113,7 @@ class Roster:
         known = await self.members()
         return frozenset(node for node, member in known.items() if not member.is_removed)
 
-    async def part(self) -> set[int]:
+    async def unfiltered_group(self) -> set[int]:
         """Return this node and all nodes that no filter or one-way link separates from it."""
         facts = await bridge.run(self.facts.all)
         return part_of(
@@ -132,7 +132,7 @@ class Roster:
         facts = await bridge.run(self.facts.all)
         known = set(facts).union(*(one.limited for one in facts.values()))
         parted = await bridge.run(self.parted.all)
-        beyond = known - await self.part()
+        beyond = known - await self.unfiltered_group()
         return set(node_ids).difference(beyond, parted, await self.removed(), [self.node_id])
 
     async def changed(self) -> None:
