@@ -182,7 +182,7 @@ class Progress:
         self.left = max(0, self.left - size)
         self.sent += sent
 
-    def tell(self, direction: str, started_at: int) -> CycleProgress | None:
+    def current_state(self, direction: str, started_at: int) -> CycleProgress | None:
         """Return the current progress; None while there is nothing to transfer."""
         if not self._keys:
             return None
@@ -248,7 +248,7 @@ class SyncStats:
     def progress(self, peer: int) -> CycleProgress | None:
         """Return the progress of the cycle with a peer; None if no files are in transfer."""
         told = (
-            run[1].tell(direction, run[0])
+            run[1].current_state(direction, run[0])
             for direction in DIRECTIONS
             if (run := self._of(peer, direction))
         )
