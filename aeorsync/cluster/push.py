@@ -307,7 +307,7 @@ class _Push:
                 if batch.frames:
                     self._bytes += batch.bytes
                     reply = await remote.offer_chunks(header, batch.frames)
-                    self._context.progress.note(batch.size, batch.bytes)
+                    self._context.progress.record_transfer(batch.size, batch.bytes)
                     lost.update(await bridge.run(_damaged, repository, reply))
 
         await task_group(*(work() for _ in range(IN_FLIGHT)))

@@ -177,7 +177,7 @@ class Progress:
         self.left = sum(file.size for file in files)
         self._total += self.left
 
-    def note(self, size: int, sent: int) -> None:
+    def record_transfer(self, size: int, sent: int) -> None:
         """Count transferred chunks by their uncompressed size and their size on the wire."""
         self.left = max(0, self.left - size)
         self.sent += sent

@@ -262,7 +262,7 @@ class _GroupDownload:
             self.chunks += len(good)
             sent = sum(len(chunk.stored) for chunk in good)
             self.size += sent
-            self.progress.note(sum(wanted[chunk.id] for chunk in good), sent)
+            self.progress.record_transfer(sum(wanted[chunk.id] for chunk in good), sent)
 
         async def work() -> None:
             for batch in waiting:

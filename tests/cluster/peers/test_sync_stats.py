@@ -105,7 +105,7 @@ def test_files_are_counted_when_their_bytes_are_there() -> None:
     progress = Progress()
     assert progress.current_state("pull", 5) is None
     progress.plan({file(10): b"d\0a", file(20): b"d\0b"})
-    progress.note(15, 4)
+    progress.record_transfer(15, 4)
     told = progress.current_state("pull", 5)
     assert (told.files_done, told.files_total, told.path) == (1, 2, "/d/b")
     assert (told.bytes_done, told.bytes_total, told.started_at) == (15, 30, 5)
@@ -117,7 +117,7 @@ def test_files_are_counted_when_their_bytes_are_there() -> None:
 
 async def test_a_cycle_is_stopped_once_and_not_after_its_end() -> None:
     progress = Progress()
-    progress.note(0, 9)
+    progress.record_transfer(0, 9)
     cycle = asyncio.create_task(progress.run(lambda: asyncio.sleep(60)))
     await asyncio.sleep(0)
     assert progress.stop()
