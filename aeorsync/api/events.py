@@ -297,7 +297,7 @@ class _Reader:
             return []
         return [
             self._print(event.kind, event.at_ms, event.payload)
-            for event in self._node.sync_stats.told
+            for event in self._node.sync_stats.events
             if event.number > after and self._wanted.takes_pathless(event.kind)
         ]
 

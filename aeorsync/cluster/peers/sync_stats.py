@@ -230,7 +230,7 @@ class SyncStats:
         self.sums: dict[
             tuple[int, Direction], CycleTotals
         ] = {}  # by node id of the peer and direction
-        self.told: deque[SyncEvent] = deque(maxlen=MAX_EVENTS)  # the last events, oldest first
+        self.events: deque[SyncEvent] = deque(maxlen=MAX_EVENTS)  # the last events, oldest first
         self._wall = wall or SystemClock()
         self._number = 0
         self._listeners: list[Callable[[], None]] = []
@@ -390,7 +390,7 @@ class SyncStats:
     def tell(self, kind: str, payload: SyncCompleted | SyncFailed | PeerChanged) -> None:
         """Add an event to `events` and call the listeners."""
         self._number += 1
-        self.told.append(SyncEvent(self._number, kind, self._wall.now_ms(), payload))
+        self.events.append(SyncEvent(self._number, kind, self._wall.now_ms(), payload))
         for listener in self._listeners:
             listener()
 

@@ -64,13 +64,13 @@ def test_what_changed_something_or_failed_is_told_and_nothing_else() -> None:
     watch(stats, UnavailableError("two"))
     watch(stats, Report())
     watch(stats, UnavailableError("three"))
-    assert [told.payload for told in stats.told] == [
+    assert [told.payload for told in stats.events] == [
         SyncCompleted(2, "pull", 4, 1),
         SyncFailed(2, "pull", "one", 1),
         SyncFailed(2, "pull", "two", 2),
         SyncFailed(2, "pull", "three", 1),
     ]
-    assert heard == [told.number for told in stats.told] == [1, 2, 3, 4]
+    assert heard == [told.number for told in stats.events] == [1, 2, 3, 4]
 
 
 async def test_a_cycle_that_is_broken_off_has_failed_and_no_row_stays_behind() -> None:
@@ -86,7 +86,7 @@ async def test_a_cycle_that_is_broken_off_has_failed_and_no_row_stays_behind() -
     assert rows
     assert {row.status for row in rows} == {"failed"}
     assert "broken off" in (rows[0].error or "")
-    assert not stats.told
+    assert not stats.events
 
 
 def test_sums_of_ever_new_node_ids_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
