@@ -585,7 +585,7 @@ async def test_cycles_are_told_as_events_that_move_no_mark(there: Served) -> Non
         streams = everything, other, folder, peer
         for stream in streams:
             await stream.event()
-        node.sync_stats.tell("syncs_completed", SyncCompleted(2, "pull", 5, 1))
+        node.sync_stats.publish("syncs_completed", SyncCompleted(2, "pull", 5, 1))
         event = await everything.of("syncs_completed")
         counts = {"operations_applied": 5, "conflicts_detected": 1}
         assert event.data["payload"] == {"peer_node_id": 2, "direction": "pull", **counts}

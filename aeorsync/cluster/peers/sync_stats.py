@@ -349,7 +349,7 @@ class SyncStats:
             await self._end(row, "failed", error=_failure_reason(error))
         if isinstance(error, AeorError):
             failed = SyncFailed(peer, direction, error.message, sums.failures)
-            self.tell("syncs_failed", failed)
+            self.publish("syncs_failed", failed)
 
     async def _note_report(
         self, link: LinkRecord, direction: Direction, rows: list[int], report: CycleCounts
@@ -364,7 +364,7 @@ class SyncStats:
             await self._end(row, status, report, error=report.complaint)
         if report.changed:
             done = SyncCompleted(peer, direction, report.changed, report.conflicts)
-            self.tell("syncs_completed", done)
+            self.publish("syncs_completed", done)
 
     def _count(self, peer: int, direction: Direction, status: Status) -> CycleTotals:
         sums = self.sums.setdefault((peer, direction), CycleTotals())
@@ -387,7 +387,7 @@ class SyncStats:
             error=error,
         )
 
-    def tell(self, kind: str, payload: SyncCompleted | SyncFailed | PeerChanged) -> None:
+    def publish(self, kind: str, payload: SyncCompleted | SyncFailed | PeerChanged) -> None:
         """Add an event to `events` and call the listeners."""
         self._number += 1
         self.events.append(SyncEvent(self._number, kind, self._wall.now_ms(), payload))
