@@ -82,7 +82,7 @@ class HistoryHandover:
     async def _lacking(self, node: int, files: list[SurplusFile]) -> list[SurplusFile]:
         kept = await self._holdings.kept_by(node, files)
         lacking = [one for one in files if one not in kept]
-        if lacking and await self._holdings.ask(node, HoldingRequest([])) is None:
+        if lacking and await self._holdings.request_confirmation(node, HoldingRequest([])) is None:
             raise _unreachable(node)
         return lacking
 

@@ -180,7 +180,7 @@ class Holdings:
         sized = ((one, one.content.size) for one in files)
         for batch in batches(sized, _REQUEST_BYTES, MAX_PER_REQUEST):
             named = [HeldFile(from_key(one.key), one.content.hash.hex()) for one in batch]
-            reply = await self.ask(node_id, HoldingRequest(named))
+            reply = await self.request_confirmation(node_id, HoldingRequest(named))
             if reply is None:
                 break
             cuts = dict(zip(reply.held, reply.cuts or (), strict=False))
@@ -199,7 +199,7 @@ class Holdings:
         """Return the link that leads to a node, active or not."""
         return next((one for one in self.links().values() if one.record.node_id == node_id), None)
 
-    async def ask(self, node_id: int, request: HoldingRequest) -> HoldingReply | None:
+    async def request_confirmation(self, node_id: int, request: HoldingRequest) -> HoldingReply | None:
         """Request confirmations from a node; return None if it does not respond."""
         link = self.link_to(node_id)
         if link is None or link.remote is None or not link.is_active:

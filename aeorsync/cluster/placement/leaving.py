@@ -325,7 +325,7 @@ class Departure:
         """Return whether a node has some trees with all files."""
         for start in range(0, len(trees), MAX_PER_REQUEST):
             some = trees[start : start + MAX_PER_REQUEST]
-            reply = await self._holdings.ask(node, HoldingRequest([], some))
+            reply = await self._holdings.request_confirmation(node, HoldingRequest([], some))
             if reply is None or len({*reply.whole}) < len(some):
                 return False
         return True
