@@ -165,7 +165,7 @@ async def holding(call: Call) -> Json[HoldingReply]:
             f"one request asks about at most {MAX_PER_REQUEST} files, and as many trees"
         )
     holdings = call.node.member.holdings
-    whole = await bridge.run(holdings.whole, request.trees)
+    whole = await bridge.run(holdings.complete_trees, request.trees)
     reply = await holdings.confirm(request.files)
     return json_response(HoldingReply(reply.held, whole, reply.lost, reply.cuts))
 

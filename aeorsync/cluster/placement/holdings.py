@@ -215,7 +215,7 @@ class Holdings:
 
     # Confirming files for a node that releases them or leaves the cluster
 
-    def whole(self, trees: Sequence[str]) -> list[int]:
+    def complete_trees(self, trees: Sequence[str]) -> list[int]:
         """Return the indexes of the hex roots whose trees are complete on this node."""
         known = set(COMPLETE.all(self.repository))
         if not self._placement.owes:

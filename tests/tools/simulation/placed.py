@@ -174,7 +174,7 @@ class PlacedWire(Wire):
             if path == "/sync/fetch-past":
                 fetched = await fetch_past(self._to.repository, self._to.source, request.files)
                 return msgspec.json.encode(fetched)
-            whole = self._to.holdings.whole(request.trees)
+            whole = self._to.holdings.complete_trees(request.trees)
             reply = await self._to.holdings.confirm(request.files)
             return msgspec.json.encode(HoldingReply(reply.held, whole, reply.lost, reply.cuts))
 
