@@ -112,9 +112,9 @@ class Rebalancer:
         while True:
             await asyncio.sleep(POLL_S)
             if self._note_failed() or now() >= again_at:
-                again_at = 0.0 if await self.look() else now() + RETRY_S
+                again_at = 0.0 if await self.rebalance() else now() + RETRY_S
 
-    async def look(self) -> bool:
+    async def rebalance(self) -> bool:
         """Fetch assigned content if some may be missing; return whether all is present."""
         self._note_failed()
         if self._is_unchanged() and await bridge.run(self._lacks_still):

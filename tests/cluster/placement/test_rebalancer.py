@@ -30,7 +30,7 @@ async def test_all_files_come_back_once_a_folder_has_no_limit_any_more(it: Story
     it.writer.repository.policies.remove(FOLDER).result(0)
     assert it.writer.placement.owes
     it.writer.restart()
-    assert await it.writer.keeper.look()
+    assert await it.writer.keeper.rebalance()
     assert it.writer.holds(it.content)
     assert not it.writer.placement.owes
 
@@ -60,9 +60,9 @@ async def test_who_takes_an_entry_without_its_bytes_owes_them_until_they_are_her
     await it.run.cycle(taker, it.writer)
     assert taker.entry(to_key(f"{folder}/{name}"))
     assert taker.placement.owes
-    assert not await taker.keeper.look()
+    assert not await taker.keeper.rebalance()
     it.run.apart.clear()
-    assert await taker.keeper.look()
+    assert await taker.keeper.rebalance()
     assert taker.holds(it.content)
     assert not taker.placement.owes
 
@@ -80,7 +80,7 @@ async def test_who_takes_a_file_with_the_policy_that_makes_it_a_holder_owes_its_
 async def test_what_was_fetched_is_there_after_a_crash_or_is_fetched_again(it: Story) -> None:
     assert await it.drops()
     it.writer.repository.policies.remove(FOLDER).result(0)
-    assert await it.writer.keeper.look()
+    assert await it.writer.keeper.rebalance()
     it.writer.restart()
     assert it.writer.holds(it.content)
 
@@ -91,11 +91,11 @@ async def test_what_was_dropped_while_the_folder_had_another_policy_for_a_moment
     node = it.keepers[0]
     await it.say(1, ("attic" if node.id % 2 else "cellar",))  # that is where it is not
     for other in it.run.up():
-        assert other is node or await other.keeper.look()
+        assert other is node or await other.keeper.rebalance()
     await it.run.collect(node)
     assert not node.holds(it.content)
     await it.say(2)
-    assert await node.keeper.look()
+    assert await node.keeper.rebalance()
     assert node.holds(it.content)
 
 
@@ -104,10 +104,10 @@ async def test_a_node_that_reaches_nobody_lacks_no_file_that_was_deleted_since(i
     node = it.writer
     it.run.apart |= {frozenset((node.id, other.id)) for other in it.run.up()}
     node.repository.policies.remove(FOLDER).result(0)
-    assert not await node.keeper.look()
+    assert not await node.keeper.rebalance()
     assert node.keeper.moves.paths == [it.path]
     node.repository.commit(lambda draft: delete(draft, it.path)).result(0)
-    assert await node.keeper.look()
+    assert await node.keeper.rebalance()
     assert not node.placement.owes
 
 
@@ -146,7 +146,7 @@ async def test_a_file_that_comes_without_its_bytes_while_a_node_looks_stays_owed
         write()
         assert is_noted.wait(30)
     try:
-        await keeper.look()
+        await keeper.rebalance()
     finally:
         has_looked.set()
     written[0].result(30)

@@ -436,7 +436,7 @@ class Placed(Small):
         node.repository.damage.lost(1)  # it forgets those that are here again
         trees = SnapshotTrees(node.repository, node.source)
         is_whole = await trees.complete() or len(self.up()) < len(self.nodes)
-        return await node.keeper.look() and is_whole
+        return await node.keeper.rebalance() and is_whole
 
     async def heal(self) -> None:
         await self.quiet()
@@ -544,7 +544,7 @@ async def _dying(run: Placed, at: int, operations: int, done: bool, inner: Step)
 async def _keep(run: Placed, at: int) -> None:
     """A node fetches what belongs on it."""
     if run.placed(at) in run.up():
-        await run.placed(at).keeper.look()
+        await run.placed(at).keeper.rebalance()
 
 
 @step("cut", PLACED)
