@@ -110,7 +110,7 @@ class Background:
         await carry_out_join(DataFolder(self.settings.data), node.member, self.data, node.bus)
         await node.member.add_peers(self.settings.peers)
         await open_board(node)
-        node.member.keeper.tell = partial(announce_placement, node)
+        node.member.keeper.on_change = partial(announce_placement, node)
         supervisor.start("tasks", partial(node.tasks.serve, runner(node)))
         supervisor.start("timetable", keeping_time(node))
         supervisor.start("srv", self.srv.run)

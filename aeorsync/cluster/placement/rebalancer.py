@@ -104,7 +104,7 @@ class Rebalancer:
         self._last: tuple[int, list[Content]] = (0, [])
         self.moves = NO_MOVES
         # Called when the placement changes, and when all assigned content has arrived.
-        self.tell: Callable[[str, Moves], object] = lambda *_: None
+        self.on_change: Callable[[str, Moves], object] = lambda *_: None
 
     async def run(self) -> None:
         """Fetch assigned content whenever some may be missing; runs until cancelled."""
@@ -123,14 +123,14 @@ class Rebalancer:
         is_whole = digest == before
         if self._reported_digest not in {None, digest}:
             self.moves = msgspec.structs.replace(self.moves, is_complete=is_whole)
-            self.tell(digest, self.moves)
+            self.on_change(digest, self.moves)
         self._reported_digest = digest
         if not is_whole or owes:
             if not await self._complete():
                 return False
             await bridge.run(self._placement.note_whole, digest, before)
             if not is_whole:
-                self.tell(digest, self.moves)
+                self.on_change(digest, self.moves)
         await self._past.look(digest)
         return True
 
