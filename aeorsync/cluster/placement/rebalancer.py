@@ -131,7 +131,7 @@ class Rebalancer:
             await bridge.run(self._placement.note_whole, digest, before)
             if not is_whole:
                 self.on_change(digest, self.moves)
-        await self._past.look(digest)
+        await self._past.fetch_missing(digest)
         return True
 
     def _is_unchanged(self) -> bool:
@@ -252,7 +252,7 @@ class HistoryFetcher:
         self._graves: bytes | None = None
         self._again_at = 0.0
 
-    async def look(self, digest: str) -> None:
+    async def fetch_missing(self, digest: str) -> None:
         """Fetch missing old versions if a scan is due.
 
         All current files must be present for the placement with this `Placement.digest`.
