@@ -107,7 +107,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
 
 
 def _lost(moves: Moves) -> str:
-    text = f"this node is not ready: {moves.told}"
+    text = f"this node is not ready: {moves.recovery_message}"
     if moves.paths:
         text += f" ({', '.join(moves.paths)})"
     if moves.problem:

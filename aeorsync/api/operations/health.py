@@ -37,5 +37,5 @@ async def ready(call: Call) -> Json[ReadyReply]:
     if folder is not None and not await bridge.run(is_there, folder):
         raise UnavailableError("not ready: its data folder is gone, or the disk fails")
     if call.node.repository.placement.has_lost:
-        raise UnavailableError(f"not ready: {call.node.member.keeper.moves.told}")
+        raise UnavailableError(f"not ready: {call.node.member.keeper.moves.recovery_message}")
     return json_response(ReadyReply())

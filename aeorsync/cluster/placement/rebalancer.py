@@ -77,7 +77,7 @@ class Moves(msgspec.Struct, frozen=True):
     problem: str | None = None
 
     @property
-    def told(self) -> str:
+    def recovery_message(self) -> str:
         """The public status message of a node that was started without some of its packs."""
         lost = "it was started without some of its packs"
         if not self.lacking:
