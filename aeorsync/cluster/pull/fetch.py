@@ -165,7 +165,7 @@ class SpaceCheck:
             self._repository.store.room.is_pressed = True
         return found
 
-    def give_up(self, contents: Sequence[Content], wanted: Collection[bytes]) -> bool:
+    def reject_incomplete(self, contents: Sequence[Content], wanted: Collection[bytes]) -> bool:
         """Reject all incomplete files on a full disk, and release their received chunks.
 
         Returns whether any file was rejected, in which case a retry without it may succeed.
@@ -214,7 +214,7 @@ class _GroupDownload:
                 await self._fetch(found.wanted, bases, hashes, is_own=is_own)
             except FullError:
                 # Other writes filled the disk meanwhile.
-                if not await bridge.run(self.space.give_up, self.contents, found.wanted):
+                if not await bridge.run(self.space.reject_incomplete, self.contents, found.wanted):
                     raise
                 continue
             if hashes is not None:
