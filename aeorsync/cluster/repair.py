@@ -238,7 +238,7 @@ class _Repair:
         plan = await bridge.run(make_plan, repository, [pack(items)], self.context.link.filter)
         complete = await fetch(self.context, plan)
         applied = await apply(self.context, complete.new_entries)
-        self.report.pulled = self.report.pulled.with_page(complete, applied, plan.told)
+        self.report.pulled = self.report.pulled.with_page(complete, applied, plan.entries_sent)
 
     async def _refetch_node(self, lost: _LostNodeError) -> None:
         """Fetch a missing node of this node's own tree from the peer, or raise CorruptError."""

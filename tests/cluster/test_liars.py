@@ -358,6 +358,6 @@ def test_any_bytes_become_news_and_problems_or_a_refusal_of_the_page(
 ) -> None:
     with closing(memory_repository()) as repository:
         made = make_plan(repository, [msgspec.msgpack.encode(items)])
-        assert len(made.new_entries) + len(made.problems) <= made.told == len(items)
+        assert len(made.new_entries) + len(made.problems) <= made.entries_sent == len(items)
         with suppress(BadRequestError):
             make_plan(repository, [part])

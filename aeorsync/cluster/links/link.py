@@ -354,7 +354,9 @@ class Link:
     def _publish_change(self) -> None:
         """Publish an event for a change in the link's state or the peer's presence."""
         state, presence = self.status.state.value, self.presence.state.value
-        self.context.stats.publish("peers_changed", PeerChanged(self.record.peer_id, state, presence))
+        self.context.stats.publish(
+            "peers_changed", PeerChanged(self.record.peer_id, state, presence)
+        )
 
 
 class FullPullTimer:

@@ -138,7 +138,9 @@ class Mesh:
         await self._publish_topology(own, members)
         facts = await bridge.run(self._roster.facts.all)
         own = facts[self._context.node_id]
-        part = set() if own.topology is Topology.EXPLICIT else await self._roster.unfiltered_group()
+        part = (
+            set() if own.topology is Topology.EXPLICIT else await self._roster.unfiltered_group()
+        )
         await self._drop(
             node for node in facts if node not in part or facts[node].topology is Topology.EXPLICIT
         )

@@ -168,7 +168,9 @@ class TombstoneCollector:
     def _poll(self, survey: ForgetPlan) -> int:
         """Reply to queries and advance the poll; return the number of dropped tombstones."""
         self._polls.reply_to_queries()
-        free = [(one.key, one.entry) for one in self._polls.advance(survey.unheard, survey.members)]
+        free = [
+            (one.key, one.entry) for one in self._polls.advance(survey.unheard, survey.members)
+        ]
         if (
             abs(self._wall.now_ms() - self._kept_since) >= self._retention_ms
             and not survey.unheard

@@ -199,7 +199,9 @@ class Holdings:
         """Return the link that leads to a node, active or not."""
         return next((one for one in self.links().values() if one.record.node_id == node_id), None)
 
-    async def request_confirmation(self, node_id: int, request: HoldingRequest) -> HoldingReply | None:
+    async def request_confirmation(
+        self, node_id: int, request: HoldingRequest
+    ) -> HoldingReply | None:
         """Request confirmations from a node; return None if it does not respond."""
         link = self.link_to(node_id)
         if link is None or link.remote is None or not link.is_active:

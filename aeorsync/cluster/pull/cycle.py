@@ -171,7 +171,7 @@ async def run_cycle(
     async with aclosing(prepared(_completed(context, pages))) as taken:
         async for page, plan, complete in taken:
             applied = await apply(context, complete.new_entries)
-            report = report.with_page(complete, applied, plan.told)
+            report = report.with_page(complete, applied, plan.entries_sent)
             if ahead is None and not (lists_all or report.is_partial):
                 await _record_page(context, page.end, cursor)
             cursor = page.end.cursor

@@ -53,7 +53,7 @@ class IncomingEntry(msgspec.Struct, frozen=True):
 class Plan(msgspec.Struct, frozen=True):
     """The classified entries of one page."""
 
-    told: int  # number of entries the peer sent
+    entries_sent: int  # number of entries the peer sent
     new_entries: list[IncomingEntry]
     problems: list[Problem]
 

@@ -101,7 +101,7 @@ def test_concurrent_edits_are_a_conflict_on_both_sides_and_what_is_known_is_no_n
     assert cycle(ours, peer).conflicts == 1
     with theirs.view() as view:  # a part of what we know
         plan = make_plan(ours, [pack(list(view.walk()))])
-    assert (plan.told, plan.new_entries, plan.problems) == (1, [], [])
+    assert (plan.entries_sent, plan.new_entries, plan.problems) == (1, [], [])
     assert cycle(theirs, FakePeer(ours)).conflicts == 1
     assert ours.head.root == theirs.head.root
     assert versions_in_conflict(ours) == versions_in_conflict(theirs) == [b"ours", b"theirs"]
