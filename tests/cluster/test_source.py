@@ -97,7 +97,7 @@ async def test_what_was_found_damaged_is_brought_back_in_the_background_also_aft
 async def test_what_was_found_damaged_also_comes_over_a_line_that_is_too_slow_for_readers(
     ours: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for name, seconds in {"SILENT_S": 0.01, "GIVE_UP_S": 0.02, "PAUSE_S": 0.01}.items():
+    for name, seconds in {"STALL_S": 0.01, "TIMEOUT_S": 0.02, "PAUSE_S": 0.01}.items():
         monkeypatch.setattr(source_module, name, seconds)
 
     async def slowly(_: Sequence[bytes], take: Any, manner: str) -> None:
