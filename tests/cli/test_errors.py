@@ -120,7 +120,7 @@ def test_what_cannot_be_meant_is_refused(aeorsync: Call, words: list[str], told:
 )
 def test_what_would_be_said_in_vain_is_refused(aeorsync: Call, words: str, named: str) -> None:
     said = aeorsync(*words.split(), code=Exit.USAGE).err
-    assert f"takes no {named}; nothing was done" in " ".join(said.split())
+    assert f"cannot be combined with {named}; nothing was done" in " ".join(said.split())
 
 
 @pytest.mark.parametrize(

@@ -139,7 +139,7 @@ def test_a_bug_is_called_one_and_shows_no_traceback(aeorsync: Call, serve: Mock)
     serve.side_effect = ValueError("oh")
     logged, told = aeorsync("start", code=Exit.FAILED).err.splitlines()
     assert "unexpected error" in logged
-    assert told == "error: ValueError: oh (this is a bug; AEORSYNC_DEBUG=1 shows where)"
+    assert told == "error: ValueError: oh (this is a bug; set AEORSYNC_DEBUG=1 for a traceback)"
 
 
 def test_a_file_that_may_not_be_written_is_no_bug(aeorsync: Call, serve: Mock) -> None:

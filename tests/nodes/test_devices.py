@@ -161,7 +161,7 @@ def test_what_programs_get_and_what_is_stored(machine: Make, nas: NodeProcess) -
     nas.told("DELETE", f"/auth/keys/{got['key_id']}")
     words = ("sync", str(place), f"{nas.url}/notes", "--profile", "default")
     said = laptop.run(*words, code=Exit.NODE_REFUSED)
-    assert "This computer was shut out" in said
+    assert "This computer's access was revoked" in said
     back = laptop.ask("accept", nas.url, invited(nas), str(place))
     assert back["label"] == got["label"]
     laptop.run(*words)
@@ -350,7 +350,7 @@ def test_who_invites_sees_who_came(machine: Make, nas: NodeProcess) -> None:
         assert code
         place = str(laptop.home / "notes")
         label = laptop.ask("accept", nas.url, code[1], place)["label"]
-        terminal.await_text(f"{label} is here. It may read and change /notes")
+        terminal.await_text(f"{label} is connected. It may read and change /notes")
         assert terminal.await_end() == 0
 
 

@@ -141,7 +141,7 @@ def test_no_root_key_is_replaced_unasked_and_no_node_is_made_for_one(tmp_path: P
     with NodeProcess(tmp_path / "a") as node:
         node.stop()
         for flags in ((), ("--json",)):
-            assert "say --yes" in reset(node.data, *flags, code=Exit.USAGE).stderr
+            assert "pass --yes" in reset(node.data, *flags, code=Exit.USAGE).stderr
         node.start()
         assert works(node, node.key or "")
 

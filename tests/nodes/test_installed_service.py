@@ -115,7 +115,7 @@ def test_accept_reports_the_reason_of_a_service_that_cannot_sync(
     laptop = machine("laptop", systemctl=broken)
     Authority(laptop.home, "ca")
     said = flat(laptop.run("accept", nas.url, invited(nas), code=Exit.NODE_UNREACHABLE))
-    assert re.search("the service is installed, but has not synced .*pose as it", said)
+    assert re.search("the service is installed, but has not synced .*impersonating it", said)
     assert "stays in sync" not in said
 
 

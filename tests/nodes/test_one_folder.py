@@ -117,7 +117,7 @@ def test_folders_that_would_copy_each_other_without_end_are_refused(
     for _ in range(2):
         done = inner.once()
         assert done.returncode == 3, done.stdout + done.stderr
-        assert "without end" in done.stdout
+        assert "endlessly" in done.stdout
         assert f"aeorsync sync forget {home}" in done.stdout
     # What was refused stands in nobody's way, and what is forgotten neither.
     assert outer.once().returncode == 0
@@ -144,7 +144,7 @@ def test_folders_of_two_users_that_would_copy_each_other_are_refused(
         inner.stop()
     done = inner.once()
     assert done.returncode == 3, done.stdout + done.stderr
-    assert "without end" in done.stdout
+    assert "endlessly" in done.stdout
     # Whoever ignores the other one's folder, or gives his own up, lets him go on.
     outer.flags = ("--exclude", "/notes")
     assert outer.once().returncode == 0

@@ -258,7 +258,7 @@ def test_what_is_final_is_asked_at_a_terminal(
     node.post(f"/versions/{kind}", name="final")
     for typed, code, stays in ((b"n\n", Exit.FAILED, True), (b"y\n", Exit.OK, False)):
         asked = aeorsync(*words.split(), "final", typed=typed, code=code, **environment)
-        assert "brought back" in asked.stderr
+        assert "cannot be restored" in asked.stderr
         assert (
             "final" in {one["name"] for one in node.get(f"/versions/{kind}")["items"]}
         ) is stays

@@ -99,7 +99,7 @@ def test_what_a_new_node_cannot_have_since_its_only_writer_is_gone_is_said_with_
             assert not new.read("/photos/one")
             there = new.asking
             text = run("cluster", "status", *there).stdout.decode()
-            assert "in step" not in text
+            assert "in sync" not in text
             assert "/photos/**: nodes that joined later lack files that were last on nas" in text
             run("policies", "set", "/photos", "--writers", "old", *there)
             wait_until(lambda: new.read("/photos/one"))

@@ -167,7 +167,7 @@ def test_restores_on_the_node_say_that_it_stays_and_its_home_sees_no_forgery(
         ):
             done = command(*words, code=1)
             assert ("not restored" if "restore" in words else "not applied") in done.stderr
-            assert f"/{tmp_path.name} is private, and stays as it is" in " ".join(
+            assert f"/{tmp_path.name} is private and was left unchanged" in " ".join(
                 done.stdout.split()
             )
         refused = command("get", "/", "-o", tmp_path / "then", "--at", moment, code=1)

@@ -62,7 +62,7 @@ def test_an_unknown_or_replaced_certificate_authority_is_trusted_after_the_recom
         again = advice(run(*listing, code=Exit.NODE_UNREACHABLE), "login")
         key = f"{node.key}\n".encode()
         unasked = run(*again, give=key, code=Exit.NODE_UNREACHABLE).stderr.decode()
-        [option] = re.findall(r"give it: (--fingerprint) (\S+)", unasked)
+        [option] = re.findall(r"pass it: (--fingerprint) (\S+)", unasked)
         run(*again, *option, give=key)
         run(*listing)
 

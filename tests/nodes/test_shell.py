@@ -24,9 +24,9 @@ def test_a_pipe_gives_commands_and_groups_and_gets_the_code_of_the_last_failure(
 @pytest.mark.parametrize(
     ("line", "code", "told"),
     [
-        ("ls 'a", 2, "a quote has no end"),
-        ("put - /x", 1, "standard input has the commands"),
-        ("login http://127.0.0.1:1", 1, "standard input has the commands"),
+        ("ls 'a", 2, "unterminated quote"),
+        ("put - /x", 1, "its commands from standard input"),
+        ("login http://127.0.0.1:1", 1, "its commands from standard input"),
         ("shell", 2, "the shell already"),
         ("cluster stats", 2, "Did you mean 'status'"),
     ],

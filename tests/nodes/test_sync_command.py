@@ -256,7 +256,7 @@ def test_ctrl_c_in_the_middle_and_the_next_run_goes_on(node: NodeProcess, two: T
     assert process.returncode == 130
     ended = json.loads(out.splitlines()[-1])
     assert (ended["event"], ended["exit_code"]) == ("ended", 130)
-    assert "the next run goes on from there" in ended["reason"]
+    assert "the next run resumes from there" in ended["reason"]
     assert one.once().returncode == 0
     assert other.once().returncode == 0
     assert look(one.root).tree == look(other.root).tree

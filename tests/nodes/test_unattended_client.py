@@ -115,7 +115,7 @@ def test_a_folder_that_is_renamed_and_renamed_back_resumes(
     uploads(node, laptop, "one")
     renamed.rename(renamed.with_name("elsewhere"))
     since = await_client(laptop, ClientState.WAITING, "folder").note.since
-    assert "resumes by itself when the folder is back" in status_text(laptop, Exit.FOLDER_GONE)
+    assert "resumes automatically when the folder is back" in status_text(laptop, Exit.FOLDER_GONE)
     facts = laptop.status()
     assert (facts["state"], facts["client"], facts["since"]) == ("stopped", "waiting", since)
     assert not renamed.exists()
@@ -211,7 +211,7 @@ def test_a_folder_that_is_forgotten_while_its_client_waits_is_no_longer_synced(
     assert "resumed" not in reported(laptop)
     assert "no longer syncs it" in done.stdout
     (laptop.root / "one").unlink()
-    assert "No folder yet" in status_text(laptop, Exit.OK)
+    assert "No synced folders" in status_text(laptop, Exit.OK)
     assert on_server(node, laptop) == ["one"]
 
 
@@ -486,13 +486,13 @@ def test_status_recognizes_a_hung_and_a_dead_client_and_its_advice_works(
     wait_until(lambda: not laptop.is_running)
 
     text = status_text(laptop, Exit.FAILED)
-    assert "the watching client has ended" in text
+    assert "the watching client has exited" in text
     command = [*laptop.command()[:3], *recommended(text, "--watch")]
     laptop.process = subprocess.Popen(command, env=laptop.environment, stdout=subprocess.DEVNULL)
     uploads(node, laptop, "two")
     laptop.stop()
     follow(laptop, status_text(laptop, Exit.FAILED), "forget")
-    assert "No folder yet" in status_text(laptop, Exit.OK)
+    assert "No synced folders" in status_text(laptop, Exit.OK)
 
 
 def test_after_ctrl_c_the_status_is_that_of_the_last_pass(

@@ -132,7 +132,7 @@ def test_a_conflict_settled_while_a_node_was_down_is_taken_back_there(tmp_path: 
         b.stop()
         answer = said(a, "conflicts", "resolve", path, "--pick", "winner")
         assert "version 1 (5 bytes" in answer
-        assert "given up: version 2 (3.1 MB" in answer
+        assert "discarded: version 2 (3.1 MB" in answer
         a.stop()
         aeorsync("gc", "-D", a.data)
         a.start()

@@ -220,6 +220,6 @@ def test_a_new_laptop_replaces_a_dead_one_whose_key_is_revoked(
     assert "bob-laptop" in ada.run("keys", "list")
     ada.run("keys", "revoke", "bob-laptop")
     shutil.rmtree(bob.folder / "taxes")
-    assert "shut out" in bob.run("sync", ".", bob.url, code=None)
+    assert "access was revoked" in bob.run("sync", ".", bob.url, code=None)
     with new.running(*printed(accepted, "sync"), "--quiet"):
         world.check(good, new)

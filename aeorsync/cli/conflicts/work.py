@@ -294,7 +294,8 @@ def _result_lines(node: Target, done: _Resolution, *, dry_run: bool) -> Iterable
 def _named(conflict: Conflict, version: ConflictVersion) -> str:
     """Return the number of a version and what distinguishes it from the others."""
     what = "a deletion" if version.deleted else size(version.size)
-    return f"version {conflict.versions.index(version) + 1} ({what}, {format_time(version.updated_at)})"
+    number = conflict.versions.index(version) + 1
+    return f"version {number} ({what}, {format_time(version.updated_at)})"
 
 
 async def _select_conflicts(

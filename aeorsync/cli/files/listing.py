@@ -197,7 +197,8 @@ def _require_complete(past: "PastListing") -> None:
         names = join_printable(unknown[:_NAMED]) + more
         problems.append(f"not listed, because no version of that time is kept: {names}")
     if past.private:
-        text = f"private folders that have changed since are not listed: {join_printable(past.private)}"
+        roots = join_printable(past.private)
+        text = f"private folders that have changed since are not listed: {roots}"
         problems.append(f"{text}. List each by its own path")
     if problems:
         raise CommandError("; ".join(problems), Exit.PROBLEMS, is_told=True)

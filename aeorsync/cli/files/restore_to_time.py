@@ -167,7 +167,8 @@ def _preview_lines(
     elif not expected:
         yield Text(f"{name_of(target.where)} is as it was {name_moment(moment)}")
     if plan.changed and plan.unversioned:
-        text = f"Old versions are not kept in {join_printable(plan.unversioned)}: changes there are final."
+        folders = join_printable(plan.unversioned)
+        text = f"Old versions are not kept in {folders}: changes there are final."
         yield Text(text, "yellow")
     if unsaved := len(target.changes_in(["/"]) - target.changes_in(plan.unversioned)):
         yield Text(f"Uploaded first, so that nothing is lost: {count(unsaved, 'local change')}")

@@ -74,7 +74,7 @@ def test_where_nobody_can_be_asked_the_fingerprint_has_to_be_given(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sys.stdin.isatty", lambda: False, raising=False)
-    with pytest.raises(CommandError, match=f"give it: --fingerprint {fingerprint(OLD)}"):
+    with pytest.raises(CommandError, match=f"pass it: --fingerprint {fingerprint(OLD)}"):
         log_in()
     with pytest.raises(CommandError, match="nothing was sent or stored"):
         log_in(fingerprint(NEW))

@@ -77,8 +77,8 @@ def test_it_is_said_how_much_a_node_keeps_where_not_every_node_keeps_all() -> No
 def test_it_is_said_what_a_node_still_fetches_how_long_that_takes_and_what_stops_it() -> None:
     moves = {"lacking": 12, "lacking_bytes": 60_000_000, "bytes_per_s": 500_000, "problem": None}
     text = seen([peer(2, name="beta")], [], {2: {"moves": moves}})
-    assert "beta: fetches 12 files (60.0 MB), about 2 min left" in text
-    assert "in step" not in text
+    assert "beta: fetching 12 files (60.0 MB), about 2 min left" in text
+    assert "in sync" not in text
     moves |= {"problem": "no node that has them can be reached"}
     assert "beta: no node that has them" in seen([peer(2, name="beta")], [], {2: {"moves": moves}})
 
@@ -118,10 +118,10 @@ def test_what_nobody_may_give_to_new_nodes_is_named_with_the_node_that_had_it_la
     found = overview.find_folders_without_writers(members, [photos, *others])
     assert found == [{"path": "/photos/**", "writers": ["nas"]}]
     text = " ".join(seen([peer(2)], members, unwritten=found).split())
-    assert "in step" not in text
+    assert "in sync" not in text
     assert "/photos/**: nodes that joined later lack files that were last on nas" in text
     assert "aeorsync policies set /photos --writers NODE" in text
-    assert "in step" in seen([peer(2)], members, unwritten=[])
+    assert "in sync" in seen([peer(2)], members, unwritten=[])
 
 
 def test_conflicts_are_told_with_the_command_that_lists_them() -> None:

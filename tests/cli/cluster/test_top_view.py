@@ -21,7 +21,7 @@ async def test_what_only_a_node_holds_is_told_before_it_is_removed(
 ) -> None:
     view = ClusterView(Target(NOBODY, None))
     row = SimpleNamespace(node_id=7, name="attic", cells=("attic", "away"), note="")
-    for name in ("_look", "_listen"):
+    for name in ("_refresh_status", "_listen"):
         monkeypatch.setattr(view, name, AsyncMock())
     monkeypatch.setattr(view, "_selected_row", lambda: row)
     async with view.run_test() as pilot:

@@ -14,4 +14,4 @@ def test_the_status_fits_80_columns_however_many_nodes_are_not_done() -> None:
     lines = [str(line) for line in purge._draw_all({"items": [{**item, "nodes": nodes}]})]
     assert max(map(len, lines)) <= 80
     assert lines[1].endswith("/notes/private/passwords of 2026.txt")
-    assert "office is away, and does it when it is back" in lines[3]
+    assert "office is offline and will purge when it reconnects" in lines[3]

@@ -23,10 +23,10 @@ def shown(capsys: pytest.CaptureFixture[str], host: str, url: str, **facts: Any)
 
 def test_who_can_reach_a_node_and_read_along_is_said(capsys: pytest.CaptureFixture[str]) -> None:
     text = shown(capsys, "0.0.0.0", "http://localhost:6830")  # noqa: S104  # the default
-    assert "Other machines reach it" in text
+    assert "Other machines can reach it" in text
     assert "Nothing is encrypted" in text
     text = shown(capsys, "0.0.0.0", "https://a.example:6830")  # noqa: S104
-    assert "Other machines reach it" in text
+    assert "Other machines can reach it" in text
     assert "Nothing is encrypted" not in text
     assert "Other machines" not in shown(capsys, "127.0.0.1", "http://localhost:6830")
 

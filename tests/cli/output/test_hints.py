@@ -24,6 +24,6 @@ def test_the_next_step_depends_on_what_is_stored(
         "why. Log in again"
     )
     denied = hints.refusal(Target(DEFAULT_URL, "key"), DeniedError("no"), "no")
-    assert denied.startswith("no; give a key that may do this")
+    assert denied.startswith("no; supply a key with this permission")
     closed = hints.refusal(Target(DEFAULT_URL, "key"), ReadOnlyError("no"), "no")
     assert closed == "no", "no key may do it"

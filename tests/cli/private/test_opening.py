@@ -226,11 +226,11 @@ def test_a_key_that_may_not_see_all_of_it_renews_deletes_and_moves_none(run, cli
     assert f"rm -r {root}.private {root}".encode() in run("rm", "-ry", root, **how).stderr
     above = root.removesuffix("/diary")
     for words in (("rm", "-ry", above), ("mv", above, f"{above}2")):
-        assert f"private folder {root} is in it".encode() in run(*words, **how).stderr
+        assert f"contains the private folder {root},".encode() in run(*words, **how).stderr
     done = run("mv", root, f"{root}2", **how)
     assert list(client.walk(root.removesuffix("/diary"))) == before
     hides_nothing = told(run("keys", "create", "all", "--write", "/", "--json"))["key"]
-    for step in done.stderr.decode().partition("nothing of it: ")[2].split("&&"):
+    for step in done.stderr.decode().partition("in the folder: ")[2].split("&&"):
         run(*step.split()[1:], AEORSYNC_KEY=hides_nothing)
     assert (client.read(f"{root}2"), run("cat", f"{root}2/sub/a").stdout) == (SIGN, b"a")
 

@@ -320,7 +320,7 @@ def test_a_signal_stops_it_where_it_is(
     Session.play = play
     out = sync("docs", URL, *flags, code=code).out
     assert ended
-    assert flags or "after 1 changes; the next run goes on" in out
+    assert flags or "after 1 changes; the next run resumes" in out
 
 
 def test_while_watching_a_problem_is_told_once_and_again_if_it_comes_back(sync: Call) -> None:
@@ -500,7 +500,7 @@ def test_what_does_not_go_together_is_refused(
         (["docs", "files.example/docs"], "REMOTE_URL: 'files.example/docs' is not a URL"),
         (["docs", URL, "--direction", "up"], "--direction: 'up' is not a direction"),
         (["docs", URL, "--max-delete", "half"], "--max-delete: 'half' is neither"),
-        (["--all"], "aeorsync.toml is not there; it lists the folders to sync"),
+        (["--all"], "aeorsync.toml does not exist; it lists the folders to sync"),
     ],
 )
 def test_what_cannot_be_used_is_named(sync: Call, arguments: list[str], words: str) -> None:
@@ -513,7 +513,7 @@ def test_status_tells_why_and_since_when(sync: Call, home: Path) -> None:
     sync("docs", URL, code=None)
     out = sync("status", home / "docs" / "sub" / "x.txt", code=Exit.PROBLEMS).out
     assert "not in sync: 1 problem" in out
-    assert "3 paths not equal on both sides yet" in out
+    assert "3 paths not synced yet" in out
     assert f"conflict a.txt: {COPIES.copies[0]}" in out
     assert "special pipe: is neither a file nor a link" in out
     (folder,) = json.loads(sync("status", "--json", code=Exit.PROBLEMS).out)["folders"]
@@ -531,8 +531,8 @@ def test_status_tells_how_many_problems_it_does_not_show(sync: Call) -> None:
 
 
 def test_status_of_a_folder_that_was_never_synced_says_so(sync: Call, home: Path) -> None:
-    assert "No folder yet" in sync("status").out
-    assert "is in no folder that was synced" in sync("status", home / "docs", code=Exit.USAGE).err
+    assert "No synced folders" in sync("status").out
+    assert "is not in a synced folder" in sync("status", home / "docs", code=Exit.USAGE).err
 
 
 def test_a_problem_is_over_when_that_is_told(sync: Call, home: Path) -> None:

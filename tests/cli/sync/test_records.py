@@ -32,7 +32,7 @@ def synced(home: Path, url: str, state: State = State.SYNCED) -> FolderRecord:
 def test_a_forgotten_folder_counts_no_more(aeorsync: Call, home: Path) -> None:
     place = synced(home, WRONG, State.OFFLINE)
     aeorsync("sync", "status", code=Exit.NODE_UNREACHABLE)
-    assert "All files stay as they are" in aeorsync("sync", "forget", home / "docs").out
+    assert "remote files are unchanged" in aeorsync("sync", "forget", home / "docs").out
     assert not place.folder.exists()
     aeorsync("sync", "status")
     aeorsync("sync", "forget", home / "docs", code=Exit.USAGE)
