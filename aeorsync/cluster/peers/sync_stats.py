@@ -150,7 +150,7 @@ class StoppedError(AeorError):
     """A user cancelled the cycle; ``report`` has what was transferred until then."""
 
     def __init__(self, files: int, size: int) -> None:
-        super().__init__("stopped by a user; the next run resumes from there")
+        super().__init__("stopped by a person; the next run resumes from there")
         self.report = InterruptedReport(files, size, self.message)
 
 
