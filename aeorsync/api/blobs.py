@@ -132,11 +132,9 @@ async def check(call: Call) -> Json[CheckReply] | Response:
     permissions.require_login(call)
     caller, node = call.caller, call.node
     with node.limits.budget.share(caller.payer) as share:
-        body = await call.bytes(limits.MAX_BLOBS_JSON, share.queue_acknowledgement)
+        body = await call.bytes(limits.MAX_BLOBS_JSON, share.take)
         if call.request.headers.get("content-type", "").startswith(IDS_TYPE):
-            share.queue_acknowledgement(
-                2 * len(body)
-            )  # each is an object of its own once it is read
+            share.take(2 * len(body))  # each is an object of its own once it is read
             ids = list(dict.fromkeys(await bridge.run(parse_ids, body)))
             held = await _hold(call, set(ids))
             needed = b"".join(name for name in ids if name not in held)
@@ -228,7 +226,7 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
             async for frames in read_frames(call, share, CHUNK_FRAME):
                 if is_first and frames[0].kind is not Kind.HEADER:
                     raise BadRequestError("the chunks have no header")
-                await receiver.queue_acknowledgement(frames[1:] if is_first else frames)
+                await receiver.take(frames[1:] if is_first else frames)
                 is_first = False
         return json_response(BatchReply(receiver.created, receiver.exists))
 
@@ -290,7 +288,7 @@ async def tell_parts(call: Call) -> Response:
     """Tell what chunks are made of."""
     permissions.require_login(call)
     with call.node.limits.budget.share(call.caller.payer) as share:
-        body = await call.bytes(MAX_DESCRIBED * HASH_SIZE, share.queue_acknowledgement)
+        body = await call.bytes(MAX_DESCRIBED * HASH_SIZE, share.take)
     names = parse_ids(body)
     allowed = await call.node.files.chunk_access.readable(call.caller.access, names)
     shown = [name for name in dict.fromkeys(names) if name in allowed]
@@ -334,7 +332,7 @@ async def follow_recipes(call: Call) -> Json[RecipesReply]:
     """Make chunks of those that are here."""
     permissions.require_writer(call)
     with call.node.limits.budget.share(call.caller.payer) as share:
-        body = await call.bytes(limits.MAX_RECIPES, share.queue_acknowledgement)
+        body = await call.bytes(limits.MAX_RECIPES, share.take)
         wanted = await bridge.run(_read_recipes, body)
         bases = {base for recipe in wanted for base in recipe.bases}
         allowed = await call.node.files.chunk_access.readable(call.caller.access, bases)
@@ -409,7 +407,7 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
     body, share, chunker = UploadBody(call, headers), call.share, Chunker()
     _require_short(body.size)
     await bridge.run(call.node.repository.store.room.require, body.size)
-    share.queue_acknowledgement(UPLOAD_COST)
+    share.take(UPLOAD_COST)
     names: list[str] = []
     size = 0
     async with ChunkReceiver(call, share) as receiver:

@@ -112,7 +112,7 @@ async def commit(call: Call) -> Json[CommitReply]:
         if call.request.headers.get("content-type", "").startswith(FRAMES_TYPE):
             request = await _framed(call, share, chunks)
         else:
-            body = await call.bytes(limits.MAX_BLOBS_JSON, share.queue_acknowledgement)
+            body = await call.bytes(limits.MAX_BLOBS_JSON, share.take)
             share.take_parsed(body)
             request = await bridge.run(_parse_json, call, body, chunks)
             _name(call, request, body)
@@ -233,13 +233,13 @@ async def _framed(call: Call, share: Share, chunks: CommitChunks) -> CommitReque
     """Read a commit in frames, and store the chunks that come with it."""
     batches = read_frames(call, share, limits.MAX_BLOBS_JSON)
     first, rest = await _first(batches)
-    share.queue_acknowledgement(_UNPACKED * len(first.payload))
+    share.take(_UNPACKED * len(first.payload))
     request = await bridge.run(_parse_header, first, chunks)
     _name(call, request, first.payload)
     async with ChunkReceiver(call, share, chunks.note, flushes=False) as receiver:
-        await receiver.queue_acknowledgement(rest)
+        await receiver.take(rest)
         async for frames in batches:
-            await receiver.queue_acknowledgement(frames)
+            await receiver.take(frames)
     return request
 
 

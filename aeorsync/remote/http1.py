@@ -230,7 +230,7 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     def _pass_on(self) -> None:
         """Pass on what has been gathered of a long body."""
-        if self._rest is not None and (piece := self._rest.queue_acknowledgement()):
+        if self._rest is not None and (piece := self._rest.take()):
             self._add(piece)
             self._pause()
             self._wake()

@@ -67,7 +67,7 @@ class LongBody:
         self._size += size
         self.left -= size
 
-    def queue_acknowledgement(self) -> bytes:
+    def take(self) -> bytes:
         """Return the gathered bytes, and begin anew."""
         size, self._size = self._size, 0
         return bytes(self._buffer[:size])

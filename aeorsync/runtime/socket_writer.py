@@ -25,7 +25,7 @@ _MORE: Final = getattr(socket, "MSG_MORE", 0)
 class ByteSink(Protocol):
     """Takes bytes, in order, until it has enough."""
 
-    def queue_acknowledgement(self, data: Buffer) -> bool:
+    def take(self, data: Buffer) -> bool:
         """Take all of ``data``; returns whether the sink wants more."""
 
 
@@ -50,7 +50,7 @@ class SocketWriter:
     def __exit__(self, *_: object) -> None:
         self._socket.close()
 
-    def queue_acknowledgement(self, data: Buffer) -> bool:
+    def take(self, data: Buffer) -> bool:
         """See `ByteSink`."""
         left = memoryview(data)
         while left:

@@ -92,7 +92,7 @@ class Index:
                 self._forget(text)
         return [Wanted(*row) for row in rows if row[1] is not None]
 
-    def queue_acknowledgement(self, at: int, piece: bytes) -> None:
+    def take(self, at: int, piece: bytes) -> None:
         """Take the bytes of a file from an offset on, for `read`."""
         self._taken[at:] = piece
 

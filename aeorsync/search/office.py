@@ -286,7 +286,7 @@ def rich_text(data: bytes) -> Iterator[str]:
         data = data.decode("utf-16", "replace").encode("cp1252", "replace")
     reader = _Reader()
     while found := _TOKEN.search(data, reader.at):
-        reader.queue_acknowledgement(found)
+        reader.take(found)
         if reader.line[-1:] == ["\n"]:
             yield reader.end_line()
     yield reader.end_line()
@@ -319,7 +319,7 @@ class _Reader:
         text, self.line = "".join(self.line), []
         return text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "replace")
 
-    def queue_acknowledgement(self, found: re.Match[bytes]) -> None:
+    def take(self, found: re.Match[bytes]) -> None:
         """Take the next token."""
         self.at = found.end()
         if found["text"] and not self._skipped and (text := _in_utf_8(found["text"])):

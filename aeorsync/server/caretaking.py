@@ -110,7 +110,7 @@ class Caretaking:
         loop, heard = asyncio.get_running_loop(), asyncio.Event()
 
         def take() -> None:
-            if news.queue_acknowledgement():
+            if news.take():
                 heard.set()
             if not news.is_open:
                 loop.remove_reader(news.fileno())

@@ -632,7 +632,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        if gathered := self._rest.queue_acknowledgement():
+        if gathered := self._rest.take():
             self._connection.on_body(gathered)
 
     def _end(self) -> None:

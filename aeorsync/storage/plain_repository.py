@@ -88,7 +88,7 @@ class PlainRepository:
 
     def _taker(self, *, is_ours: bool) -> Callable[[int], None]:
         """Return the function that checks for free disk space; our own records need no check."""
-        return (lambda _: None) if is_ours else self._store.room.queue_acknowledgement
+        return (lambda _: None) if is_ours else self._store.room.take
 
     # The feed
 

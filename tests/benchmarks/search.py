@@ -66,7 +66,7 @@ def make_index(path: Path, names: int, texts: int) -> None:
         index.put(rows, (), None, b"")
     while wanted := index.wanted(1, GROUP):
         for one in wanted:
-            index.queue_acknowledgement(0, words.draw(750).encode())
+            index.take(0, words.draw(750).encode())
             index.read(one.text, "text")
     held = index.counts().entries
     index.close()

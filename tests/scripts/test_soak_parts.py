@@ -183,7 +183,7 @@ def told(folder: str, *blocks: tuple[str, str, dict[str, str]]) -> Hearer:
     hearer = Hearer(folder)
     for mark, kind, entry in blocks:
         data = json.dumps({"payload": {"entries": [entry]}})
-        hearer.queue_acknowledgement(f"id: {mark}\nevent: {kind}\ndata: {data}".encode())
+        hearer.take(f"id: {mark}\nevent: {kind}\ndata: {data}".encode())
     return hearer
 
 
@@ -220,7 +220,7 @@ def test_a_stream_of_a_folder_hears_of_that_folder_only() -> None:
 
 def test_ids_that_go_back_and_resets_are_wrong() -> None:
     hearer = told("", created("2-a", "/x", "h1"), created("1-a", "/x", "h1"))
-    hearer.queue_acknowledgement(b"id: 9-a\nevent: reset\ndata: {}")
+    hearer.take(b"id: 9-a\nevent: reset\ndata: {}")
     assert ["id 1-a" in line or "reset" in line for line in hearer.wrong] == [True, True]
 
 

@@ -120,7 +120,7 @@ def test_what_a_thread_writes_never_reaches_the_connection_that_came_after() -> 
         before.close()
         after, stranger = socket.socketpair()
         assert number in {after.fileno(), stranger.fileno()}
-        assert basin.queue_acknowledgement(b"for the first")
+        assert basin.take(b"for the first")
     assert client.recv(100) == b"for the first"
     assert not client.recv(100)
     for one in (after, stranger):
@@ -134,20 +134,20 @@ def test_what_a_socket_does_not_take_is_left_and_others_have_their_turn() -> Non
     ours, client = socket.socketpair()
     ours.settimeout(0)
     with SocketWriter(ours.fileno()) as basin:
-        assert not basin.queue_acknowledgement(DATA)
+        assert not basin.take(DATA)
         assert basin.rest == DATA[basin.sent :]
         assert basin.sent
     client.close()
     with SocketWriter(ours.fileno()) as basin:
-        assert not basin.queue_acknowledgement(b"nobody is there")
+        assert not basin.take(b"nobody is there")
         assert basin.rest == b"nobody is there"
     ours.close()
     with patch.object(socket_writer, "TURN", 10):
         ours, client = socket.socketpair()
         with SocketWriter(ours.fileno()) as basin:
             assert [
-                basin.queue_acknowledgement(b"12345"),
-                basin.queue_acknowledgement(b"67890"),
+                basin.take(b"12345"),
+                basin.take(b"67890"),
             ] == [True, False]
             assert not basin.rest
         ours.close()

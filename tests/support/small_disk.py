@@ -28,7 +28,7 @@ class SmallRoom(Room):
     def spare(self) -> int:
         return self.free
 
-    def queue_acknowledgement(self, size: int) -> None:
+    def take(self, size: int) -> None:
         if self.truly is not None and size > self.truly:
             self.free = self.truly = 0
             raise FullError("others were faster")

@@ -181,14 +181,14 @@ class Session:
         with self.budget.share(_OWNER) as share:
             async with asyncio.timeout(MESSAGE_S):
                 length = wire.parse_length(await self.reader.readexactly(wire.HEAD_SIZE))
-                share.queue_acknowledgement(2 * length)  # the text, and the records in it
+                share.take(2 * length)  # the text, and the records in it
                 body = await self.reader.readexactly(length)
             # In a thread, since large ones would keep everybody else waiting.
             message = await bridge.run(wire.parse_message, body)
             answer = None if message is None else await handle(message)
             if answer is not None:
                 frame = await bridge.run(wire.encode, answer)
-                share.queue_acknowledgement(len(frame))
+                share.take(len(frame))
                 await self._send(frame)
 
     async def _send(self, frame: bytes) -> None:

@@ -97,10 +97,10 @@ class ChunkReceiver:
         self.created = 0  # chunks that were not here before
         self.exists = 0  # chunks that were here before, or came twice
 
-    async def queue_acknowledgement(self, frames: Sequence[Frame]) -> None:
+    async def take(self, frames: Sequence[Frame]) -> None:
         """Take frames, which may be CHUNK or END, and store the chunks once they are enough."""
         size = sum(FRAME_COST + len(frame.payload) for frame in frames)
-        self._share.queue_acknowledgement(size + _NAME_COST * len(frames))
+        self._share.take(size + _NAME_COST * len(frames))
         self._size += size
         for kind, payload in frames:
             if kind is Kind.CHUNK:
@@ -111,9 +111,9 @@ class ChunkReceiver:
             await self._store()
 
     async def add(self, chunks: Sequence[StoredChunk]) -> None:
-        """As `queue_acknowledgement`, for chunks that came in no frames."""
+        """As `take`, for chunks that came in no frames."""
         size = sum(len(chunk.data) for chunk in chunks)
-        self._share.queue_acknowledgement(size + _NAME_COST * len(chunks))
+        self._share.take(size + _NAME_COST * len(chunks))
         self._size += size
         self._waiting += chunks
         if self._size >= _GROUP:
@@ -212,7 +212,7 @@ async def read_frames(call: Call, share: Share, max_frame: int) -> AsyncIterator
     unfinished = 0
     try:
         async for piece in call.request.stream():
-            share.queue_acknowledgement(len(piece))
+            share.take(len(piece))
             unfinished += len(piece)
             frames = decoder.feed(piece)
             if frames:

@@ -104,7 +104,7 @@ class Pieces:
         try:
             for piece in self._rest:
                 self._at += len(piece)
-                if not sink.queue_acknowledgement(piece):
+                if not sink.take(piece):
                     return
         except LostChunkError:
             # The pieces before the lost chunk are right, so they are sent first. The next call
@@ -128,7 +128,7 @@ class Batch:
         self._size = 0
         self._pieces: list[Buffer] = []
 
-    def queue_acknowledgement(self, data: Buffer) -> bool:
+    def take(self, data: Buffer) -> bool:
         """See `ByteSink`."""
         self._pieces.append(data)
         self._size += len(data)

@@ -183,9 +183,7 @@ async def _wanted(call: Call) -> tuple[dict[str, bytes], Bases]:
         # Not counted in the memory budget, so that large uploads do not stop nodes from syncing.
         return await bridge.run(read, await call.bytes(limits.MAX_CHUNKS_BODY, lambda _: None))
     with call.node.limits.budget.share(call.caller.payer) as share:
-        return await bridge.run(
-            read, await call.bytes(limits.MAX_CHUNKS_BODY, share.queue_acknowledgement)
-        )
+        return await bridge.run(read, await call.bytes(limits.MAX_CHUNKS_BODY, share.take))
 
 
 def _hex_ids(call: Call, body: bytes) -> tuple[dict[str, bytes], Bases]:
@@ -432,7 +430,7 @@ class StoredFrames:
         wants_more = True
         while wants_more and not self.is_ended:
             if self._at == len(self._names):
-                sink.queue_acknowledgement(END)
+                sink.take(END)
                 self.is_ended = True
             elif isinstance(sink, SocketWriter):
                 wants_more = self._send_next(sink)
@@ -452,7 +450,7 @@ class StoredFrames:
         if sent < len(head) + at.stored:
             rest = b"".join(frame(self._read_begun(name, sent)))[sent:]
         self._at += 1
-        return sink.queue_acknowledgement(rest)
+        return sink.take(rest)
 
     def _read_begun(self, name: bytes, sent: int) -> StoredChunk:
         """Read a chunk of whose frame ``sent`` bytes were sent."""
@@ -472,7 +470,7 @@ class StoredFrames:
         names = self._names[self._at : stop]
         parts = [part for chunk in self._read(names) for part in frame(chunk)]
         self._at = stop
-        return [sink.queue_acknowledgement(part) for part in parts][-1]
+        return [sink.take(part) for part in parts][-1]
 
     def _read(self, names: Sequence[bytes]) -> list[StoredChunk]:
         """Read chunks where they lie by now.
@@ -499,7 +497,7 @@ def answer_of(node: Node, names: Sequence[bytes]) -> FileResponse | None:
         return None
     frames = StoredFrames(node.repository, {name: ranges[name] for name in names})
     first = frames.batch()
-    first.queue_acknowledgement(HEADER)
+    first.take(HEADER)
     if frames.length < MIB:
         frames.pour(first)
     fields = [

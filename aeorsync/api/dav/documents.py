@@ -39,7 +39,7 @@ async def read_body(call: Call, limit: int, interpret: Callable[[bytes], T]) -> 
     Its tree counts as memory of the request, and a long body waits for the caller's turn.
     """
     body = await call.bytes(limit)
-    call.share.queue_acknowledgement(_NODE_MEMORY * (body.count(b"<") + body.count(b"=")))
+    call.share.take(_NODE_MEMORY * (body.count(b"<") + body.count(b"=")))
     if len(body) > _SHORT_BODY:
         return await call.run_queued(lambda: interpret(body))
     return interpret(body)

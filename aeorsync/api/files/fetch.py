@@ -228,7 +228,7 @@ class _ScanBudget:
 
     left: int
 
-    def queue_acknowledgement(self, path: TreePath, size: int) -> None:
+    def take(self, path: TreePath, size: int) -> None:
         """Charge scanned bytes of a file to the budget."""
         if size > self.left:
             text = f"over {limits.MAX_FETCH} bytes would be looked through; fetch fewer at a time"
@@ -249,9 +249,9 @@ class _ScanBudget:
 async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     """Download multiple files, or parts of them, in one response."""
     with call.node.limits.budget.share(call.caller.payer) as share:
-        body = await call.bytes(limits.MAX_FETCH_BODY, share.queue_acknowledgement)
+        body = await call.bytes(limits.MAX_FETCH_BODY, share.take)
         request, items = await bridge.run(_read, call, share, body)
-        call.share.queue_acknowledgement(_SENDING + _ITEM_COST * len(items))
+        call.share.take(_SENDING + _ITEM_COST * len(items))
     node = call.node
     is_long = len(items) > FEW or any(item.range.mode in _SEARCHED for item in items)
     planning = partial(_plan, node, call.caller, request, items)
@@ -322,7 +322,7 @@ def _check_scan_size(view: View, caller: Caller, items: list[FetchItem]) -> None
         size = 0 if sight is None else sight.winner.content.size
         if item.range.mode == "lines" and item.range.end is not None:
             size = min(size, max(0, item.range.end))  # a line has at least one byte
-        scan_budget.queue_acknowledgement(TreePath(item.path), size)
+        scan_budget.take(TreePath(item.path), size)
 
 
 def _plan_item(
@@ -380,7 +380,7 @@ def _lines(
     number, offset = 0, 0
     for piece in tree.read(version.content):
         data = bytes(piece)
-        scan_budget.queue_acknowledgement(path, len(data))
+        scan_budget.take(path, len(data))
         bridge.wait_for_end()
         count = data.count(b"\n")
         if number < span.start <= number + count:
@@ -411,7 +411,7 @@ def _value(
     """Return the value in a JSON document that the pointer names."""
     if version.content.size > limits.MAX_PATCH:
         raise TooLargeError(f"{path} is over {limits.MAX_PATCH} bytes; ask for bytes of it")
-    scan_budget.queue_acknowledgement(path, version.content.size)
+    scan_budget.take(path, version.content.size)
     document = b"".join(tree.read(version.content))
     check_json(document, str(path))
     return resolve_pointer(document, span.pointer or "")

@@ -166,9 +166,7 @@ class _Plan:
             self._take(name, data, posixpath.relpath(to, paths.parent(path)))
 
     def _take(self, name: str, data: bytes | None, target: str | None = None) -> None:
-        self.share.queue_acknowledgement(
-            _MEMBER_COST + 2 * len(name) + len(data or b"") + len(target or "")
-        )
+        self.share.take(_MEMBER_COST + 2 * len(name) + len(data or b"") + len(target or ""))
         self.members.append(_Member(name, data, target))
         if len(self.members) > limits.MAX_DOWNLOAD_ENTRIES:
             text = f"an archive has at most {limits.MAX_DOWNLOAD_ENTRIES} entries; ask for fewer"
@@ -225,7 +223,7 @@ async def archive(call: Call, texts: Sequence[str], shared: TreePath | None = No
     Private folders are omitted too.
     """
     chosen = await bridge.run(_distinct, texts)
-    call.share.queue_acknowledgement(_STREAM_COST)
+    call.share.take(_STREAM_COST)
     members = await bridge.run(_plan, call, chosen, shared)
     made = _zip(members, GeneratedBody(call.node))
     fields = {
@@ -276,7 +274,7 @@ class _OutputBuffer:
         self._data += data
         return len(data)
 
-    def queue_acknowledgement(self) -> bytes:
+    def take(self) -> bytes:
         """Return what was written since the last call."""
         taken = bytes(self._data)
         self._data.clear()
@@ -297,12 +295,12 @@ def _zip(members: list[_Member], reader: GeneratedBody) -> Generator[bytes, None
             with archive.open(info, "w") as file:
                 for piece in content:
                     file.write(piece)
-                    yield unsent.queue_acknowledgement()
-            yield unsent.queue_acknowledgement()
+                    yield unsent.take()
+            yield unsent.take()
             # Two files may have the same name here (`safe_name`), which `zipfile` would warn
             # about.
             archive.NameToInfo.clear()
-    yield unsent.queue_acknowledgement()
+    yield unsent.take()
 
 
 def _member(member: _Member, reader: GeneratedBody) -> tuple[ZipInfo, Iterable[bytes]]:

@@ -145,7 +145,7 @@ def _rows(view: View, visit: Visit, folder: TreePath, after: str) -> Iterator[Sh
     figures = cache(partial(_FolderTotals.of, view, visit, folder))
     for child in view.children(folder, after=key_of(f"{folder}/{after}") if after else b""):
         wait_for_end()
-        visit.call.share.queue_acknowledgement(_ROW_COST)
+        visit.call.share.take(_ROW_COST)
         item = _shown(view, visit, child, figures)
         if item is not None:
             yield item

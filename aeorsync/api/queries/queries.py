@@ -238,7 +238,7 @@ def _sorted_keys(
             first, last = keys[0], keys[-1]
             size = sum(map(len, keys)) + _KEY_COST * len(keys)
         else:
-            share.queue_acknowledgement(MIB)
+            share.take(MIB)
             taken += MIB
     keys.sort()
     return keys, size

@@ -236,14 +236,14 @@ async def import_(call: Call) -> Json[ImportReply]:
 async def _receive(call: Call, path: Path) -> None:
     """Write the body to a file."""
     room = call.node.repository.store.room
-    call.share.queue_acknowledgement(2 * _PIECE)
+    call.share.take(2 * _PIECE)
     length = call.request.headers.get("content-length", "")
     await bridge.run(room.require, int(length) if length.isdecimal() else 0)
     await bridge.run(partial(path.parent.mkdir, exist_ok=True, mode=0o700))
     size, waiting = 0, bytearray()
 
     def write(data: bytes) -> None:
-        room.queue_acknowledgement(len(data))
+        room.take(len(data))
         file.write(data)
 
     file = await bridge.run(path.open, "xb")

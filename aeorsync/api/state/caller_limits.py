@@ -109,7 +109,7 @@ class Budget:
         """Whether a caller, or all together, hold so much that new requests should use less."""
         return self.held(owner) * 2 > self._most or self.left < self._most
 
-    def queue_acknowledgement(self, owner: bytes, size: int) -> bool:
+    def take(self, owner: bytes, size: int) -> bool:
         """Take bytes if enough are left, and return whether that was so; for `Share`."""
         with self._lock:
             held = self._held.get(owner, 0) + size
@@ -142,7 +142,7 @@ class Share:
         """Whether memory is short, so that the request should use smaller buffers."""
         return self._budget.is_half_used(self.owner)
 
-    def queue_acknowledgement(self, size: int) -> None:
+    def take(self, size: int) -> None:
         """Take bytes from the budget; raises `OverloadedError` if not enough are left."""
         if not self.try_take(size):
             raise OverloadedError(
@@ -154,11 +154,11 @@ class Share:
         weight = weigh(text)
         if weight > MAX_PARSED:
             raise TooLargeError("the body has too many values; nothing was changed; send fewer")
-        self.queue_acknowledgement(weight - len(text))
+        self.take(weight - len(text))
 
     def try_take(self, size: int) -> bool:
         """Take bytes from the budget; returns False if not enough are left."""
-        if not self._budget.queue_acknowledgement(self.owner, size):
+        if not self._budget.take(self.owner, size):
             return False
         self._held += size
         return True
@@ -313,7 +313,7 @@ class RateLimit:
         # The name that tried last comes last.
         self._times: dict[str, deque[float]] = {}
 
-    def queue_acknowledgement(self, name: str, now: float) -> None:
+    def take(self, name: str, now: float) -> None:
         """Count one attempt; a refused one is not counted. ``now`` is in monotonic seconds.
 
         Raises:
@@ -356,8 +356,8 @@ class LinkPasswords:
         name = blake3(f"{stored}\0{password}".encode(errors="replace"), key=self._key).digest()
         if name in self._known:
             return True
-        self._by_address.queue_acknowledgement(address, now)
-        self._by_link.queue_acknowledgement(str(key_id), now)
+        self._by_address.take(address, now)
+        self._by_link.take(str(key_id), now)
         async with self._turn:
             is_right = name in self._known or await bridge.run(
                 passwords.is_password, password, stored

@@ -190,4 +190,4 @@ class Node:
         of a proxy or a router.
         """
         host, _ = scope.get("client") or ("unknown", 0)
-        self.limits.address_logins.queue_acknowledgement(host, self.wall.monotonic())
+        self.limits.address_logins.take(host, self.wall.monotonic())

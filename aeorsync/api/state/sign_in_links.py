@@ -37,7 +37,7 @@ class SignInLinks:
         self._links[_digest(code)] = key_id, now + LIFE_S
         return code
 
-    def queue_acknowledgement(self, code: str, now: float) -> UUID | None:
+    def take(self, code: str, now: float) -> UUID | None:
         """Use up a link, and return its API key; None if it was used, has expired or never was."""
         key_id, until = self._links.pop(_digest(code), (None, 0.0))
         return key_id if now < until else None

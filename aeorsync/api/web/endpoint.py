@@ -157,7 +157,7 @@ class Call:
         if stated.isdecimal() and int(stated) > limit:
             raise TooLargeError(f"the body is over {limit} bytes")
         data = bytearray()
-        hold = take or self.share.queue_acknowledgement
+        hold = take or self.share.take
         try:
             async for piece in self.request.stream():
                 hold(len(piece))
@@ -402,7 +402,7 @@ async def walk_response(call: Call, walk: Callable[[], T]) -> Json[T]:
     """
     found = await call.run_queued(walk)
     reply = json_response(found)
-    call.share.queue_acknowledgement(len(reply.body))
+    call.share.take(len(reply.body))
     return reply
 
 

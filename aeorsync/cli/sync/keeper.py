@@ -371,7 +371,7 @@ class FolderRunner:
 
     def _report(self, event: Event) -> None:
         # The note is updated first, because a program that gets the event may read the status.
-        self._status.queue_acknowledgement(event)
+        self._status.take(event)
         self._screen.event(self._name, event)
         match event:
             case events.Uploaded() | events.Downloaded() | events.Deleted() | events.Moved():

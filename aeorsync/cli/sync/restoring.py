@@ -279,7 +279,7 @@ class LocalFolder:
         writer = StatusWriter(self._record, self.folder, is_real=True)
         sync = self._sync(client, RestoreStep.APPLY, self._record.ledger)
         async with writer.writing(sync.status):
-            writer.queue_acknowledgement(PassEnded(self._outcome))
+            writer.take(PassEnded(self._outcome))
 
     def _sync(
         self,

@@ -119,7 +119,7 @@ class StatusWriter:
             self._status = None
             await self.write()
 
-    def queue_acknowledgement(self, event: Event) -> None:
+    def take(self, event: Event) -> None:
         """Update the note by an event."""
         match event:
             case events.PassStarted(_, is_full):

@@ -239,7 +239,7 @@ class Link:
         self.step(LinkEvent.LOST, error.message)
         if not is_ours:
             self.status.note_failure(error.message)
-        self._waiters.queue_acknowledgement().fail(error)
+        self._waiters.take().fail(error)
         self.pusher.fail_waiters(error)
         self.repairs.fail(error)
         if isinstance(error, CorruptError):
@@ -270,7 +270,7 @@ class Link:
         )
         while True:
             is_due = await self._wait_for_trigger(timer)
-            waiters = self._waiters.queue_acknowledgement()
+            waiters = self._waiters.take()
             if not self.record.pulls:
                 timer.postpone()
                 waiters.fail(ConflictError("this peer connection only pushes; nothing was pulled"))

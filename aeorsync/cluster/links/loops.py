@@ -123,7 +123,7 @@ class PushLoop:
 
     def fail_waiters(self, error: BaseException) -> None:
         """Fail the callers of `wait_for_push`, because the connection is lost."""
-        self._waiters.queue_acknowledgement().fail(error)
+        self._waiters.take().fail(error)
 
     async def run(self, begin: ContextFactory) -> None:
         """Push for as long as the connection lasts."""
@@ -165,7 +165,7 @@ class PushLoop:
                 self._is_pushing = False
 
     async def _push_once(self, peer: PeerContext, *, is_due: bool) -> None:
-        waiters = self._waiters.queue_acknowledgement()
+        waiters = self._waiters.take()
         try:
             if not peer.link.pushes:
                 raise ConflictError("this peer connection only pulls; nothing was pushed")  # noqa: TRY301
@@ -281,7 +281,7 @@ class RepairLoop:
 
     def fail(self, error: BaseException) -> None:
         """Fail the callers of `wait_for_repair`, because the connection is lost."""
-        self._waiters.queue_acknowledgement().fail(error)
+        self._waiters.take().fail(error)
 
     async def run(self, begin: ContextFactory) -> None:
         """Repair whenever there is a reason to, until a repair fails."""
@@ -300,9 +300,7 @@ class RepairLoop:
                 await self._serve(request, current)
 
     def _take(self) -> "_Request":
-        request = _Request(
-            self._has_mismatch, self._peer_asks, self._waiters.queue_acknowledgement()
-        )
+        request = _Request(self._has_mismatch, self._peer_asks, self._waiters.take())
         self._has_mismatch = self._peer_asks = False
         return request
 
@@ -383,7 +381,7 @@ class Waiters(Generic[R]):
         self._futures.append(waiter)
         return waiter
 
-    def queue_acknowledgement(self) -> "Waiters[R]":
+    def take(self) -> "Waiters[R]":
         """Move the current waiters into a new object, for the run that is starting."""
         taken = Waiters[R](self._what)
         taken._futures, self._futures = self._futures, []

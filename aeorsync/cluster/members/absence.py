@@ -569,7 +569,7 @@ async def _descend(
             if not bodies:
                 take(view, descent.begin(ours))
             for name, body in bodies.items():
-                take(view, descent.queue_acknowledgement(name, body, ours))
+                take(view, descent.take(name, body, ours))
 
     await bridge.run(compare, {})
     async for bodies in _nodes(remote, descent):

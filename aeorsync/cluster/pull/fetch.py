@@ -396,7 +396,7 @@ def receive(
     ]
     if hashes is not None:
         for chunk, data in zip(stored, plain, strict=True):
-            hashes.queue_acknowledgement(chunk.id, data)
+            hashes.take(chunk.id, data)
         hashes.advance()
     return ReceivedChunks(verified, bad)
 

@@ -76,7 +76,7 @@ class _Writing:
     whole: blake3 = field(default_factory=hasher)
     places: list[tuple[bytes, int]] = field(default_factory=list)
 
-    def queue_acknowledgement(self, found: _Parts, limit: int) -> None:
+    def take(self, found: _Parts, limit: int) -> None:
         """Append some chunks. The file may have ``limit`` bytes in all."""
         before = self.file.size
         for name, plain in found:
@@ -192,7 +192,7 @@ class _Download:
             if self._is_broken:
                 return
             with disk_errors(self.path):
-                await bridge.run(writing.queue_acknowledgement, found, self.size)
+                await bridge.run(writing.take, found, self.size)
             self.done = writing.file.size
             self._written += 1
             self._order.notify_all()

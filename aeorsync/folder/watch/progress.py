@@ -60,7 +60,7 @@ class ProgressMeter:
         """Record that a pass has failed: waiting for the server is not a path that differs."""
         self._began, self._has_failed = None, True
 
-    def queue_acknowledgement(self, event: Event) -> None:
+    def take(self, event: Event) -> None:
         """Count an event of a pass, and pass it on."""
         match event:
             case PassStarted():
@@ -81,7 +81,7 @@ class ProgressMeter:
         """Report what waits during the block, which passes its events to what is yielded."""
         task = asyncio.create_task(self._run())
         try:
-            yield self.queue_acknowledgement
+            yield self.take
         finally:
             await end([task])
 

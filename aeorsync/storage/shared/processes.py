@@ -123,7 +123,7 @@ class News:
         """Return the descriptor that is readable when there is news."""
         return self._file
 
-    def queue_acknowledgement(self) -> bool:
+    def take(self) -> bool:
         """Take what has arrived; return whether it is news, or the connection is lost."""
         is_news = False
         try:

@@ -412,7 +412,7 @@ class Pins:
         self._readers: dict[int, int] = {}  # open views of each head, by its seq
         self._dropped: dict[bytes, int] = {}  # first seq at which each node is not needed
 
-    def queue_acknowledgement(self, head: Callable[[], Head]) -> Head:
+    def take(self, head: Callable[[], Head]) -> Head:
         """Pin the current head and return it."""
         with self._lock:
             current = head()
@@ -420,7 +420,7 @@ class Pins:
             return current
 
     def release(self, seq: int) -> None:
-        """Undo one `queue_acknowledgement`."""
+        """Undo one `take`."""
         with self._lock:
             self._readers[seq] -= 1
             if not self._readers[seq]:

@@ -68,7 +68,7 @@ class Room:
         """Return the size of the disk in bytes."""
         return sys.maxsize
 
-    def queue_acknowledgement(self, size: int) -> None:
+    def take(self, size: int) -> None:
         """Raise `FullError` unless there is space for the next ``size`` bytes of files."""
 
     def require(self, size: int) -> None:
@@ -126,7 +126,7 @@ class DiskRoom(Room):
         missing = self._reserve.missing if self._keeps else 0
         return max(0, disk.free - barred - missing - disk.part(KEPT))
 
-    def queue_acknowledgement(self, size: int) -> None:
+    def take(self, size: int) -> None:
         if size > self._credit:
             self._credit = 0
             # A suspected quota does not count here: the write shows whether it still holds.

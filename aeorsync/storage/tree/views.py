@@ -88,7 +88,7 @@ class NodeCache:
     def view(self) -> "View":
         """Open a consistent view of the current trees; use it in a ``with`` block."""
         pins = self._store.pins
-        return View(pins.queue_acknowledgement(self._store.head), self, pins.release)
+        return View(pins.take(self._store.head), self, pins.release)
 
     def reader(self, *, once: bool = False) -> Reader:
         """Return what reads the nodes of one scan; with ``once``, it does not cache them."""

@@ -47,13 +47,13 @@ class Guest:
         if self.hello.status_code == 200:
             self.secret: Secret = ours.agree(base64.b64decode(self.hello.json()["message"]))
 
-    def queue_acknowledgement(self, said: bytes = b'{"name": "laptop"}') -> httpx.Response:
+    def take(self, said: bytes = b'{"name": "laptop"}') -> httpx.Response:
         sealed = base64.b64encode(self.secret.seal(said)).decode()
         body = {"exchange": self.hello.json()["exchange"], "sealed": sealed}
         return self.call("POST", f"{self.place}/take", json=body, token="")
 
     def come(self, *said: bytes) -> dict[str, Any]:
-        sealed = self.queue_acknowledgement(*said).raise_for_status().json()["sealed"]
+        sealed = self.take(*said).raise_for_status().json()["sealed"]
         return json.loads(self.secret.open(base64.b64decode(sealed)))
 
 
@@ -100,19 +100,17 @@ def test_a_code_works_once_and_the_same_request_again_gets_the_same_key(call: Br
     text = invite(call, path="/notes")["code"]
     first, late = Guest(call, text), Guest(call, text)
     assert first.come()["key"] == first.come()["key"]
-    for reply in (late.queue_acknowledgement(), Guest(call, text).hello):
+    for reply in (late.take(), Guest(call, text).hello):
         assert (reply.status_code, reply.json()["tries_left"]) == (401, 0)
     call.here.wait(REPEAT_S * 1000)
-    assert first.queue_acknowledgement().status_code == 401
+    assert first.take().status_code == 401
     assert [one["label"] for one in call.json("GET", "/auth/keys")] == ["laptop"]
 
 
 def test_three_wrong_codes_end_one_and_a_repeated_one_counts_once(call: Browser) -> None:
     text = invite(call, path="/notes")["code"]
     guests = (Guest(call, wrong(text)) for _ in range(TRIES))
-    left = [
-        guest.queue_acknowledgement().json()["tries_left"] for guest in guests for _ in range(2)
-    ]
+    left = [guest.take().json()["tries_left"] for guest in guests for _ in range(2)]
     assert left == [2, 2, 1, 1, 0, 0]
     assert Guest(call, text).hello.status_code == 401
     assert call.json("GET", f"/invitations/{text[0]}")["state"] == "ended"
@@ -125,11 +123,11 @@ def test_a_code_ends_with_the_key_that_made_it_and_after_a_quarter_of_an_hour(
     key, record = call.here.make_key()
     revoked, made = invite(call, key, path="/notes"), invite(call, path="/notes")
     call("DELETE", f"/auth/keys/admin/{record.key_id}")
-    assert Guest(call, revoked["code"]).queue_acknowledgement().status_code == 401
+    assert Guest(call, revoked["code"]).take().status_code == 401
     assert abs(made["expires_at"] - call.here.node.wall.now_ms() - LIFE_S * 1000) < 1000
     guest = Guest(call, made["code"])
     call.here.wait(LIFE_S * 1000)
-    assert guest.queue_acknowledgement().status_code == 401
+    assert guest.take().status_code == 401
 
 
 def test_another_node_says_that_it_has_no_such_code(common: Browser) -> None:
@@ -168,7 +166,7 @@ def test_a_node_gets_a_root_token_that_leaves_no_key_behind(call: Browser) -> No
     made = invite(call, key, is_for_node=True)
     join = f"aeorsync start --join http://nas:6830 --join-token {made['code']}"
     assert (made["command"], made["path"]) == (join, None)
-    assert Guest(call, made["code"]).queue_acknowledgement().status_code == 409
+    assert Guest(call, made["code"]).take().status_code == 409
     before = call.json("GET", "/auth/keys")
     got = Guest(call, made["code"]).come(NODE)
     assert call.json("GET", "/auth/keys") == before
@@ -183,7 +181,7 @@ def test_a_code_for_a_folder_is_not_used_up_by_a_node_and_one_for_a_node_signs_n
     call: Browser,
 ) -> None:
     text = invite(call, path="/")["code"]
-    assert Guest(call, text).queue_acknowledgement(NODE).status_code == 409
+    assert Guest(call, text).take(NODE).status_code == 409
     assert Guest(call, text).come()["label"] == "laptop"
     text = invite(call, is_for_node=True)["code"]
     assert call.status("POST", "/console/session", json={"key": text}, token="") == 409
@@ -228,7 +226,7 @@ def test_many_exchanges_of_one_code_end_its_oldest(call: Browser) -> None:
     text = invite(call, path="/notes")["code"]
     with patch("aeorsync.api.state.invitations._MAX_EXCHANGES", 2):
         oldest, second, _ = (Guest(call, text) for _ in range(3))
-    assert (oldest.queue_acknowledgement().json()["code"], second.come()["label"]) == (
+    assert (oldest.take().json()["code"], second.come()["label"]) == (
         "STALE",
         "laptop",
     )

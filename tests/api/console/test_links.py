@@ -66,7 +66,5 @@ def test_many_links_of_one_key_end_its_oldest_and_none_is_kept_as_it_is_used() -
     others = links.make(other, 0.0)
     assert others not in repr(links._links)
     codes = [links.make(mine, 0.0) for _ in range(MAX_LINKS + 1)]
-    assert [links.queue_acknowledgement(code, 1.0) for code in codes] == [None] + [
-        mine
-    ] * MAX_LINKS
-    assert links.queue_acknowledgement(others, 1.0) == other
+    assert [links.take(code, 1.0) for code in codes] == [None] + [mine] * MAX_LINKS
+    assert links.take(others, 1.0) == other

@@ -360,16 +360,16 @@ class Replica:
         """Take some events; others are lost on the way."""
         if self.client is None:
             self.client = live._Client(self.here.node, self.asked)
-            self.queue_acknowledgement(parsed(self.client.begin(self.last)))
+            self.take(parsed(self.client.begin(self.last)))
         while not self.client.is_current:
             events = parsed([*await self.client.news()])
             if not all_of_it and self.chance.random() < 0.3:
-                self.queue_acknowledgement(events[: self.chance.randint(0, len(events))])
+                self.take(events[: self.chance.randint(0, len(events))])
                 self.client = None
                 return
-            self.queue_acknowledgement(events)
+            self.take(events)
 
-    def queue_acknowledgement(self, events: list[tuple[str, str, Any]]) -> None:
+    def take(self, events: list[tuple[str, str, Any]]) -> None:
         for kind, mark, payload in events:
             self.last = mark
             if kind == "reset":

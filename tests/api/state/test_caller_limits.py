@@ -116,40 +116,40 @@ def test_who_reads_much_at_once_or_has_slow_rules_reads_little_without_a_turn() 
 
 def test_the_window_slides_for_each_name_and_no_refusal_prolongs_the_wait() -> None:
     attempts = RateLimit(limit=2, window_s=10)
-    attempts.queue_acknowledgement("a", 0.0)
-    attempts.queue_acknowledgement("a", 5.0)
+    attempts.take("a", 0.0)
+    attempts.take("a", 5.0)
     with pytest.raises(RateLimitedError) as refused:
-        attempts.queue_acknowledgement("a", 9.0)
+        attempts.take("a", 9.0)
     assert refused.value.retry_after == 2
-    attempts.queue_acknowledgement("b", 9.0)
-    attempts.queue_acknowledgement("a", 10.0)
+    attempts.take("b", 9.0)
+    attempts.take("a", 10.0)
     with pytest.raises(RateLimitedError):
-        attempts.queue_acknowledgement("a", 14.9)
-    attempts.queue_acknowledgement("a", 15.0)
+        attempts.take("a", 14.9)
+    attempts.take("a", 15.0)
 
 
 def test_memory_is_bounded_and_the_idlest_go_first() -> None:
     attempts = RateLimit(limit=1, window_s=1000, max_names=3)
     for at, name in enumerate("abc"):
-        attempts.queue_acknowledgement(name, float(at))
+        attempts.take(name, float(at))
     with pytest.raises(RateLimitedError):
-        attempts.queue_acknowledgement("a", 3.0)
-    attempts.queue_acknowledgement("d", 4.0)
+        attempts.take("a", 3.0)
+    attempts.take("d", 4.0)
     with pytest.raises(RateLimitedError):
-        attempts.queue_acknowledgement("a", 5.0)
-    attempts.queue_acknowledgement("b", 6.0)
+        attempts.take("a", 5.0)
+    attempts.take("b", 6.0)
     assert len(attempts._times) == 3
 
 
 def test_one_caller_leaves_half_of_the_budget_to_the_others() -> None:
     budget = Budget(1000)
     with budget.share(b"a") as first, budget.share(b"a") as second, budget.share(b"b") as other:
-        first.queue_acknowledgement(300)
-        second.queue_acknowledgement(200)
+        first.take(300)
+        second.take(200)
         assert not second.try_take(1)
         with pytest.raises(OverloadedError):
-            first.queue_acknowledgement(1)
-        other.queue_acknowledgement(500)
+            first.take(1)
+        other.take(500)
         assert budget.left == 0
     assert budget.left == 1000
 

@@ -41,8 +41,8 @@ async def test_that_a_folder_stands_otherwise_is_noted_at_once(place: FolderReco
             ((PROBLEM,), State.PROBLEMS),
             ((), State.SYNCED),
         ):
-            keeping.queue_acknowledgement(PassStarted("start", is_full=True))
-            keeping.queue_acknowledgement(PassEnded(Outcome(problems=problems)))
+            keeping.take(PassStarted("start", is_full=True))
+            keeping.take(PassEnded(Outcome(problems=problems)))
             assert state(place) is expected
 
 
@@ -55,7 +55,7 @@ async def test_a_note_never_takes_the_place_of_a_later_one(
     async with keeping.writing(Status):
         for number in range(50):
             problems = (PROBLEM,) if number % 2 else ()
-            keeping.queue_acknowledgement(PassEnded(Outcome(problems=problems)))
+            keeping.take(PassEnded(Outcome(problems=problems)))
             await keeping.write()
             assert state(place) is keeping.note.state
 
@@ -68,8 +68,8 @@ async def test_a_disk_problem_of_the_whole_folder_is_not_listed_after_it_has_pas
     keeping = noter(place)
     async with keeping.writing(Status):
         for event in (limited, unreadable, PassEnded(Outcome(problems=(unreadable,)))):
-            keeping.queue_acknowledgement(event)
-        keeping.queue_acknowledgement(PassEnded(Outcome()))
+            keeping.take(event)
+        keeping.take(PassEnded(Outcome()))
         assert [problem.message for problem in keeping.note.problems] == [limited.message]
 
 
@@ -78,10 +78,10 @@ async def test_what_waited_counts_no_more_once_it_has_come(place: FolderRecord) 
 
     keeping = noter(place)
     async with keeping.writing(lambda: standing):
-        keeping.queue_acknowledgement(PassStarted("start", is_full=True))
-        keeping.queue_acknowledgement(PassEnded(Outcome(problems=(PROBLEM,))))
+        keeping.take(PassStarted("start", is_full=True))
+        keeping.take(PassEnded(Outcome(problems=(PROBLEM,))))
         assert keeping.note.waiting == 3
         standing = Status()
-        keeping.queue_acknowledgement(PassStarted("retry", is_full=False))
-        keeping.queue_acknowledgement(PassEnded(Outcome(downloaded=3)))
+        keeping.take(PassStarted("retry", is_full=False))
+        keeping.take(PassEnded(Outcome(downloaded=3)))
         assert keeping.note.waiting == 0

@@ -25,7 +25,7 @@ def descend(ours: dict, theirs: dict, limit: int = 10_000) -> list[list[bytes]]:
         exchanges.append(names)
         for name in names:
             assert descent.wants(name)
-            found += descent.queue_acknowledgement(name, shelf.nodes[name], tree)
+            found += descent.take(name, shelf.nodes[name], tree)
     assert sorted(found) == differences(ours, theirs)
     return exchanges
 
@@ -85,7 +85,7 @@ def test_what_is_wanted_at_a_time_bounds_what_is_remembered() -> None:
     list(descent.begin(tree))
     while names := descent.wanted(4):
         for name in names:
-            list(descent.queue_acknowledgement(name, shelf.nodes[name], tree))
+            list(descent.take(name, shelf.nodes[name], tree))
         assert len(descent.wanted(100_000)) < 4 * MAX_ITEMS
 
 
@@ -94,14 +94,14 @@ def test_a_node_that_is_gone_costs_what_is_below_it_and_nothing_else() -> None:
     tree, descent = Ours(EMPTY, shelf.read), Descent(theirs)
     found = [
         *descent.begin(tree),
-        *descent.queue_acknowledgement(theirs, shelf.nodes[theirs], tree),
+        *descent.take(theirs, shelf.nodes[theirs], tree),
     ]
     lost = children(TreePosition(theirs), shelf.read(theirs))[0]
     assert descent.wanted(10)[0] == lost.name
     descent.forget(lost.name)
     while names := descent.wanted(10):
         for name in names:
-            found += descent.queue_acknowledgement(name, shelf.nodes[name], tree)
+            found += descent.take(name, shelf.nodes[name], tree)
     assert len(found) == 2_000 - lost.count
 
 
@@ -169,4 +169,4 @@ def test_one_node_in_two_places_is_refused() -> None:
     body = encode_node(top)
     descent = Descent(node_id(body))
     with pytest.raises(BadRequestError, match="two places"):
-        descent.queue_acknowledgement(node_id(body), body, Ours(EMPTY, lambda _: EMPTY_NODE))
+        descent.take(node_id(body), body, Ours(EMPTY, lambda _: EMPTY_NODE))

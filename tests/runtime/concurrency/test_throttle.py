@@ -64,7 +64,7 @@ def test_whoever_waits_as_told_never_goes_beyond_the_rate_and_one_bucketful(
     bucket, now, passed = Bucket(rate, 0.0), 0.0, 0
     for amount, idle in pieces:
         now += idle
-        bucket.queue_acknowledgement(amount, now)
+        bucket.take(amount, now)
         passed += amount
         now += bucket.wait_s(now)
         assert passed <= rate * (now + BURST_S) * (1 + 1e-9) + 1
@@ -76,7 +76,7 @@ def test_whoever_always_has_something_to_send_loses_nothing_of_the_rate(
 ) -> None:
     bucket, now, passed = Bucket(rate, 0.0), 0.0, 0
     for amount, _ in pieces:
-        bucket.queue_acknowledgement(amount, now)
+        bucket.take(amount, now)
         passed += amount
         now += bucket.wait_s(now)
     assert now <= passed / rate * (1 + 1e-9) + 1e-6
@@ -87,28 +87,28 @@ def test_several_who_share_a_bucket_wait_together_as_long_as_one(
     rate: int, amount: int, later: float
 ) -> None:
     one, two = Bucket(rate, 0.0), Bucket(rate, 0.0)
-    one.queue_acknowledgement(2 * amount, later)
-    two.queue_acknowledgement(amount, later)
-    two.queue_acknowledgement(amount, later)
+    one.take(2 * amount, later)
+    two.take(amount, later)
+    two.take(amount, later)
     assert one.wait_s(later) == two.wait_s(later)
 
 
 def test_another_rate_holds_from_now_on_and_what_is_owed_stays_owed() -> None:
     bucket = Bucket(100, 0.0)
-    bucket.queue_acknowledgement(1025, 0.0)
+    bucket.take(1025, 0.0)
     assert bucket.wait_s(0.0) == 10
     bucket.change(1000, 5.0)
     assert bucket.wait_s(5.0) == 0.5
     bucket.change(0, 5.0)
-    bucket.queue_acknowledgement(10**9, 5.0)
+    bucket.take(10**9, 5.0)
     assert bucket.wait_s(5.0) == 0
     bucket.change(100, 5.0)
-    bucket.queue_acknowledgement(100, 5.0)
+    bucket.take(100, 5.0)
     assert bucket.wait_s(5.0) == 1
 
 
 def test_a_clock_that_goes_back_gives_nothing_for_free() -> None:
     bucket = Bucket(100, 10.0)
-    bucket.queue_acknowledgement(125, 10.0)
+    bucket.take(125, 10.0)
     assert bucket.wait_s(5.0) == 1
     assert bucket.wait_s(10.0) == 1

@@ -186,7 +186,7 @@ def test_a_view_that_was_open_while_its_process_was_taken_for_dead_is_no_damage(
     store._wall = clock = FakeClock()
     store._heard_at = clock.monotonic()
     store.begin_run()
-    store.pins.queue_acknowledgement(store.head)
+    store.pins.take(store.head)
     with pytest.raises(CorruptError):
         store.node(b"n" * 32)
     clock.now += (GONE_S + 1) * 1000

@@ -182,7 +182,7 @@ def test_a_quota_is_met_with_the_reserve(tmp_path: Path, monkeypatch: pytest.Mon
 
 def test_a_disk_that_cannot_be_asked_refuses_nothing_by_itself(tmp_path: Path) -> None:
     found = DiskRoom(tmp_path / "gone", FakeClock())
-    found.queue_acknowledgement(MIB)
+    found.take(MIB)
     found.keep()
     assert found.spare() > 1 << 50
 

@@ -142,7 +142,7 @@ class Body:
         """A copy that lives on its own."""
         return Body(bytearray(self.data), self.mode, self.mtime_ns, dict(self.attributes))
 
-    def queue_acknowledgement(self, operation: Inside) -> None:
+    def take(self, operation: Inside) -> None:
         """Let an operation happen."""
         match operation:
             case Write(_, at, data, mtime_ns):
@@ -174,10 +174,10 @@ class State:
         bodies = {n: body.copy() if n in touched else body for n, body in self.bodies.items()}
         return State(bodies, dict(self.names))
 
-    def queue_acknowledgement(self, operation: Inside | Names) -> None:
+    def take(self, operation: Inside | Names) -> None:
         """Let an operation happen."""
         if not isinstance(operation, Names):
-            self.bodies.setdefault(operation.thing, Body()).queue_acknowledgement(operation)
+            self.bodies.setdefault(operation.thing, Body()).take(operation)
             return
         for name, thing in operation.now:
             if thing is None:
@@ -230,7 +230,7 @@ class Cutter:
                     self._sync(thing, is_full=is_full)
                 case SyncAll():
                     for waiting in self._waiting:
-                        self._durable.queue_acknowledgement(waiting)
+                        self._durable.take(waiting)
                     self._waiting.clear()
                     self._half.clear()
                 case _:
@@ -258,7 +258,7 @@ class Cutter:
         touched = {op.thing for op in chosen if not isinstance(op, Names)}
         state = self._durable.copy(touched)
         for operation in chosen:
-            state.queue_acknowledgement(operation)
+            state.take(operation)
         return state
 
     def _sync(self, thing: int, *, is_full: bool) -> None:
@@ -267,7 +267,7 @@ class Cutter:
         for operation in self._waiting:
             if not isinstance(operation, Names):
                 if operation.thing == thing and (is_full or isinstance(operation, Write | Cut)):
-                    self._durable.queue_acknowledgement(operation)
+                    self._durable.take(operation)
                 else:
                     left.append(operation)
                 continue
@@ -276,7 +276,7 @@ class Cutter:
                 done.add(thing)
             names = {name for name, _ in operation.now}
             if operation.folders <= done and not names & blocked:
-                self._durable.queue_acknowledgement(operation)
+                self._durable.take(operation)
                 del self._half[id(operation)]
             else:
                 # What happens to one name happens in order.

@@ -51,7 +51,7 @@ class Recording:
         state = self.base.copy(set(self.base.bodies))
         for operation in self.operations:
             if not isinstance(operation, model.Sync | model.SyncAll):
-                state.queue_acknowledgement(operation)
+                state.take(operation)
         return state
 
     def build(self, state: State, folder: Path) -> dict[int, os.stat_result]:

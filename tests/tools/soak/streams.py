@@ -101,7 +101,7 @@ class Hearer:
     _row: int = -1
     _latest: dict[str, int] = field(default_factory=dict)
 
-    def queue_acknowledgement(self, block: bytes) -> None:
+    def take(self, block: bytes) -> None:
         """Take what stood between two empty lines."""
         fields = dict(
             line.partition(b": ")[::2]
@@ -207,7 +207,7 @@ class Stream:
             async for piece in answer.content.iter_any():
                 *blocks, rest = (rest + piece).split(b"\n\n")
                 for block in blocks:
-                    self.hearer.queue_acknowledgement(block)
+                    self.hearer.take(block)
                     # Something was told: from now on it can go on after that.
                     self.is_open = self.is_open or bool(self.hearer.mark)
                 self._measure(calm)
