@@ -47,7 +47,7 @@ class PrivateDeletions:
         items = [one for one in reply.items if one.path in paths and one.kept_at == one.path]
         if items:
             await self._notes.read()
-        opened = await bridge.run(lambda: [self._opened(paths[one.path], one) for one in items])
+        opened = await bridge.run(lambda: [self._decrypt_item(paths[one.path], one) for one in items])
         return TrashReply(opened, [wanted[one] for one in reply.restorable if one in wanted])
 
     def _by_encrypted_path(self, paths: list[str]) -> dict[str, str]:
@@ -57,7 +57,7 @@ class PrivateDeletions:
                 found[self._hide(path)] = path
         return found
 
-    def _opened(self, path: str, item: DeletedPath) -> DeletedPath:
+    def _decrypt_item(self, path: str, item: DeletedPath) -> DeletedPath:
         return replace(
             item, path=path, kept_at=path, versions=list(self._authentic_versions(path, item))
         )
