@@ -82,12 +82,12 @@ class PrivateHistoryCalls(PrivateWrites):
 
         rows, kept = (
             await map_concurrently(row_of, found.history),
-            await self._kept(own, found.kept),
+            await self._decrypt_retained(own, found.kept),
         )
         versions = merge_versions(rows, kept)[:limit]
         return replace(found, path=own[1:], history=rows, kept=kept, versions=versions)
 
-    async def _kept(self, path: str, some: Iterable[Kept]) -> list[Kept]:
+    async def _decrypt_retained(self, path: str, some: Iterable[Kept]) -> list[Kept]:
         """Return retained versions with the metadata from their authenticated headers."""
 
         async def opened(kept: Kept) -> Kept:
@@ -231,7 +231,7 @@ class PrivateHistoryCalls(PrivateWrites):
         before = await self._apply_restore(wanted, now, consistency)
         kept = []
         if wanted and current is not None and not current.is_folder:
-            kept = await self._kept(own, [Kept(version=current.version or "", end="replaced")])
+            kept = await self._decrypt_retained(own, [Kept(version=current.version or "", end="replaced")])
         return Restored(changed=len(wanted), path=own, kept=kept, before=before)
 
     async def _subtree(self, top: Entry, state: VersionSelector) -> dict[str, Entry]:
