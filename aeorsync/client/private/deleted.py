@@ -47,7 +47,9 @@ class PrivateDeletions:
         items = [one for one in reply.items if one.path in paths and one.kept_at == one.path]
         if items:
             await self._notes.read()
-        opened = await bridge.run(lambda: [self._decrypt_item(paths[one.path], one) for one in items])
+        opened = await bridge.run(
+            lambda: [self._decrypt_item(paths[one.path], one) for one in items]
+        )
         return TrashReply(opened, [wanted[one] for one in reply.restorable if one in wanted])
 
     def _by_encrypted_path(self, paths: list[str]) -> dict[str, str]:

@@ -231,7 +231,9 @@ class PrivateHistoryCalls(PrivateWrites):
         before = await self._apply_restore(wanted, now, consistency)
         kept = []
         if wanted and current is not None and not current.is_folder:
-            kept = await self._decrypt_retained(own, [Kept(version=current.version or "", end="replaced")])
+            kept = await self._decrypt_retained(
+                own, [Kept(version=current.version or "", end="replaced")]
+            )
         return Restored(changed=len(wanted), path=own, kept=kept, before=before)
 
     async def _subtree(self, top: Entry, state: VersionSelector) -> dict[str, Entry]:
@@ -239,7 +241,7 @@ class PrivateHistoryCalls(PrivateWrites):
         if not top.is_folder:
             return {top.path: top}
         _, current = await self._list_encrypted(top.path, state, None, is_deep=True)
-        return {one.path: one for one in (top, *await self._opened(current, state))}
+        return {one.path: one for one in (top, *await self._decrypt_entries(current, state))}
 
     async def _restore_to_time(self, path: str, at: Moment, preview: Preview | None) -> Restored:
         return await self._restore_point_in_time(self._require_inside(path), at, None, preview)

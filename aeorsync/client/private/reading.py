@@ -175,7 +175,7 @@ class PrivateReads(AsyncClient):
         elif depth:
             wanted = [one for one in wanted if not remote[one].is_folder]
             wanted = [one for one in wanted if depth < 0 or len(names[one]) <= depth + 1]
-        yield await self._opened(
+        yield await self._decrypt_entries(
             {one: remote[one] for one in sorted(wanted, key=names.get)}, state
         )  # type: ignore[arg-type]  # all are there
 
@@ -189,7 +189,9 @@ class PrivateReads(AsyncClient):
         tree = VersionSelector(**state)
         _, remote = await self._list_encrypted(body["path"], tree, consistency, is_deep=True)
         named = {one: remote[one] for one in _match_glob(remote, body.get("glob"))}
-        found = [one for one in await self._opened(named, tree) if _matches_query(one, body)]
+        found = [
+            one for one in await self._decrypt_entries(named, tree) if _matches_query(one, body)
+        ]
         found.sort(key=lambda one: one.path.split("/"))
         if body["sort"] != "name":
             found.sort(key=lambda one: getattr(one, body["sort"]))
@@ -226,7 +228,9 @@ class PrivateReads(AsyncClient):
             await self.store.require_key(state)
         return folder.path, found
 
-    async def _opened(self, remote: dict[str, Entry], state: VersionSelector) -> list[Entry]:
+    async def _decrypt_entries(
+        self, remote: dict[str, Entry], state: VersionSelector
+    ) -> list[Entry]:
         """Return the authenticated form of the node's entries, omitting those deleted since."""
         files = [path for path, one in remote.items() if not one.is_folder]
         is_many = state == VersionSelector() and len(files) > _BULK_THRESHOLD
