@@ -50,8 +50,9 @@ class PrivateRootFinder:
             entry = self.seen[ancestor] if exists else None
             if entry is None and await self.was_root(ancestor):
                 raise OtherFolderError(
-                    f"the private folder {ancestor} was deleted or moved away. Nothing was changed."
-                    f" To bring it back: aeorsync restore {shlex.quote(ancestor)}. To use its name"
+                    f"the private folder {ancestor} was deleted or moved away. Nothing was"
+                    f" changed. To bring it back: aeorsync restore {shlex.quote(ancestor)}."
+                    " To use its name"
                     f" for plain files: aeorsync mkdir {shlex.quote(ancestor)}"
                 )
             if entry is not None and not entry.is_folder:

@@ -38,7 +38,7 @@ from aeorsync.wire.sync import FileAdded, FolderAdded, LinkAdded, Loser
 
 A = TypeVar("A")
 T = TypeVar("T")
-_ListedEntry = TypeVar("_Told", bound=FileAdded | LinkAdded | FolderAdded)
+_ListedEntry = TypeVar("_ListedEntry", bound=FileAdded | LinkAdded | FolderAdded)
 
 SMALL_VERSION_SIZE: Final = 4 * MIB
 """Maximum size of a version that is read in one request."""
