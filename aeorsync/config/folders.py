@@ -3,25 +3,25 @@
     [[sync]]
     local = "~/docs"
     remote = "https://files.example:6830/docs"
-    profile = "work"          # of aeorsync login; without it AEORSYNC_KEY or the default profile
+    profile = "work"          # from aeorsync login; default: AEORSYNC_KEY or the default profile
     direction = "both"        # or pull, push
-    include = ["*.txt"]       # nothing else
-    exclude = ["build/"]      # not these
+    include = ["*.txt"]       # sync only these files
+    exclude = ["build/"]      # skip these files
     max_delete = "50%"        # or a number of files
-    delete_local = true       # what is deleted there is deleted here
-    delete_remote = true      # and the other way round
-    private = true            # encrypted; only such a folder may be inside another one
-    consistency = "quorum"    # nodes that must hold what is sent; without it, the server decides
+    delete_local = true       # apply remote deletions locally
+    delete_remote = true      # apply local deletions on the server
+    private = true            # encrypted; only a private folder may be nested in another folder
+    consistency = "quorum"    # nodes that must store each upload; default: the server's setting
 
-| given | file |
+| option | file |
 | --- | --- |
 | ``--config FILE`` | FILE |
 | ``AEORSYNC_CONFIG`` | the file it names |
 | none | ``$XDG_CONFIG_HOME/aeorsync/aeorsync.toml``, else ``~/.config/aeorsync/aeorsync.toml`` |
 
-A file in the current folder is never read by itself: another user could have put it there to make
-use of your keys. The same file may have the settings of a node, which this module ignores. Every
-error is a ``StartupError`` with ``Exit.CONFIG`` that names the table and the key.
+A file in the current directory is never read automatically, because another user could have put it
+there to misuse your keys. The same file may contain node settings, which this module ignores.
+Every error is a ``StartupError`` with ``Exit.CONFIG`` that names the table and the key.
 """
 
 import json
@@ -79,7 +79,7 @@ _WORDS: Final[Mapping[type, str]] = {
 class Remote(msgspec.Struct, frozen=True):
     """A path on a server."""
 
-    url: str  # URL of the server, without a slash at its end
+    url: str  # server URL, without a trailing slash
     path: TreePath  # path on the server; the root by default
 
     def __str__(self) -> str:
@@ -96,11 +96,11 @@ class SyncFolder(msgspec.Struct, frozen=True):
     include: tuple[str, ...] = ()  # globs of files to sync; empty for all
     exclude: tuple[str, ...] = ()
     max_delete: DeleteLimit = _DEFAULT_LIMIT  # deletions above which a pass stops and asks
-    delete_local: bool = True  # whether to delete files here that were deleted on the server
-    delete_remote: bool = True  # whether to delete files on the server that were deleted here
-    # Which nodes must hold what is sent; None: as the server has it.
+    delete_local: bool = True  # whether to apply remote deletions locally
+    delete_remote: bool = True  # whether to apply local deletions on the server
+    # How many nodes must store each upload. None uses the server's setting.
     consistency: Level | None = None
-    private: bool = False  # whether it has to be private, and is made so if it is not there
+    private: bool = False  # must be private, and is created as such if missing
 
     def is_private_in(self, outer: "SyncFolder") -> bool:
         """Whether this is a private folder inside another local folder."""
@@ -144,16 +144,16 @@ def load(file: Path) -> tuple[SyncFolder, ...]:
 
 
 def load_if_there(file: Path) -> tuple[SyncFolder, ...]:
-    """Return the folders that a file lists; none if it is missing."""
+    """Return the folders that a file lists, or an empty tuple if the file is missing."""
     return load(file) if file.exists() else ()
 
 
 def add(file: Path, folder: SyncFolder) -> SyncFolder:
-    """List one more folder in a file, which may be missing; what else it says stays to the letter.
+    """Add a folder to a config file, creating the file if needed and preserving its text.
 
-    Returns the folder as it is listed. An entry of the same folder and path stays as it is; if the
-    server has another address now, only its ``remote`` and ``profile`` are replaced. Raises
-    `StartupError` if the file cannot be used or written, or the folder overlaps with another one.
+    Returns the folder as listed. An existing entry with the same local and remote path is kept. If
+    the server's address has changed, only its ``remote`` and ``profile`` are replaced. Raises
+    `StartupError` if the file is invalid or unwritable, or if the folder overlaps another folder.
     """
     listed = load_if_there(file)
     old = next((one for one in listed if one.local == folder.local), None)
@@ -169,14 +169,14 @@ def add(file: Path, folder: SyncFolder) -> SyncFolder:
 
 
 def set_profile(file: Path, local: Path, name: str) -> None:
-    """Have a listed folder use another profile."""
+    """Set the profile of a listed folder."""
     for number, one in enumerate(load_if_there(file)):
         if one.local == local:
             _write(file, number, {"profile": name})
 
 
 def rename_profile(file: Path, url: str, old: str, new: str) -> None:
-    """Have the folders of a server that name a profile name another one."""
+    """Replace a profile name in all listed folders of a server."""
     for number, one in enumerate(load_if_there(file)):
         if (one.remote.url, one.profile) == (url, old):
             _write(file, number, {"profile": new})
@@ -184,7 +184,7 @@ def rename_profile(file: Path, url: str, old: str, new: str) -> None:
 
 def _write(file: Path, number: int, words: Mapping[str, str]) -> None:
     """Write values into a table, or into a new one at the end, and change nothing else."""
-    import tomllib  # noqa: PLC0415  # takes a while, and many users have no such file
+    import tomllib  # noqa: PLC0415  # slow to import, and often not needed
 
     file = file.resolve()
     before = decode_text(file.read_bytes()) if file.exists() else ""
@@ -215,18 +215,18 @@ def _write(file: Path, number: int, words: Mapping[str, str]) -> None:
 
 
 def require_apart(file: Path, local: Path) -> None:
-    """Refuse a folder that cannot be listed, as when one in or around it is."""
+    """Reject a folder that cannot be listed, for example because it overlaps another."""
     _check_new(local, [one for one in load_if_there(file) if one.local != local], file)
 
 
 def _check_new(local: Path, others: Sequence[SyncFolder], file: Path) -> None:
-    """Refuse a folder with which `load` would refuse the whole file."""
+    """Reject a folder that would make `load` reject the whole file."""
     values.parse_path(Given(str(local), "the folder"))
     _check_apart((*others, SyncFolder(local, Remote("", ROOT))), file)
 
 
 def _words(folder: SyncFolder, keys: Sequence[str]) -> dict[str, str]:
-    """Return what a table says of a folder under some keys; nothing for a default."""
+    """Return a folder's table values for some keys, omitting defaults."""
     path = re.sub(r"[%\s]", lambda found: quote(found[0]), folder.remote.path)
     words = {
         "local": str(folder.local),
@@ -238,7 +238,7 @@ def _words(folder: SyncFolder, keys: Sequence[str]) -> dict[str, str]:
 
 
 def _with_words(text: str, number: int, words: Mapping[str, str], end: str) -> str:
-    """Return a file with other values in a table; a new key goes below the one before it."""
+    """Return the file's text with one table updated. New keys follow the preceding key."""
     head = next(islice(_HEAD.finditer(text), number, None), None)
     if head is None:
         return text
@@ -256,7 +256,7 @@ def _with_words(text: str, number: int, words: Mapping[str, str], end: str) -> s
 
 
 def _quoted(text: str) -> str:
-    """Return a text as a basic string of TOML."""
+    """Return a string as a TOML basic string."""
     return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007f")
 
 
@@ -281,7 +281,7 @@ def parse_remote(given: Given) -> Remote:
 
 
 def parse_direction(given: Given) -> Direction:
-    """Return which way changes travel."""
+    """Parse a sync direction."""
     try:
         return Direction(given.text)
     except ValueError as error:
@@ -289,7 +289,7 @@ def parse_direction(given: Given) -> Direction:
 
 
 def parse_max_delete(given: Given) -> DeleteLimit:
-    """Return the limit of deletions: a number of files, or a share like ``50%``."""
+    """Parse the deletion limit: a number of files, or a percentage like ``50%``."""
     try:
         return DeleteLimit.parse(given.text)
     except BadRequestError as error:
@@ -338,7 +338,7 @@ def _folder(table: Mapping[str, object], origin: str) -> SyncFolder:
 
 
 def _check(key: str, value: object, origin: str) -> None:
-    """Refuse a key that is not known, or a value of the wrong type."""
+    """Reject an unknown key or a value of the wrong type."""
     if key not in KEYS:
         raise refused(f"{origin}: {no_such('setting', key, KEYS)}")
     wanted = KEYS[key]

@@ -1,11 +1,11 @@
-"""Stores the servers that the user has logged in to, each with its key, under a name.
+"""Stores named login profiles, each with a server URL and its API key.
 
     $XDG_CONFIG_HOME/aeorsync/profiles.json     else ~/.config/aeorsync/profiles.json
-    .../authorities/<fingerprint>.pem           those that the user decided to trust
+    .../authorities/<fingerprint>.pem           CA certificates that the user chose to trust
 
     {"profiles": {"default": {"url": "https://files.example:6830", "key": "aeor_k_..."}}}
 
-Only its owner may read the file (mode 0600); with other permissions it is refused. A key is only
+The file must be readable only by its owner (mode 0600) and is rejected otherwise. A key is only
 ever sent to the server it was stored with.
 """
 
@@ -38,19 +38,19 @@ class Profile(msgspec.Struct, frozen=True):
     """A stored login: a server and the key for it."""
 
     name: str
-    url: str  # URL of the server, without a slash at its end
+    url: str  # server URL, without a trailing slash
     key: str | None  # API key or token; None if the server needs none. Not in the `repr`.
-    cluster_ca: Path | None = None  # PEM file of the authorities to believe; None for the system's
+    cluster_ca: Path | None = None  # PEM file of trusted CAs; None for the system's
 
     def __repr__(self) -> str:
         return f"Profile({self.name!r}, {self.url!r})"
 
 
 class Profiles:
-    """The stored logins; read from the file at each call, and written as a whole."""
+    """The stored logins. Each call reads the file, and each change rewrites all of it."""
 
     def __init__(self, file: Path | None) -> None:
-        """Prepare; reads nothing yet. ``file`` is None if the user has no home folder."""
+        """Remember the file without reading it. It is None if the user has no home folder."""
         self.file = file
 
     @classmethod
@@ -77,7 +77,7 @@ class Profiles:
         return [one.name for one in self.all() if (one.url, one.key) == (url, key)]
 
     def unused(self, wish: str) -> str:
-        """Return a name like ``wish`` that no login has."""
+        """Return an unused profile name based on ``preferred``."""
         base, known = re.sub(r"[^\w.-]+", "-", wish)[:60], self._load()
         names = (f"{base}-{number}" if number > 1 else base for number in count(1))
         return next(name for name in names if name not in known)
@@ -90,13 +90,13 @@ class Profiles:
         return self._write({**self._load(), profile.name: kept})
 
     def authority_of(self, url: str) -> str | None:
-        """Return the fingerprint of the authority that was trusted at the login to a server."""
+        """Return the fingerprint of the CA that was trusted when logging in to a server."""
         kept = (one.cluster_ca for one in self.all() if one.url == url)
         folder = self._authorities
         return next((ca.stem for ca in kept if ca is not None and ca.parent == folder), None)
 
     def keep_authority(self, fingerprint: str, certificate: str) -> Path:
-        """Store the certificate of an authority, for a login that trusts it; returns the file."""
+        """Store a CA certificate for a login that trusts it, and return its path."""
         if self._authorities is None:
             raise refused(f"no home folder is known to store the login in; set {HOME_VARIABLE}")
         file = self._authorities / f"{fingerprint}.pem"

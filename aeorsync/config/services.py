@@ -1,4 +1,4 @@
-"""Reads the environment for services of this user, which do not get that of a shell."""
+"""Builds the environment for user services, which do not inherit the shell's."""
 
 import os
 from collections.abc import Mapping
@@ -12,15 +12,15 @@ _BUS: Final = "XDG_RUNTIME_DIR"
 
 
 def places(environment: Mapping[str, str] = os.environ) -> list[str]:
-    """Return what was said about where settings and state are, each as ``NAME=value``."""
+    """Return the variables that locate settings and state, each as ``NAME=value``."""
     told = [f"{name}={environment[name]}" for name in _HOMES if environment.get(name)]
-    if environment.get(CONFIG_VARIABLE):  # a service begins in another folder
+    if environment.get(CONFIG_VARIABLE):  # a service starts in another directory
         told.insert(0, f"{CONFIG_VARIABLE}={find(None, environment).absolute()}")
     return told
 
 
 def with_bus(environment: Mapping[str, str] = os.environ) -> dict[str, str]:
-    """Return the environment in which ``systemctl --user`` works: ``su`` and cron lack a part."""
+    """Return an environment for ``systemctl --user``, adding what ``su`` and cron omit."""
     bus = Path("/run/user", str(os.getuid()))
     found = {_BUS: str(bus)} if bus.is_dir() else {}
     return {**found, **environment}

@@ -2,12 +2,11 @@
 
     flag  >  environment  >  TOML file  >  default
 
-``config.table.SETTINGS`` lists all settings. Every value first becomes a text with its origin, and
-is then parsed, so an error always names the place that the value came from.
+``config.table.SETTINGS`` lists all settings. Each value is first recorded as a string with its
+origin and then parsed, so an error always names the source of the value.
 
-An empty environment variable counts as not set. Unknown keys in the TOML file are refused by
-name, and so are settings that contradict each other. Every error is a ``StartupError`` with
-``Exit.CONFIG``.
+An empty environment variable counts as unset. Unknown keys in the TOML file and contradictory
+settings are rejected by name. Every error is a ``StartupError`` with ``Exit.CONFIG``.
 """
 
 import os
@@ -109,65 +108,65 @@ class Settings(msgspec.Struct, frozen=True):
     data: Path  # the data folder; it need not exist yet
     auth: AuthMode
     identity_file: Path | None  # the file to take keys from; set iff `auth` is `FILE`
-    host: str  # address or name to listen on, without brackets
-    port: int  # 0 for any free one
-    advertise_url: str | None  # URL of this node for others, without a slash at its end
-    peers: tuple[str, ...]  # URLs without a slash at their ends, each once, in the order given
+    host: str  # listen address or name, without brackets
+    port: int  # 0 for any free port
+    advertise_url: str | None  # URL for other nodes, without a trailing slash
+    peers: tuple[str, ...]  # unique URLs without trailing slashes, in the given order
     join: str | None  # URL of a node of the cluster to join; `join_token` is then set too
     join_token: str | None  # secret; not in the `repr`
     tls_cert: Path | None  # PEM file; set iff `tls_key` is
     tls_key: Path | None  # PEM file
-    cluster_ca: Path | None  # PEM file; None for the system's authorities
+    cluster_ca: Path | None  # PEM file; None for the system's CAs
     jwt_expiry: int  # seconds
     log_format: LogFormat
     sync_interval: int  # seconds
     grave_retention: int  # seconds
-    # Seconds for which replaced versions are kept; 0 for none.
+    # Seconds for which replaced versions are retained. 0 disables retention.
     keep_versions: int = KEEP_VERSIONS_S
-    # Hours after which garbage is collected at the latest; 0: only on request.
+    # Maximum hours between garbage collections. With 0, they run only on request.
     gc_interval: int = 24
-    cors_origins: tuple[str, ...] = ()  # as browsers spell them; `*` for all; none when empty
-    # Networks of proxies that may state the address of a client.
+    cors_origins: tuple[str, ...] = ()  # allowed origins; `*` for all; empty for none
+    # Networks of proxies that are trusted to report the client's address.
     trusted_proxies: tuple[str, ...] = ()
     console: bool = True
     share: bool = True
-    # Base URL of public links; None for that by which the node is asked.
+    # Base URL of public links, or None to use the URL of the request.
     share_url: str | None = None
-    search: bool = True  # whether the node searches, once somebody asks it to
+    search: bool = True  # whether the node builds a search index on first use
     # Whether the user agreed to merge two clusters by joining; only a flag can set it.
     merge: bool = False
-    name: str = ""  # name of this node, for people; empty for that of its host
-    zone: str = ""  # where this node stands; empty if nobody said
-    topology: Topology = Topology.MESH  # which links it has: `MESH` or `EXPLICIT`
+    name: str = ""  # display name; empty for the host name
+    zone: str = ""  # location of this node; empty if not set
+    topology: Topology = Topology.MESH  # `MESH` or `EXPLICIT`
     peers_srv: Service | None = None  # service whose SRV records name nodes; None for none
-    peers_srv_interval: int = 60  # seconds between two looks at them; 0 to look once
-    auto_sync: bool = True  # whether links exchange files without being asked
-    consistency: Level = "eventual"  # how many nodes must hold a change before it is answered
-    ack_timeout: int = 5  # seconds that this may take
-    # How peers compress what they send, if their link does not say.
+    peers_srv_interval: int = 60  # seconds between SRV lookups; 0 for one lookup
+    auto_sync: bool = True  # whether peers sync automatically
+    consistency: Level = "eventual"  # nodes that must store a write before the response
+    ack_timeout: int = 5  # seconds to wait for those nodes
+    # Default compression for peer connections.
     compression: Encoding = Encoding.ZSTD
-    # Thousands of bytes a second over a link that does not say; 0 for no limit.
+    # Default bandwidth limit for peer connections in kB/s. 0 means no limit.
     bandwidth_limit: int = 0
     failure_detector: DetectorSettings = DetectorSettings()
-    # Seconds after which others take over the copies of a node that is away.
+    # Seconds after which other nodes take over the copies of an offline node.
     replace_after: int = 600
     cluster_port: int = 0  # the port for dnsplane's nodes; 0 for none
-    cluster_token: str = ""  # Opens that port; empty to let nobody in. Secret; not in the `repr`.
-    # Lets others change settings through it; empty for nobody. Secret as well.
+    cluster_token: str = ""  # secret for that port; empty denies all; not in the `repr`
+    # Secret for changing settings through the cluster port. Empty denies all.
     admin_token: str = ""
-    # Whether it takes files and gives none; None if the cluster may say.
+    # Whether the node only receives files. None lets the cluster decide.
     replica_only: bool | None = None
-    # Whether it refuses changes by clients; None if the cluster may say.
+    # Whether the node rejects writes from clients. None lets the cluster decide.
     reject_local_writes: bool | None = None
-    tls: bool = False  # whether the node makes its own certificate
-    # That of the authority of the cluster to join; None if it is not known.
+    tls: bool = False  # whether the node issues its own certificate
+    # Fingerprint of the CA of the cluster to join, or None if unknown.
     fingerprint: str | None = None
-    # The database and the bucket that hold the data instead; None for the folder.
+    # The shared database and bucket, or None to store data in the data folder.
     shared: SharedPlace | None = None
 
     @property
     def has_tls(self) -> bool:
-        """Whether the node answers by HTTPS."""
+        """Whether the node serves HTTPS."""
         return self.tls or self.tls_cert is not None
 
     def __repr__(self) -> str:
@@ -192,7 +191,7 @@ def load(flags: Mapping[str, str | None], environment: Mapping[str, str] = os.en
 
 
 def colours(environment: Mapping[str, str] = os.environ) -> bool:
-    """Whether the environment may ask for colours even without a terminal."""
+    """Whether the environment may force color output even without a terminal."""
     return not environment.keys().isdisjoint(_COLOURS)
 
 
@@ -211,12 +210,12 @@ def secret(name: str, environment: Mapping[str, str] = os.environ) -> str:
 
 
 def is_service(environment: Mapping[str, str] = os.environ) -> bool:
-    """Whether systemd started this very process, not one of which it is a child."""
+    """Whether systemd started this process directly, rather than one of its ancestors."""
     return environment.get("SYSTEMD_EXEC_PID") == str(os.getpid())
 
 
 def has_screen(environment: Mapping[str, str] = os.environ) -> bool:
-    """Whether a browser that this program opens would be seen."""
+    """Whether there is a display on which to open a browser."""
     return sys.platform == "darwin" or bool(
         environment.get("DISPLAY") or environment.get("WAYLAND_DISPLAY")
     )
@@ -233,7 +232,7 @@ def is_journaled(environment: Mapping[str, str] = os.environ) -> bool:
 
 @contextmanager
 def environment_kept() -> Iterator[None]:
-    """Undo what a library does to the environment, since other commands may follow."""
+    """Restore the environment after a library changes it, as other commands may follow."""
     before = dict(os.environ)
     try:
         yield
@@ -266,7 +265,7 @@ def _from_environment(environment: Mapping[str, str]) -> dict[str, Given]:
 def _from_file(path: Path) -> dict[str, Given]:
     known = {setting.toml: setting for setting in SETTINGS if setting.toml}
     given = {}
-    # Folders to sync may stand in the same file; `config.folders` reads them.
+    # The same file may list synced folders, which `config.folders` reads.
     for key, value in _flattened(toml.read(path), sections=_sections(known)):
         if key == "sync":
             continue
@@ -301,8 +300,8 @@ def _as_text(setting: Setting, value: object, origin: str) -> Given:
             return Given(",".join(texts), origin)
     if setting.kind is dict and isinstance(value, dict):
         return Given(",".join(f"{name}={number}" for name, number in value.items()), origin)
-    # A list may be one text with commas, and a switch `on` or `off`. In Python True is an int, but
-    # here it is a mistake.
+    # A list may be a comma-separated string, and a switch may be `on` or `off`. In Python True is
+    # an int, but here it is a mistake.
     others: dict[type, set[type]] = {list: {str}, dict: {str}, bool: {bool, str}}
     if type(value) not in others.get(setting.kind, {setting.kind}):
         found = (
@@ -363,7 +362,7 @@ def _parsed(given: Mapping[str, Given]) -> Settings:
 
 
 def _with_login(settings: Settings, environment: Mapping[str, str]) -> Settings:
-    """For joining, use the key of the stored login, and the authority it trusts, if not given."""
+    """For joining, default to the API key and trusted CA of the stored login."""
     if settings.join is None:
         return settings
     return msgspec.structs.replace(
@@ -374,9 +373,9 @@ def _with_login(settings: Settings, environment: Mapping[str, str]) -> Settings:
 
 
 def with_keys(place: SharedPlace, environment: Mapping[str, str]) -> SharedPlace:
-    """Return the place with the keys, the region and the style of names in the environment.
+    """Add the S3 credentials, region and addressing style from the environment.
 
-    Raises `StartupError` if there are no keys anywhere.
+    Raises `StartupError` if no credentials are configured.
     """
     place = msgspec.structs.replace(
         place,
@@ -395,7 +394,7 @@ def with_keys(place: SharedPlace, environment: Mapping[str, str]) -> SharedPlace
 
 
 def parse_shared(given: Mapping[str, Given]) -> SharedPlace | None:
-    """Return where the data is shared; None where it is in the data folder."""
+    """Return the shared store's location, or None if the data folder is used."""
     match given["store"].text:
         case "embedded":
             others = [given[name] for name in ("postgres", "s3", "own_url") if given[name].text]
@@ -413,7 +412,7 @@ def _parse_place(given: Mapping[str, Given]) -> SharedPlace:
     if not (postgres.text and s3.text):
         raise refused("--store shared needs --postgres and --s3")
     if _PASSWORD.search(postgres.text):
-        # The text is not repeated.
+        # The message omits the value, which contains a password.
         raise refused(
             f"{postgres.origin} holds a password, which others could read there: put it into the"
             " file that PGPASSFILE names, or use a client certificate"
@@ -463,7 +462,7 @@ def _consistent(settings: Settings) -> Settings:
 
 
 def _check_shared(settings: Settings) -> None:
-    """Refuse what contradicts ``--store shared``."""
+    """Reject settings that contradict ``--store shared``."""
     if settings.auth is not AuthMode.FILE:
         raise refused(
             "--store shared needs the same keys on each machine: --auth file:///path/to/identity;"
@@ -479,7 +478,7 @@ def _check_shared(settings: Settings) -> None:
 
 
 def _check_own_certificate(settings: Settings) -> None:
-    """Refuse what contradicts ``--tls auto``."""
+    """Reject settings that contradict ``--tls auto``."""
     if settings.tls_cert is not None:
         raise refused(
             "--tls auto makes a certificate, and --tls-cert names another one: give one of the two"

@@ -16,16 +16,15 @@ MAX_RETENTION_S: Final = 3650 * 24 * 3600
 class Setting(msgspec.Struct, frozen=True, kw_only=True):
     """One setting of a node."""
 
-    name: str  # its name, which is also that of the field in `Settings`
-    # Its flags, if not its name with dashes; none if it is for experts, and has a variable and a
-    # key only.
+    name: str  # also the name of the field in `Settings`
+    # The flags, if they differ from the name with dashes. Empty for an advanced setting, which has
+    # only a variable and a TOML key.
     other_flags: tuple[str, ...] | None = None
-    toml: str  # its dotted key in the TOML file; empty if it must not or cannot be set there
+    toml: str  # dotted TOML key; empty if it cannot be set in the file
     default: str = ""  # as text; empty for none
     help: str
     metavar: str
-    # The type it has in the TOML file. A list, or a table of numbers, may be written as one text
-    # with commas.
+    # The type in the TOML file. A list or a table of numbers may also be a comma-separated string.
     kind: type[str | int | bool | list[str] | dict[str, int]] = str
 
     @property
@@ -96,7 +95,7 @@ SETTINGS: Final = (
     Setting(
         name="host",
         toml="server.host",
-        default="0.0.0.0",  # noqa: S104  # a sync server is there to be reached
+        default="0.0.0.0",  # noqa: S104  # a sync server must be reachable
         help="Address to listen on.",
         metavar="ADDRESS",
     ),

@@ -1,4 +1,4 @@
-"""Finds the server that a command talks to, and the key to call it with."""
+"""Determines the server that a command connects to, and the API key to use."""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -22,9 +22,9 @@ DEFAULT_URL: Final = "http://localhost:6830"
 class Target(msgspec.Struct, frozen=True):
     """A running node that a command talks to."""
 
-    url: str  # without a slash at its end
+    url: str  # without a trailing slash
     key: str | None  # API key or token; None where auth is disabled. Not in the `repr`.
-    cluster_ca: Path | None = None  # PEM file of the authorities to believe; None for the system's
+    cluster_ca: Path | None = None  # PEM file of trusted CAs; None for the system's
 
     def __repr__(self) -> str:
         return f"Target({self.url!r})"
@@ -81,13 +81,13 @@ def folder_target(
 
 
 def authorities_given(environment: Mapping[str, str] = os.environ) -> Path | None:
-    """Return the PEM file that the variable names; None if it names none."""
+    """Return the CA file from the environment, or None if it is not set."""
     text = variable(environment, CA_VARIABLE)
     return Path(text) if text else None
 
 
 def names_no_node(environment: Mapping[str, str] = os.environ) -> bool:
-    """Whether neither a variable nor a login says where the user's node is."""
+    """Whether neither a variable nor a stored login specifies a node."""
     return not (variable(environment, URL_VARIABLE) or _others(environment))
 
 
@@ -105,7 +105,7 @@ def stored_key(url: str, environment: Mapping[str, str] = os.environ) -> str | N
 def stored_authority(
     url: str, profile: str | None, environment: Mapping[str, str] = os.environ
 ) -> Path | None:
-    """Return the authorities that the login for a server trusts; None for the system's."""
+    """Return the CA file that a server's login trusts, or None for the system's CAs."""
     others = {name: text for name, text in environment.items() if name != CA_VARIABLE}
     return target(url, None, others, profile=profile).cluster_ca
 
@@ -116,7 +116,7 @@ def is_stored(node: Target, environment: Mapping[str, str] = os.environ) -> bool
 
 
 def join_key(url: str, environment: Mapping[str, str] = os.environ) -> str | None:
-    """Return a root key for the cluster of a node, as it is known for joining; None for none."""
+    """Return the root key to use for joining a node's cluster, or None if there is none."""
     return variable(environment, JOIN_VARIABLE).strip() or stored_key(url, environment)
 
 
@@ -153,6 +153,6 @@ def _checked_key(given: Given) -> str | None:
 
 
 def fingerprint_given(flag: str | None, environment: Mapping[str, str] = os.environ) -> str | None:
-    """Return the fingerprint that a flag or a variable gives for a first contact; else None."""
+    """Return the expected CA fingerprint from a flag or a variable, or None."""
     asked = _asked(flag, "--fingerprint", FINGERPRINT_VARIABLE, environment)
     return None if asked is None else values.parse_optional_fingerprint(asked)

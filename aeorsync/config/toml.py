@@ -12,7 +12,7 @@ FILE_MAX_BYTES: Final = 1 << 20
 
 def read(path: Path) -> dict[str, object]:
     """Return the contents of a TOML file."""
-    import tomllib  # noqa: PLC0415  # takes a while, and many users have no such file
+    import tomllib  # noqa: PLC0415  # slow to import, and often not needed
 
     try:
         with path.open("rb") as file:

@@ -1,12 +1,12 @@
-"""Parses texts from flags, variables and files into the values of ``Settings``.
+"""Parses strings from flags, variables and files into the values of ``Settings``.
 
-Every parser takes a ``Given``, and raises only ``StartupError`` with ``Exit.CONFIG``, whose
-message names the origin of the text.
+Every parser takes a ``Given`` and raises only ``StartupError`` with ``Exit.CONFIG``. The error
+message names the origin of the value.
 
-A secret may stand in a variable, or in a file that a variable names:
+A secret can be set in a variable, or in a file that a variable names:
 
     AEORSYNC_KEY=aeor_k_...          the secret itself
-    AEORSYNC_KEY_FILE=/run/key       the file that holds it, as containers are given secrets
+    AEORSYNC_KEY_FILE=/run/key       a file with the secret, as is usual in containers
 """
 
 import ipaddress
@@ -39,7 +39,7 @@ _DETECTOR = {
     "samples": (2, 10_000),
     "min_deviation_ms": (1, 60_000),
 }
-"""The least and the greatest value of each field of `DetectorSettings`."""
+"""The minimum and maximum of each field of `DetectorSettings`."""
 LogFormat = Literal["pretty", "json"]
 NOT_IN_NAMES: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
 """Line breaks and escapes, which are mistakes in quoting, and bytes that are not UTF-8."""
@@ -90,7 +90,7 @@ class AuthMode(StrEnum):
 
 
 class Given(msgspec.Struct, frozen=True):
-    """A value as text, with its origin: the flag, variable or key where the user can change it."""
+    """An unparsed value and its origin: the flag, variable or key that the user can change."""
 
     text: str
     origin: str
@@ -134,7 +134,7 @@ def parse_detector(given: Given) -> DetectorSettings:
 
 
 def parse_duration(given: Given, low: int, high: int) -> int:
-    """Return a time in seconds, from ``low`` to ``high``: a whole number with s, m, h or d."""
+    """Parse a whole number with s, m, h or d into seconds, from ``low`` to ``high``."""
     seconds = durations.parse_duration(given.text)
     if seconds is not None and low <= seconds <= high:
         return seconds
@@ -153,14 +153,14 @@ def parse_path(given: Given) -> Path:
 
 
 def parse_optional_path(given: Given) -> Path | None:
-    """Return a path, or None for an empty text."""
+    """Return a path, or None for an empty string."""
     return parse_path(given) if given.text else None
 
 
 def parse_url(given: Given) -> str:
-    """Return an ``http`` or ``https`` URL with a host and without a slash at its end."""
+    """Return an ``http`` or ``https`` URL with a host and without a trailing slash."""
     if "@" in given.text:
-        # The text is not repeated: it may hold a password.
+        # The message omits the value, which may contain a password.
         raise refused(f"{given.origin}: a URL here must hold no user name or password")
     try:
         parts = urlsplit(given.text)
@@ -177,12 +177,12 @@ def parse_url(given: Given) -> str:
 
 
 def parse_optional_url(given: Given) -> str | None:
-    """Return a URL, or None for an empty text."""
+    """Return a URL, or None for an empty string."""
     return parse_url(Given(given.text.strip(), given.origin)) if given.text else None
 
 
 def parse_list(given: Given, parse: Callable[[Given], str]) -> tuple[str, ...]:
-    """Return the values of a comma list, each once, in their order."""
+    """Return the unique values of a comma-separated list, in order."""
     texts = [text.strip() for text in given.text.split(",")]
     return tuple(dict.fromkeys(parse(Given(text, given.origin)) for text in texts if text))
 
@@ -235,7 +235,7 @@ def parse_name(given: Given) -> str:
 
 
 def parse_topology(given: Given) -> Topology:
-    """Return which links a node has."""
+    """Parse a peer topology."""
     known = {one.value: one for one in (Topology.MESH, Topology.EXPLICIT)}
     if given.text in known:
         return known[given.text]
@@ -262,7 +262,7 @@ def parse_log_format(given: Given) -> LogFormat:
 
 
 def parse_compression(given: Given) -> Encoding:
-    """Return how peers compress what they send."""
+    """Parse the compression for peer connections."""
     try:
         return Encoding(given.text)
     except ValueError as error:
@@ -270,7 +270,7 @@ def parse_compression(given: Given) -> Encoding:
 
 
 def parse_consistency(given: Given) -> Level:
-    """Return how many nodes must hold a change before it is answered."""
+    """Parse a consistency level."""
     try:
         return parse_level(given.text)
     except BadRequestError as error:
@@ -278,7 +278,7 @@ def parse_consistency(given: Given) -> Level:
 
 
 def parse_switch(given: Given) -> bool:
-    """Return whether something is on."""
+    """Parse an on/off value."""
     match given.text.lower():
         case "on" | "true" | "yes" | "1":
             return True
@@ -289,12 +289,12 @@ def parse_switch(given: Given) -> bool:
 
 
 def parse_optional_switch(given: Given) -> bool | None:
-    """Return whether something is on; None if nobody said."""
+    """Parse an on/off value, or return None if it is not set."""
     return parse_switch(given) if given.text else None
 
 
 def parse_auto(given: Given, hint: str = "") -> bool:
-    """Return whether the node does something by itself."""
+    """Return True for ``auto`` and False for ``off``."""
     if given.text.lower() in {"auto", "off"}:
         return given.text.lower() == "auto"
     raise given.refused(f"is neither auto nor off{hint}")
@@ -309,7 +309,7 @@ def parse_optional_fingerprint(given: Given) -> str | None:
 
 
 def parse_auth(given: Given) -> tuple[AuthMode, Path | None]:
-    """Return where keys are kept, and the file if it is one."""
+    """Return the authentication mode and, for ``file://``, the identity file."""
     match given.text.lower():
         case "self" | "./":
             return AuthMode.SELF, None

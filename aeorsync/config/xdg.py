@@ -15,7 +15,7 @@ _USUAL = {
 
 
 def home(variable: str, environment: Mapping[str, str] = os.environ) -> Path:
-    """Return the folder of aeorsync in the home that ``variable`` names; it need not exist."""
+    """Return aeorsync's folder in the XDG base directory ``variable``. It need not exist."""
     folder = environment.get(variable, "")
     if not folder.startswith("/"):  # the specification says to ignore a relative one
         folder = f"~/{_USUAL[variable]}"

@@ -11,7 +11,7 @@ from aeorsync.remote.messages import CALL_S, new_id
 from aeorsync.remote.trust import load_trust
 
 
-async def ask(  # what a call consists of
+async def ask(  # the parts of a request
     url: str,
     bearer: str | None,
     method: str,
@@ -21,10 +21,10 @@ async def ask(  # what a call consists of
     authorities: Path | None = None,
     deadline_s: float = CALL_S,
 ) -> dict[str, Any]:
-    """Make one call and return the JSON object of its answer; a list comes as its ``items``.
+    """Send one request and return its JSON response. A list is returned under ``items``.
 
-    ``path`` is percent-encoded, and ``body`` is sent as JSON. ``authorities`` is a PEM file of
-    those to trust instead of the system's. For errors, see `remote.connection`.
+    ``path`` is percent-encoded, and ``body`` is sent as JSON. ``authorities`` is a PEM file of CAs
+    to trust instead of the system's. For errors, see `remote.connection`.
     """
     trust = None if authorities is None else load_trust(authorities)
     connection = Connection(url, None if bearer is None else lambda: bearer, trust=trust)

@@ -1,7 +1,8 @@
-"""Asks a node for the authority of its cluster, before anybody trusts that one.
+"""Fetches the certificate authority (CA) of a node's cluster before that CA is trusted.
 
-The answer proves nothing: whoever is in between can send another one. So a person compares the
-fingerprint, or gives the one that the cluster showed. Until then nothing else is sent there.
+The response proves nothing, because an attacker on the network can substitute another certificate.
+The user must therefore compare the fingerprint, or supply the one that the cluster printed.
+Nothing else is sent to the node until then.
 """
 
 import ssl
@@ -17,14 +18,14 @@ _DEADLINE_S: Final = 10.0
 
 
 async def ask_authority(address: str) -> str | None:
-    """Return the certificate (PEM) of the authority by which a node shows who it is.
+    """Return the CA certificate (PEM) that signed a node's certificate.
 
-    None if the node does not say it, or shows a certificate that another authority signed.
+    Returns None if the node does not publish one, or if another CA signed its certificate.
     """
     try:
         body = await _look(address, PATH, any_certificate())
-        # Written anew, so that nothing is trusted but the bytes that the fingerprint is made of:
-        # decoding stops at the padding, and OpenSSL would trust a certificate behind it, too.
+        # Re-encode the certificate, so that only the fingerprinted bytes are trusted. Decoding
+        # stops at the padding, but OpenSSL would also trust a certificate appended after it.
         authority = ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(body.decode("ascii")))
         await _look(address, "/system/health", trust_cluster(authority))
     except (NotFoundError, UntrustedError, ssl.SSLError, *UNREADABLE):
@@ -33,19 +34,19 @@ async def ask_authority(address: str) -> str | None:
 
 
 async def read_authority(address: str, authorities: Path | None) -> str:
-    """Return the certificate (PEM) of the authority of a node whose certificate is trusted.
+    """Return the CA certificate (PEM) of a node whose certificate is already trusted.
 
-    ``authorities`` is a PEM file of those to trust instead of the system's.
+    ``authorities`` is a PEM file of CAs to trust instead of the system's.
     """
     trust = None if authorities is None else load_trust(authorities)
     return (await _look(address, PATH, trust)).decode("ascii", "replace")
 
 
 async def shows(address: str, authority: str) -> bool:
-    """Whether a node proves that it belongs to the cluster of an authority (PEM).
+    """Return whether a node's certificate was signed by the given cluster CA (PEM).
 
-    False if it has a certificate that the system trusts, as behind a proxy. UntrustedError if it
-    proves neither.
+    Returns False if the system trusts the certificate instead, as behind a proxy. Raises
+    UntrustedError if neither trusts it.
     """
     try:
         await _look(address, "/system/health", trust_cluster(authority))
@@ -56,9 +57,10 @@ async def shows(address: str, authority: str) -> bool:
 
 
 async def is_trusted(connection: Connection) -> bool:
-    """Return whether a server's certificate is trusted, and close the connection to it.
+    """Return whether a server's certificate is trusted, and close the connection.
 
-    Also True if no server answers: its certificate is not what is wrong then.
+    Also returns True if the server does not respond, because the certificate is then not the
+    problem.
     """
     try:
         await connection.look("/system/health", deadline_s=_DEADLINE_S)
@@ -72,7 +74,7 @@ async def is_trusted(connection: Connection) -> bool:
 
 
 def ask_to_trust(address: str, found: str) -> str:
-    """Return the question whether the authority with a fingerprint is the right one."""
+    """Return the prompt that asks the user to confirm a CA fingerprint."""
     return (
         f"{address} belongs to a cluster that this machine does not know yet.\n"
         f"The fingerprint of its authority is\n  {found}\n"

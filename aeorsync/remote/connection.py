@@ -1,11 +1,11 @@
-"""Sends HTTP requests to one node: pooled connections, a bearer token, a deadline for each call.
+"""Sends HTTP requests to one node, with pooled connections, a bearer token and timeouts.
 
-Failures are raised as errors of this package: `UnavailableError` if the node cannot be reached,
-`SilentError` if it does not answer in time, and for a refusal the error that belongs to its
-status, with the node's own text.
+Failures are raised as this package's errors: `UnavailableError` if the node is unreachable, and
+`SilentError` on a timeout. An error response raises the error for its status, with the node's own
+message.
 
-A request is repeated once if its connection turns out to be dead (`remote.liveness`) or was just
-closed. All requests between nodes allow that; a client can forbid it (`Request.may_repeat`).
+A request is retried once if its connection turns out to be dead (`remote.liveness`) or was just
+closed. All requests between nodes allow this. A client can disable it with `Request.may_repeat`.
 """
 
 import asyncio
@@ -48,13 +48,13 @@ TOKEN_S: Final = 120.0
 _CONNECTIONS: Final = 8
 
 Mint = Callable[[], str]
-"""Makes a bearer token; cheap, but not free."""
+"""Creates a bearer token. This is cheap but not free."""
 Pace = Callable[[int], Awaitable[None]]
-"""Waits for as long as so many bytes may take at the permitted rate."""
+"""Sleeps for as long as the given number of bytes takes at the permitted rate."""
 
 
 class Connection:
-    """The connections to one node. Belongs to one event loop; `close` closes them."""
+    """A connection pool for one node, bound to one event loop. Call `close` when done."""
 
     def __init__(
         self,
@@ -66,12 +66,12 @@ class Connection:
         *,
         is_node: bool = False,
     ) -> None:
-        """Prepare; nothing is connected yet.
+        """Create the pool without connecting.
 
-        ``address`` is a base URL without a trailing slash. Each token of ``mint`` is used for two
-        minutes. ``transport`` replaces the network, for tests. Without ``trust``, the system's
-        authorities are trusted. At most ``size`` requests run at a time. Connections between nodes
-        use a proxy only for TLS, and only if the node cannot be reached directly.
+        ``address`` is a base URL without a trailing slash. Each token from ``mint`` is used for
+        two minutes. ``transport`` replaces the network in tests. Without ``trust``, the system's
+        CAs are trusted. At most ``size`` requests run concurrently. Connections between nodes use
+        a proxy only for TLS, and only if the node is not directly reachable.
         """
         self.address = address
         self._mint = mint
@@ -95,10 +95,11 @@ class Connection:
     def introduce(
         self, node_id: int, run: int, at: str | None = None, certificate: int | None = None
     ) -> None:
-        """Say with every request from now on which node calls.
+        """Identify the calling node in all further requests.
 
-        For ``run``, see `cluster.members.roster.DuplicateNodes`, and for ``at``
-        `wire.headers.AT_HEADER`. ``certificate`` is the serial of its own, if it has one.
+        For ``run``, see `cluster.members.roster.DuplicateNodes`. For ``at``, see
+        `wire.headers.AT_HEADER`. ``certificate`` is the serial number of the node's certificate,
+        if it has one.
         """
         fields = {FROM_HEADER: str(node_id), RUN_HEADER: f"{run:x}"}
         if at is not None:
@@ -108,11 +109,11 @@ class Connection:
         self._client.headers.update(fields)
 
     def ask_for(self, fields: Mapping[str, str]) -> None:
-        """Send header fields with every request from now on."""
+        """Add headers to all further requests."""
         self._client.headers.update(fields)
 
     def look_only(self) -> None:
-        """Mark every request from now on as a look: this node only compares and takes nothing."""
+        """Mark all further requests as compare-only, so this node accepts no changes."""
         self._client.headers[LOOK_HEADER] = "1"
 
     async def close(self) -> None:
@@ -129,15 +130,15 @@ class Connection:
         deadline_s: float = CALL_S,
         fields: Mapping[str, str] | None = None,
     ) -> bytes:
-        """Send a request, by default with a JSON body, and return that of a small JSON answer."""
+        """Send a request, by default with a JSON body, and return its small response body."""
         headers = {"Content-Type": content_type, "Accept": "application/json", **(fields or {})}
-        # The node may be silent for the whole time, while it works on the answer.
+        # The node may send nothing until it has computed the whole response.
         asked = Request(method, path, body, headers, idle_s=max(IDLE_S, deadline_s))
         async with self.deadline(deadline_s), self.exchange(asked) as answer:
             return await self._small(path, answer.pieces)
 
     async def look(self, path: str, *, deadline_s: float) -> tuple[bytes, str | None]:
-        """Return the body of a small answer, and its ``Date`` header; no token is sent."""
+        """GET a small response without a token, and return its body and ``Date`` header."""
         async with self.deadline(deadline_s), self._exchange(Request("GET", path), {}) as answer:
             return await self._small(path, answer.pieces), answer.headers.get("Date")
 
@@ -160,7 +161,7 @@ class Connection:
         idle_s: float = IDLE_S,
         pace: Pace | None = None,
     ) -> AsyncIterator[AsyncIterator[bytes]]:
-        """Send a request and yield the pieces of a good answer; see `exchange`."""
+        """Send a request and yield the body of a successful response. See `exchange`."""
         request = Request(method, path, body, headers, idle_s=idle_s)
         async with self.exchange(request, pace) as answer:
             yield answer.pieces
@@ -168,9 +169,10 @@ class Connection:
     def exchange(
         self, asked: Request, pace: Pace | None = None
     ) -> AbstractAsyncContextManager[Answer]:
-        """Send a request and yield its answer, the body of which is read as it arrives.
+        """Send a request and yield its response, whose body is streamed.
 
-        ``pace`` gets the size of each piece as it was sent; the next is read when it returns.
+        ``pace`` receives the transferred size of each piece. The next piece is read when it
+        returns.
         """
         headers = dict(asked.headers)
         if self._mint is not None:
@@ -192,7 +194,7 @@ class Connection:
                 await response.aclose()
 
     def _built(self, asked: Request, headers: dict[str, str]) -> httpx.Request:
-        # httpx would shorten the path, to one that nobody named.
+        # httpx would normalize the path into one that the caller did not specify.
         if not {".", ".."}.isdisjoint(asked.path.partition("?")[0].split("/")):
             raise BadRequestError("The path contains '.' or '..'.")
         body = asked.body() if callable(asked.body) else asked.body or None
@@ -204,7 +206,7 @@ class Connection:
             timeout=httpx.Timeout(asked.idle_s, connect=CONNECT_S),
             extensions={STREAM: asked.is_stream},
         )
-        # httpx takes a whole URL for a path, too, and the key would go along.
+        # httpx also accepts a full URL as the path, which would send the key to another host.
         own = self._client.base_url
         if (request.url.scheme, request.url.netloc) != (own.scheme, own.netloc):
             raise BadRequestError(f"that is no path at {self.address}; nothing was sent")
@@ -212,7 +214,7 @@ class Connection:
 
     @asynccontextmanager
     async def deadline(self, seconds: float) -> AsyncIterator[asyncio.Timeout]:
-        """Limit the time of the ``with`` block (SilentError); the block can move the deadline."""
+        """Raise SilentError if the ``with`` block times out. The block can move the deadline."""
         try:
             async with asyncio.timeout(seconds) as timer:
                 yield timer
@@ -222,7 +224,7 @@ class Connection:
 
     async def _send(self, asked: Request, headers: dict[str, str]) -> httpx.Response:
         if self._client.is_closed:
-            # A link can end while somebody else asks its peer for content.
+            # A peer connection can be closed while another task is fetching content from it.
             error = UnavailableError(f"the connection to {self.address} was closed here")
             error.is_passing = False
             raise error
@@ -250,7 +252,7 @@ class Connection:
         if status == HTTPStatus.UNAUTHORIZED:
             self._token_until = 0.0
         body = bytearray()
-        # If the connection breaks before the whole reason has arrived, the status is enough.
+        # If the connection breaks during the error body, the status is enough.
         with suppress(httpx.TransportError):
             async for piece in response.aiter_raw():
                 body += piece
@@ -258,14 +260,14 @@ class Connection:
                     break
         wait = response.headers.get("Retry-After", "")
         location = response.headers.get("Location", "")
-        # A body that is no JSON does not come from a node, but from a proxy or another server.
+        # A body that is not JSON comes from a proxy or another server, not from a node.
         by = "" if body.startswith(b"{") else self._by
         error = refusal(self.address + by, status, wait, bytes(body), location)
         error.is_doubtful = REPEAT_HEADER in response.request.headers
         return error
 
     async def _safely(self, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-        # The caller may read the body outside of `exchange`, whose translation has ended then.
+        # The caller may read the body outside `exchange`, where errors are no longer translated.
         with self._translated():
             async for piece in pieces:
                 yield piece
@@ -304,7 +306,7 @@ def _proxy(address: str, *, is_node: bool) -> Proxy | None:
 
 def _default_trust(address: str) -> ssl.SSLContext:
     if address.lower().startswith("http://"):
-        # Never used; loading the system's authorities would take longer than most calls.
+        # This context is never used. Loading the system's CAs would take longer than most calls.
         return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     return system_trust()
 

@@ -1,4 +1,4 @@
-"""Sends a request on to another process of the same node, and its answer back, as they come."""
+"""Streams a request to another process of the same node, and streams the response back."""
 
 import re
 import ssl
@@ -18,15 +18,15 @@ from aeorsync.remote.trust import MemberTrust, system_trust
 from aeorsync.runtime.log import get_logger
 
 _SIZE: Final = 1 << 16
-"""Requests at a time: as many as clients may send, since the other process limits them."""
+"""Maximum concurrent requests. It is effectively unlimited, as the other process has limits."""
 _KEEP_S: Final = 60.0
 _IDLE_S: Final = 600.0
 _TIMES: Final = Times(again_s=_IDLE_S, first_s=_IDLE_S)
-"""Silence says nothing: if the other process is gone, another one soon takes its place."""
+"""Disables liveness checks, because a process that has exited is soon replaced."""
 _OF_LINE: Final = frozenset(
     {b"connection", b"keep-alive", b"transfer-encoding", b"expect", b"upgrade", b"date", b"server"}
 )
-"""Header fields about one connection, and what each server adds by itself."""
+"""Hop-by-hop headers, and headers that each server adds itself."""
 _DOTS: Final = re.compile(r"(?<=/)\.\.?(?=/|\Z)")
 _NO_TLS: Final = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 Fields = Sequence[tuple[bytes, bytes]]
@@ -34,7 +34,7 @@ log = get_logger(__name__)
 
 
 class Forwarder:
-    """Connections to another process. Belongs to one event loop; `close` closes them."""
+    """Connections to another process, bound to one event loop. Call `close` when done."""
 
     def __init__(self, trust: Callable[[], ssl.SSLContext | MemberTrust] = system_trust) -> None:
         self._trust = trust
@@ -52,10 +52,10 @@ class Forwarder:
     async def send(
         self, address: str, method: str, path: bytes, fields: Fields, body: AsyncIterator[bytes]
     ) -> AsyncIterator[tuple[int, Fields, AsyncIterator[bytes]]]:
-        """Send a request, and yield status, header fields and pieces of its answer.
+        """Send a request and yield the status, headers and body stream of its response.
 
-        ``path``, with its query, and ``fields`` go on as they came. UnavailableError if the
-        process does not answer.
+        ``path`` (with its query) and ``fields`` are forwarded unchanged. Raises UnavailableError
+        if the process does not respond.
         """
         request = httpx.Request(
             method,
@@ -67,7 +67,7 @@ class Forwarder:
         try:
             response = await (await self._connected(address)).send(request, stream=True)
         except httpx.TransportError as error:
-            if not self._is_away:  # or the log would have a line for each request
+            if not self._is_away:  # log once, not for every request
                 self._is_away = True
                 log.warning("the caretaker does not answer", url=address, reason=str(error))
             raise UnavailableError(
@@ -94,7 +94,7 @@ class Forwarder:
 
 
 def _exactly(path: bytes) -> bytes:
-    """Return a path and query in a spelling that httpx leaves as it is."""
+    """Return a path and query, escaped so that httpx does not modify them."""
     text = quote(path, safe=punctuation)
     route, mark, query = text.partition("?")
     return (_DOTS.sub(lambda dots: "%2E" * len(dots[0]), route) + mark + query).encode()

@@ -1,4 +1,4 @@
-"""Reads answers that come in frames. Nodes and clients fetch chunks in the same way."""
+"""Reads framed responses. Nodes and clients fetch chunks in the same way."""
 
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
@@ -23,9 +23,10 @@ NO_BASES: Final[Bases] = {}
 async def frames(
     connection: Connection, request: Request, pace: Pace | None = None
 ) -> AsyncGenerator[list[Frame], None]:
-    """Send a request, and yield the frames of its answer as they arrive.
+    """Send a request and yield the frames of its response as they arrive.
 
-    BadRequestError if it breaks the protocol or has no end, UnavailableError if it breaks off.
+    Raises BadRequestError if the response violates the protocol or has no end frame, and
+    UnavailableError if it is interrupted.
     """
     decoder = Decoder()
     async with connection.exchange(request, pace) as answer:
@@ -39,7 +40,7 @@ async def frames(
     decoder.finish()
 
 
-async def chunks(  # what is asked for, and how
+async def chunks(  # chunk IDs and transfer options
     connection: Connection,
     ids: Sequence[bytes],
     bases: Bases = NO_BASES,
@@ -48,11 +49,11 @@ async def chunks(  # what is asked for, and how
     encoding: Encoding = Encoding.ZSTD,
     pace: Pace | None = None,
 ) -> AsyncGenerator[list[Chunk | Delta], None]:
-    """Fetch chunks, and yield them as they arrive, each once; close the iterator to stop.
+    """Fetch chunks and yield each once as it arrives. Close the iterator to stop.
 
-    Those that the node does not have, or does not give to us, are left out. The bytes are not
-    checked against the ids yet. ``bases`` has delta bases that are here, by chunk id; the node may
-    send deltas for these.
+    Chunks that the node lacks or does not allow us to read are omitted. The data has not yet been
+    verified against the IDs. ``bases`` lists locally available delta bases by chunk ID, and the
+    node may send deltas against them.
     """
     wanted = set(ids)
     kind, body = IDS_TYPE, b"".join(ids)

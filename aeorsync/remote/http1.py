@@ -1,11 +1,12 @@
-"""Exchanges requests and answers over one open HTTP/1.1 connection.
+"""Exchanges requests and responses over one open HTTP/1.1 connection.
 
-Answers are read into a buffer that all connections of a thread share, parsed by httptools, as in
-the server, and copied once, out of it, as pieces of the body. The rest of a long body of known
-length needs no parser (`runtime.long_body`).
+Responses are read into a buffer that all connections of a thread share. They are parsed by
+httptools, as in the server, and the body is copied out of the buffer once. The remainder of a long
+body of known length bypasses the parser (`runtime.long_body`).
 
-Memory is bounded whatever the peer sends: reading stops while more than `WAITING` bytes wait for
-the caller, and an answer may have at most `MAX_HEAD` bytes besides its body.
+Memory use is bounded regardless of what the peer sends. Reading pauses while more than
+`MAX_BUFFERED` bytes wait for the caller, and a response may have at most `MAX_HEAD` bytes besides
+its body.
 """
 
 import asyncio
@@ -25,7 +26,7 @@ WAITING: Final = MIB
 _COST: Final = 64
 """Bytes of memory that a piece takes in addition to its data."""
 _FEW: Final = 16
-"""Up to so many waiting pieces are passed on one by one; more are small, and are joined."""
+"""Up to this many buffered pieces are yielded separately. More than that are joined."""
 _JOINED: Final = 64 * KIB
 """A body below this size is sent together with its head; a longer one is written by itself."""
 _WRITE_AHEAD: Final = 256 * KIB
@@ -35,7 +36,7 @@ _NO_BODY: Final = (204, 304)
 
 
 class Http1Connection(asyncio.BufferedProtocol):
-    """One connection, with one exchange at a time. Belongs to one event loop."""
+    """One connection with one exchange at a time, bound to one event loop."""
 
     def __init__(
         self,
@@ -44,7 +45,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         wire: socket.socket,
         proxy: Proxy | None = None,
     ) -> None:
-        self.proxy = proxy  # the HTTP proxy at the other end; None if that is the server itself
+        self.proxy = proxy  # the HTTP proxy, or None for a direct connection
         # Serial of the server's certificate, if it is a member of this node's cluster.
         self.serial: int | None = None
         self.origin = origin  # scheme, host and port it leads to
@@ -82,17 +83,17 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     @property
     def is_paused(self) -> bool:
-        """Whether reading is paused, because the caller has not taken what has arrived."""
+        """Whether reading is paused because the caller has not consumed the buffered data."""
         return self._is_paused
 
     def abort(self) -> None:
-        """Close the connection at once."""
+        """Close the connection immediately."""
         # A transport that is aborted inside `connection_lost` would call that again, and fail.
         if not self._is_lost:
             self._transport.abort()
 
     def fail(self, error: Exception) -> None:
-        """Close the connection, and raise the error in the caller that waits for an answer."""
+        """Close the connection and raise the error in the caller that awaits a response."""
         self._pass_on()
         if self._failure is None and not self._is_whole:
             self._failure = error
@@ -103,10 +104,10 @@ class Http1Connection(asyncio.BufferedProtocol):
     async def ask(
         self, request: httpx.Request, read_s: float | None, send_s: float | None
     ) -> None:
-        """Send a request and wait for the head of its answer.
+        """Send a request and wait for the response headers.
 
-        ``read_s`` is the longest silence, ``send_s`` the longest time in which the peer accepts no
-        data; None is no limit. Here and in `body`, all failures are an ``httpx.TransportError``.
+        ``read_s`` is the read timeout and ``send_s`` is the write timeout. None means no timeout.
+        This method and `body` raise only ``httpx.TransportError``.
         """
         self._begin(request.method)
         await self._send(request, send_s)
@@ -114,7 +115,7 @@ class Http1Connection(asyncio.BufferedProtocol):
             await self._wait(read_s, httpx.ReadTimeout)
 
     async def body(self, read_s: float | None) -> AsyncIterator[bytes]:
-        """Yield the pieces of the answer's body as they arrive."""
+        """Yield the pieces of the response body as they arrive."""
         while True:
             while self._pieces:
                 if len(self._pieces) > _FEW:
@@ -136,12 +137,12 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._parser = httptools.HttpResponseParser(self)
         self.status, self.fields = 0, []
         self._has_head = self._is_whole = self._is_sent = False
-        # Bytes after the head of an answer to HEAD could be a body or the next answer.
+        # Bytes after the headers of a HEAD response could be a body or the next response.
         self._keeps_alive = self._may_have_body = method != "HEAD"
         self._bare = self._waiting = self._left = 0
         self._rest = None
         self._pieces.clear()
-        self._read_on()  # the last answer may not have been read
+        self._read_on()  # the previous response may be unread
 
     async def _send(self, request: httpx.Request, send_s: float | None) -> None:
         head = _head(request, self.proxy)
@@ -175,7 +176,7 @@ class Http1Connection(asyncio.BufferedProtocol):
             self._transport.write(data)
 
     async def _drained(self, send_s: float | None) -> None:
-        """Wait until the peer accepts more data, or refuses the request before its end."""
+        """Wait until the peer accepts more data or rejects the request early."""
         while self._is_blocked and self.status < _REFUSED:
             await self._wait(send_s, httpx.WriteTimeout)
 
@@ -192,7 +193,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         return self._buffer if self._rest is None else self._rest.room
 
     def buffer_updated(self, nbytes: int) -> None:
-        """Parse the bytes that were read, or gather them."""
+        """Parse the received bytes, or add them to a long body."""
         self.heard_at = asyncio.get_running_loop().time()
         if self._rest is not None:
             self._gather(self._rest, nbytes)
@@ -229,7 +230,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._pass_on()
 
     def _pass_on(self) -> None:
-        """Pass on what has been gathered of a long body."""
+        """Queue the accumulated part of a long body for the caller."""
         if self._rest is not None and (piece := self._rest.take()):
             self._add(piece)
             self._pause()
@@ -242,7 +243,7 @@ class Http1Connection(asyncio.BufferedProtocol):
             self._transport.pause_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """End the exchange; this is also the regular end of an answer without a length."""
+        """End the exchange. This is also the normal end of a response without a length."""
         self._is_lost = True
         if exc is not None:
             error: Exception = httpx.ReadError(str(exc))
@@ -261,14 +262,14 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._is_blocked = True
 
     def resume_writing(self) -> None:
-        """Send on, since the peer accepts data again."""
+        """Resume sending, because the peer accepts data again."""
         self._is_blocked = False
         self._wake()
 
     # Parsing; called by httptools
 
     def on_message_begin(self) -> None:
-        """Begin an answer; refuse a second one to the same request."""
+        """Begin a response, rejecting a second response to the same request."""
         if self._is_whole:
             self._keeps_alive = False
             raise httpx.RemoteProtocolError("a second answer to one request")
@@ -306,7 +307,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._waiting += len(body) + _COST
 
     def on_message_complete(self) -> None:
-        """End the answer; after an interim one (1xx) the final answer follows."""
+        """End the response. An interim (1xx) response is followed by the final response."""
         if self._has_head:
             self._is_whole = True
         else:
@@ -343,9 +344,9 @@ _BREAKING: Final = (b"\r", b"\n", b"\0")
 
 
 def _head(request: httpx.Request, proxy: Proxy | None) -> bytes:
-    """Return the request line and the header fields; an HTTP proxy gets the whole URL.
+    """Return the request line and headers. An HTTP proxy receives the full URL.
 
-    A line break in one of them is refused: it would be read as several.
+    Line breaks in the path or a header are rejected, because they would inject extra lines.
     """
     before = b"" if proxy is None else b"http://" + request.url.netloc
     parts = [request.method.encode("ascii"), b" ", before, request.url.raw_path, b" HTTP/1.1\r\n"]

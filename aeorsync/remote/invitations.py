@@ -1,7 +1,7 @@
-"""Trades a short code for what it stands for, at the node that made it.
+"""Redeems an invitation code at the node that issued it.
 
-Any certificate will do for that: the exchange proves who the node is, and its answer names the
-authority to trust from then on. If the answer is lost, the node gives it again for a minute.
+Any TLS certificate is accepted, because the key exchange authenticates the node and its response
+names the CA to trust from then on. If the response is lost, the node repeats it for one minute.
 """
 
 import asyncio
@@ -41,20 +41,20 @@ _DEADLINE_S: Final = 15.0
 
 
 def is_too_old(error: AeorError) -> bool:
-    """Whether a refusal came from a node that knows no codes yet."""
+    """Whether an error came from a node that is too old to support invitation codes."""
     return error.told == "no such endpoint"
 
 
 async def take(address: str, code: Code, guest: Guest) -> Welcome:
-    """Use up a code at the node that made it; ``guest`` is this machine.
+    """Redeem a code at the node that issued it. ``guest`` describes this machine.
 
-    If the code is wrong or has ended, the UnauthorizedError says that to a person.
+    If the code is wrong or has expired, raises UnauthorizedError with a message for the user.
     """
     connection = Connection(address, trust=any_certificate())
     try:
         try:
             return await _take(connection, code, guest)
-        except StaleError:  # many others began meanwhile
+        except StaleError:  # many other exchanges started meanwhile
             return await _take(connection, code, guest)
     except (UnauthorizedError, NotFoundError) as error:
         if is_too_old(error):
@@ -92,7 +92,7 @@ async def _take(connection: Connection, code: Code, guest: Guest) -> Welcome:
 
 
 async def _patiently(connection: Connection, path: str, asked: TakeRequest) -> TakeReply:
-    """Ask until there is an answer: the code may be used up by the first question."""
+    """Retry until there is a response, because the first request may have used up the code."""
     for _ in range(_TRIES - 1):
         try:
             return await _post(connection, path, asked, TakeReply)

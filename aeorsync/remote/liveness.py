@@ -1,23 +1,23 @@
-"""Detects dead connections, which are silent because the network has changed.
+"""Detects connections that have gone silent because the network changed.
 
-A server that works on an answer for long is silent, too. Its connection must not be dropped, and
-the request must not be sent twice. So:
+A server that takes long to compute a response is also silent. Its connection must not be dropped,
+and the request must not be sent twice. The rules are:
 
     this machine slept, or its clock was set      all connections are dropped
     the other machine has not acknowledged        the connection is dropped
     sent data for `Times.lost_s`
-    the connection is silent for longer than      a small request is sent over a new connection
+    the connection is silent for longer than      a probe is sent over a new connection
     normal (`Times`)
 
-        the new one gets no answer, and no data   the server is gone, and silent connections are
+        the probe gets no response, and no data   the server is gone, and silent connections are
         moves on any connection                   dropped
-        the new one gets an answer                the server is working; but if it had to send a
-                                                  sign of life by now, the connection is dropped,
-                                                  and the caller may repeat the request
+        the probe gets a response                 the server is working; but if a heartbeat is
+                                                  overdue, the connection is dropped, and the
+                                                  caller may retry the request
 
-A server has to send a sign of life at once when a request comes over a connection that was used
-before. For a request with a body that is ``100 Continue``, if the server is known to send it.
-Streams that say so (`PULSE`) send one every few seconds.
+A server must send some data immediately when a request arrives on a reused connection. For a
+request with a body, that is ``100 Continue``, if the server is known to send it. Streams with the
+`PULSE` header send a heartbeat every few seconds.
 """
 
 import asyncio
@@ -34,31 +34,31 @@ from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.wire.headers import PULSE, read_pulse
 
 _LOOK_S: Final = 2.0
-"""Most seconds between two checks of the connections in use."""
+"""Maximum seconds between checks of the connections in use."""
 _JUMP_S: Final = 3.0
 """If the wall clock moves by so many seconds against the monotonic one, the machine slept or the
 clock was set."""
 
 
 _ALONE_S: Final = 5.0
-"""For so many seconds after the server did not answer, later requests wait for a shorter time."""
+"""Seconds after a failed probe during which requests use a shorter timeout."""
 _QUIET_S: Final = 4.0
-"""A stream may be silent for so long, however often it promises a sign of life."""
+"""Minimum idle timeout of a stream, regardless of its heartbeat interval."""
 _PULSE: Final = PULSE.lower().encode()
 
 
 class Times(NamedTuple):
-    """For how long silence is normal, in seconds."""
+    """The durations of silence that count as normal, in seconds."""
 
-    again_s: float = 1.5  # on a connection that was used before, until the first sign of life
-    first_s: float = 6.0  # on a new connection, until the answer begins
-    beside_s: float = 4.0  # until the small request over a new connection is answered
-    # While sent data is not acknowledged by the other machine, and is sent again.
+    again_s: float = 1.5  # until the first data on a reused connection
+    first_s: float = 6.0  # until the response starts on a new connection
+    beside_s: float = 4.0  # until a probe gets its response
+    # While sent data is unacknowledged and being retransmitted.
     lost_s: float = 5.0
 
 
 class _Case:
-    """One exchange that is running."""
+    """The liveness state of one running exchange."""
 
     __slots__ = ("has_body", "is_owed", "limit_s", "line", "moved_at", "since", "taken", "url")
 
@@ -90,7 +90,7 @@ class _Case:
 
 
 class LivenessCheck:
-    """Checks the connections of one pool that are in use. Belongs to one event loop."""
+    """Checks the in-use connections of one pool, bound to one event loop."""
 
     def __init__(
         self,
@@ -99,10 +99,10 @@ class LivenessCheck:
         times: Times,
         clock: WallClock | None = None,
     ) -> None:
-        """Begin without connections.
+        """Start with no connections to check.
 
-        ``ask`` sends a small request over a new connection, and returns that once it is answered.
-        ``renew`` drops all idle connections, and keeps this one instead.
+        ``probe`` sends a small request over a new connection and returns that connection once it
+        gets a response. ``renew`` replaces all idle connections with the given one.
         """
         self.gives_signs = False  # whether the server has ever sent ``100 Continue``
         self._asks_for_signs = True
@@ -118,7 +118,7 @@ class LivenessCheck:
 
     @property
     def is_alone(self) -> bool:
-        """Whether the server did not answer a moment ago."""
+        """Whether the server recently failed to respond to a probe."""
         return asyncio.get_running_loop().time() < self._alone_until
 
     def begin(self, line: Http1Connection, request: httpx.Request) -> None:
@@ -132,10 +132,10 @@ class LivenessCheck:
         self._arm(now + (case.limit_s or _LOOK_S))
 
     def hear(self, line: Http1Connection) -> None:
-        """Check the status of an answer.
+        """Check the status of a response.
 
-        If a proxy or server refuses to send ``100 Continue``, this raises ``httpx.ReadError``: the
-        request has to be repeated, and no longer asks for that.
+        If a proxy or server rejects ``Expect: 100-continue``, this raises ``httpx.ReadError``. The
+        request must then be retried, and the header is no longer sent.
         """
         if line.status == HTTPStatus.EXPECTATION_FAILED and self._asks_for_signs:
             self._asks_for_signs = False
@@ -195,7 +195,7 @@ class LivenessCheck:
             self._arm(next_at)
 
     async def _judge(self, doubted: list[_Case]) -> None:
-        """Send a small request over a new connection; drop silent connections by its result."""
+        """Probe over a new connection, and drop silent connections according to the result."""
         clock = asyncio.get_running_loop().time
         began = clock()
         fresh, error = await self._try_beside(doubted[0].url)
@@ -218,14 +218,14 @@ class LivenessCheck:
     async def _try_beside(
         self, url: httpx.URL
     ) -> tuple[Http1Connection | None, httpx.TransportError | None]:
-        """Return a new connection over which the server answered, or the error if it did not."""
+        """Return a new connection on which the server responded, or else the error."""
         try:
             async with asyncio.timeout(self._times.beside_s):
                 return await self._ask(url), None
         except TimeoutError:
             return None, httpx.ReadTimeout("nobody answers")
         except httpx.TransportError as error:
-            # The caller repeats its request, and gets the reason if that fails.
+            # The caller retries its request, and sees the reason if that fails.
             return None, httpx.ReadError(str(error))
 
     def _has_moved(self, since: float) -> bool:
@@ -239,7 +239,7 @@ class LivenessCheck:
 
 
 def _pulse(line: Http1Connection) -> int:
-    """Return the seconds between signs of life that a stream promises; 0 if it promises none."""
+    """Return the heartbeat interval that a stream announces in seconds, or 0 if none."""
     for name, value in line.fields:
         if name.lower() == _PULSE:
             return read_pulse(value.decode("latin-1"))

@@ -1,11 +1,11 @@
-"""Defines requests and answers between nodes, and turns refusals into errors of this package.
+"""Defines requests and responses, and converts error responses into this package's errors.
 
-Each status has its error, which carries the node's own text. The error's `is_passing` says whether
-the request is worth repeating soon. Clients and nodes follow the same rule:
+Each status maps to an error that carries the node's own message. The error's `is_passing` says
+whether the request should be retried soon. Clients and nodes follow the same rule:
 
-    a connection that broke, or was silent     yes
+    a broken or timed-out connection           yes
     408, 429, 502, 503, 504                    yes, after their ``Retry-After``
-    409 with the code ``STALE``                yes: it says that nothing was done
+    409 with the code ``STALE``                yes, because nothing was done
     any other status                           no
 """
 
@@ -47,11 +47,11 @@ from aeorsync.wire.headers import ID_HEADER, REPEAT_HEADER
 
 CONNECT_S: Final = 10.0
 IDLE_S: Final = 30.0
-"""Longest silence of a peer in the middle of an answer."""
+"""Idle timeout in seconds while receiving a response."""
 CALL_S: Final = 30.0
-"""Longest time for a call whose answer is small."""
+"""Timeout in seconds for a call with a small response."""
 FIELDS: Final = {"Accept-Encoding": "identity", "User-Agent": "aeorsync"}
-"""Header fields of every request that does not set them itself."""
+"""The default headers of every request."""
 _ERROR_TEXT: Final = 500
 _LINES: Final = 20
 _PLACE: Final = re.compile(r"https?://[^\s/?#]{1,255}", re.IGNORECASE)
@@ -90,7 +90,7 @@ _TOLD: Final[dict[tuple[int, str], type[AeorError]]] = {
 }
 
 Stream = Callable[[], AsyncIterator[bytes | memoryview]]
-"""Returns the pieces of a body; called again if the request is repeated."""
+"""Returns the pieces of a body. It is called again if the request is retried."""
 
 
 class Request(msgspec.Struct, frozen=True):
@@ -99,24 +99,23 @@ class Request(msgspec.Struct, frozen=True):
     method: str
     path: str  # with the query, percent-encoded
     body: bytes | Stream = b""
-    # With ``Accept-Encoding: gzip``, the answer is decompressed here.
+    # With ``Accept-Encoding: gzip``, the response is decompressed automatically.
     headers: Mapping[str, str] = {}
     # Whether to send the request once more if the connection broke and it is unknown whether the
     # node received it.
     may_repeat: bool = True
-    idle_s: float = IDLE_S  # longest silence in the middle of the exchange
-    # Whether the answer may be read for any length of time, like an event stream. It then does not
-    # keep other calls waiting.
+    idle_s: float = IDLE_S  # idle timeout during the exchange
+    # Whether the response is long-lived, like an event stream. It then does not block other calls.
     is_stream: bool = False
 
 
 def new_id() -> dict[str, str]:
-    """Return the header field with a new id for a write, so that the write can be repeated."""
+    """Return a header with a new request ID, which makes a write safe to retry."""
     return {ID_HEADER: f'"{randomness.token_hex(16)}"'}
 
 
 def again(request: Request) -> Request:
-    """Return a request marked as a repeat, if it has the id of a write."""
+    """Return the request marked as a retry, if it has a request ID."""
     if ID_HEADER not in request.headers:
         return request
     headers = {**request.headers, REPEAT_HEADER: "true"}
@@ -124,7 +123,7 @@ def again(request: Request) -> Request:
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """A successful answer whose body has not been read yet."""
+    """A successful response whose body has not been read yet."""
 
     status: int  # 200 to 299
     headers: Mapping[str, str]  # names are case-insensitive
@@ -132,10 +131,10 @@ class Answer(msgspec.Struct, frozen=True):
 
 
 def refusal(address: str, status: int, wait: str, body: bytes, location: str = "") -> AeorError:
-    """Return the error for an answer with a status of failure.
+    """Return the exception for an error response.
 
-    ``wait`` and ``location`` are its fields ``Retry-After`` and ``Location``, or empty; ``body``
-    may be only the beginning.
+    ``wait`` and ``location`` are the ``Retry-After`` and ``Location`` headers, or empty. ``body``
+    may be truncated.
     """
     told = _read_body(body)
     reason = told.error or told.message or _reason(status, body, location)
@@ -174,31 +173,31 @@ def _kind(status: int) -> type[AeorError]:
 
 
 def broken(address: str, body: bytes, error: Exception) -> AeorError:
-    """Return the error for a successful answer whose body cannot be decoded."""
+    """Return the exception for a successful response whose body cannot be decoded."""
     if _is_page(body):
         return FailedError(f"{address} answered with a web page: {STRANGER}")
     return BadRequestError(f"{address} sent a broken answer: {error}")
 
 
 class _Told(msgspec.Struct, frozen=True):
-    """The body of a refusal."""
+    """The body of an error response."""
 
     error: str = ""
     message: str = ""
     code: str = ""
     path: str | None = None
     missing: tuple[str, ...] = ()
-    # What a person has to agree to before the request can be carried out.
+    # Text that the user must agree to before the request can be carried out.
     lines: tuple[str, ...] = ()
-    fingerprint: str = ""  # that of an authority which a person has to trust before
-    revoked_until: int = 0  # keys of the caller that were made until then are revoked; seconds
-    tries_left: int | None = None  # how many more wrong codes end one; 0 if it has ended
-    acknowledged_by: tuple[int, ...] = ()  # ids of the nodes that hold a change
-    missing_nodes: tuple[int, ...] = ()  # ids of the nodes that should, and have not said so
+    fingerprint: str = ""  # of a CA that the user must trust first
+    revoked_until: int = 0  # caller's keys created until then are revoked; seconds
+    tries_left: int | None = None  # remaining attempts for a code; 0 if expired
+    acknowledged_by: tuple[int, ...] = ()  # IDs of the nodes that stored a change
+    missing_nodes: tuple[int, ...] = ()  # IDs of the nodes that did not acknowledge it
 
 
 def _read_body(body: bytes) -> _Told:
-    """Decode the body of a refusal, and make its texts safe to show."""
+    """Decode the body of an error response, and make its strings safe to display."""
     try:
         told = msgspec.json.decode(body, type=_Told)
     except UNREADABLE:
@@ -212,7 +211,7 @@ def _read_body(body: bytes) -> _Told:
 
 
 def _reason(status: int, body: bytes, location: str) -> str:
-    """Return the reason to show for a refusal without one, or with a web page."""
+    """Return the reason to show for an error response that has none or is a web page."""
     place = _PLACE.match(location)
     if place:
         return f"it sends its callers to {redact(place[0])}; ask there"

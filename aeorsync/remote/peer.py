@@ -1,6 +1,6 @@
-"""Offers the requests between nodes as typed calls, and checks each answer against its request.
+"""Typed calls between nodes. Each response is validated against its request.
 
-Every call may be repeated.
+Every call is safe to retry.
 """
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
@@ -58,20 +58,20 @@ from aeorsync.wire.tree_nodes import NodesHeader
 
 T = TypeVar("T")
 PROBE_S: Final = 5.0
-"""Longest time for a clock probe or a wake-up call."""
+"""Timeout for a clock probe or a wake-up call."""
 STATUS_S: Final = 10.0
-"""Longest time to ask a node for its id."""
+"""Timeout for requesting a node's ID."""
 STREAM_S: Final = 600.0
-"""Longest time for one page or one batch of chunks; a slower peer counts as down."""
+"""Timeout for one page or one batch of chunks. A slower peer counts as down."""
 BEAT_S: Final = 15.0
 """Seconds between two heartbeat events, which every node sends."""
 SILENCE_S: Final = 20.0
-"""Longest silence of an event stream: the interval of heartbeats, and some more."""
+"""Idle timeout of an event stream: the heartbeat interval plus a margin."""
 TAKE_BYTES: Final = 2 * MIB
-"""Least bytes of chunks that are handed over at a time, except for the last ones."""
+"""Minimum bytes of chunks passed to the receiver at a time, except for the last batch."""
 Event = Hello | RootMoved | Heartbeat
 Take = Callable[[list[Chunk | Delta]], Awaitable[None]]
-"""Takes chunks as they arrive; their bytes are not checked against their ids yet."""
+"""Receives chunks as they arrive, before they are verified against their IDs."""
 _EVENTS: Final[dict[str, type[Event]]] = {
     "hello": Hello,
     "root": RootMoved,
@@ -80,7 +80,7 @@ _EVENTS: Final[dict[str, type[Event]]] = {
 
 
 class _TokenReply(msgspec.Struct, frozen=True):
-    """Answer to ``POST /auth/token``."""
+    """Response to ``POST /auth/token``."""
 
     token: str
 
@@ -92,7 +92,7 @@ class _TokenRequest(msgspec.Struct, frozen=True):
 
 
 class _StatusReply(msgspec.Struct, frozen=True):
-    """The field that is needed of the answer to ``GET /sync/status``."""
+    """The needed field of the response to ``GET /sync/status``."""
 
     node_id: int | None = None
 
@@ -113,14 +113,14 @@ class NodesAnswer:
     header: NodesHeader
     bodies: dict[bytes, bytes]  # the encoded tree nodes by id; only the ids are checked
     missing: set[bytes]
-    size: int  # bytes of the request and the answer
+    size: int  # bytes of the request and the response
 
 
 class Remote:
-    """The calls to one peer.
+    """A client for one peer.
 
-    They raise the errors of `remote.connection`, and BadRequestError for an answer that breaks the
-    protocol.
+    Methods raise the errors of `remote.connection`, and BadRequestError for a response that
+    violates the protocol.
     """
 
     def __init__(self, connection: Connection) -> None:
@@ -130,12 +130,12 @@ class Remote:
         # Limits the rate of pages and chunks in both directions, and of nothing else.
         self.throttle = Throttle()
         self.encoding = Encoding.ZSTD
-        self.deltas = False  # whether the peer has said, with a page, that it accepts delta bases
+        self.deltas = False  # whether the peer's last page announced delta support
 
     def introduce(
         self, node_id: int, run: int, at: str | None = None, certificate: int | None = None
     ) -> "Remote":
-        """Say with every call from now on which node calls (`Connection`); return ``self``."""
+        """Identify this node in all further calls (see `Connection`), and return ``self``."""
         self.connection.introduce(node_id, run, at, certificate)
         return self
 
@@ -156,12 +156,12 @@ class Remote:
         return await self._post("/sync/clock", ClockRequest(now_ms), ClockReply, deadline_s)
 
     async def node_id(self) -> int | None:
-        """Ask for the node's id in a way that all nodes know; None if it sends none."""
+        """Request the node's ID in a way that all nodes support. Returns None if it has none."""
         answer = await self.connection.call("GET", "/sync/status", deadline_s=STATUS_S)
         return self._parse(answer, _StatusReply).node_id
 
     async def wake(self, node_id: int, *, repair: bool = False) -> WakeReply:
-        """Tell the peer that this node has news; with ``repair``, ask it to compare its trees."""
+        """Notify the peer of new changes. With ``repair``, ask it to compare its trees."""
         return await self._post("/sync/wake", WakeRequest(node_id, repair), WakeReply, PROBE_S)
 
     async def seen(self, versions: dict[str, Held]) -> SeenReply:
@@ -169,7 +169,7 @@ class Remote:
         return await self._post("/sync/seen", SeenRequest(versions), SeenReply)
 
     async def leave(self, node_id: int, told: int | None, deadline_s: float) -> bool:
-        """Ask node ``told`` to remove its link to ``node_id`` (us); return whether it had one."""
+        """Ask a peer to remove its connection to this node, and return whether it had one."""
         request = LeaveRequest(node_id, told)
         return (await self._post("/sync/leave", request, LeaveReply, deadline_s)).removed
 
@@ -223,9 +223,10 @@ class Remote:
         manner: framed.Manner | None = None,
         bases: Bases = framed.NO_BASES,
     ) -> set[bytes]:
-        """Fetch chunks; ``take`` gets them as they arrive, a few MiB at a time.
+        """Fetch chunks and pass them to ``receive`` as they arrive, a few MiB at a time.
 
-        Returns the ids of those that the peer does not hold. For the rest, see `framed.chunks`.
+        Returns the IDs of the chunks that the peer lacks. See `framed.chunks` for the other
+        arguments.
         """
         missing = set(ids)
         waiting: list[Chunk | Delta] = []
@@ -276,9 +277,9 @@ class Remote:
         return self._parse(answer, shape)
 
     async def nodes(self, names: Sequence[bytes]) -> NodesAnswer:
-        """Fetch tree nodes by id; without ids, only the roots are sent.
+        """Fetch tree nodes by ID. Without IDs, only the roots are sent.
 
-        Tree nodes that are neither in the answer nor missing must be requested again.
+        Tree nodes that are neither returned nor reported as missing must be requested again.
         """
         asked = set(names)
         headers = {"Content-Type": IDS_TYPE}
@@ -290,9 +291,9 @@ class Remote:
     ) -> AsyncGenerator[Event, None]:
         """Yield the peer's events until the iterator is closed.
 
-        Commits with nothing but changes of ``node_id``, this node, are not reported. ``hear`` is
-        called with each sign of life, and gets the seconds until the next one is due.
-        UnavailableError if the stream ends, or is silent for `SILENCE_S`.
+        Commits that contain only changes from ``node_id`` (this node) are not reported.
+        ``on_heartbeat`` is called whenever data arrives, with the seconds until the next heartbeat
+        is due. Raises UnavailableError if the stream ends or is idle for `EVENT_IDLE_TIMEOUT_S`.
         """
         decoder = EventDecoder()
         headers = {**LISTENS, PULSE: str(heartbeat_s), NODE_HEADER: str(node_id)}
@@ -311,7 +312,7 @@ class Remote:
     async def _page(
         self, path: str, body: bytes, headers: dict[str, str]
     ) -> tuple[list[Frame], int]:
-        """Return all frames of an answer, and the memory that they take."""
+        """Return all frames of a response, and the memory that they use."""
         found: list[Frame] = []
         size = 0
         request = Request("POST", path, body, {"Accept": FRAMES_TYPE, **headers})
@@ -348,7 +349,7 @@ def _weigh(chunk: Chunk | Delta) -> int:
 
 
 def read_same(frames: Sequence[Frame]) -> Same | None:
-    """Return the short answer for "nothing changed"; None if the frames are a full page."""
+    """Return the short "nothing changed" response, or None if the frames are a full page."""
     if len(frames) != 1 or frames[0].kind is not Kind.END:
         return None
     try:
@@ -376,7 +377,7 @@ def read_page(address: str, frames: Sequence[Frame]) -> DiffPage:
 def read_nodes(
     address: str, frames: Sequence[Frame], asked: AbstractSet[bytes], size: int
 ) -> NodesAnswer:
-    """Return the tree nodes in frames of ``size`` bytes; refuse any that were not asked for."""
+    """Return the tree nodes in frames of ``size`` bytes, rejecting unrequested ones."""
     if len(frames) < 2 or frames[0].kind is not Kind.HEADER:  # noqa: PLR2004
         raise BadRequestError(f"{address} sent tree nodes without a header")
     try:

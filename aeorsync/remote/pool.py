@@ -1,12 +1,12 @@
-"""The HTTP/1.1 transport below httpx: makes, keeps and limits connections.
+"""The HTTP/1.1 transport below httpx, which opens, reuses and limits connections.
 
-httpx's own transport passes a body through a dozen layers of Python, 64 KiB at a time, which costs
-more than receiving, hashing and storing it together. Here, a piece is all
-that has arrived, up to `BUFFER`, and passes one layer (`remote.http1`).
+httpx's own transport passes a body through a dozen layers of Python, 64 KiB at a time. That costs
+more than receiving, hashing and storing the body together. This transport passes all received
+data, up to `BUFFER` bytes, through one layer (`remote.http1`).
 
-Names are resolved and sockets connected here, too: uvloop's own functions drop the scope of
-link-local addresses (``fe80::1%eth0``), without which these are useless. Multicast DNS, which
-needs no set-up, often returns no others.
+This module also resolves names and connects sockets. uvloop's functions drop the scope of
+link-local addresses (``fe80::1%eth0``), which makes them unusable. Multicast DNS, which needs no
+setup, often returns only such addresses.
 """
 
 import asyncio
@@ -31,23 +31,23 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.wire.limits import MIB
 
 BUFFER: Final = MIB
-"""Most bytes that are read from a connection at a time."""
+"""Maximum bytes read from a connection at a time."""
 _HEAD_START_S: Final = 0.25
-"""Time that one address of a host gets before the next one is tried at the same time."""
+"""Delay before the next address of a host is tried in parallel."""
 _AGAIN_S: Final = 2.0
 """Time after which all addresses are tried again, in addition to attempts that still run."""
 STREAM: Final = "aeorsync stream"
-"""Extension of a request whose answer counts towards `STREAMS`."""
+"""The request extension that makes a response count toward `MAX_STREAMS`."""
 STREAMS: Final = 256
-"""Most long-lived answers at a time, such as event streams; they do not count towards `size`."""
+"""Maximum concurrent long-lived responses, such as event streams, separate from `size`."""
 _DIRECT_S: Final = 3.0
-"""Time that a server has to answer directly before a proxy is tried."""
+"""Timeout for a direct connection before a proxy is tried."""
 _NOBODY_THERE: Final = 500
-"""Least status with which a proxy answers for a server that it cannot reach."""
+"""The lowest status with which a proxy reports an unreachable server."""
 _PORTS: Final = {"http": 80, "https": 443}
 
 Place = tuple[str, int] | tuple[str, int, int, int] | tuple[int, bytes]
-"""The address of a socket, as the `socket` module has it."""
+"""A socket address as used by the `socket` module."""
 _LINK_LOCAL: Final = "fe80:"
 
 
@@ -62,7 +62,7 @@ _room: Final = _Room()
 
 
 class ConnectionPool(httpx.AsyncBaseTransport):
-    """The connections of one `Connection`. Belongs to one event loop."""
+    """The connections of one `Connection`, bound to one event loop."""
 
     def __init__(
         self,
@@ -73,7 +73,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         clock: WallClock | None = None,
         proxy: Proxy | None = None,
     ) -> None:
-        # Most exchanges at a time, and most idle connections kept; streams do not count.
+        # Maximum concurrent exchanges and idle connections. Streams do not count.
         self.size = size
         self.keep_s = keep_s  # seconds after which an idle connection is not used again
         self._members: MemberTrust | None = None
@@ -126,7 +126,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         await asyncio.sleep(0)  # the event loop closes them in its next iteration
 
     def end(self, line: Http1Connection, room: asyncio.Semaphore) -> None:
-        """Take back a connection whose answer was read or is no longer wanted."""
+        """Release a connection whose response was read or is no longer wanted."""
         if line in self._busy:
             self._give_back(line, room)
 
@@ -164,7 +164,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             self._idle.append(fresh)
 
     async def _ask_beside(self, url: httpx.URL) -> Http1Connection:
-        """Send a small request over a new connection; return that once it is answered."""
+        """Send a probe over a new connection, and return the connection once it responds."""
         line = await self._connect(_origin(url), None)
         try:
             await line.ask(httpx.Request("OPTIONS", url.copy_with(raw_path=b"/")), None, None)
@@ -198,7 +198,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         return await self._first(origin, self._proxy)
 
     async def _first(self, origin: tuple[str, str, int], proxy: Proxy | None) -> Http1Connection:
-        """Connect to the address of a host, or of a proxy, that answers first."""
+        """Connect to whichever address of a host or proxy responds first."""
         host, port = origin[1:] if proxy is None else (proxy.host, proxy.port)
         addresses = await look_up(host, port)
         waiting = addresses[:]
@@ -221,7 +221,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
                     if error is None:
                         trying |= done - {task}
                         return task.result()
-                    # What a server has shown says more than that another address is dead.
+                    # A TLS error is more informative than another address being unreachable.
                     if not isinstance(failure, ssl.SSLError):
                         failure = error
         finally:
@@ -236,7 +236,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         address: tuple[socket.AddressFamily, Place],
         proxy: Proxy | None,
     ) -> Http1Connection:
-        """Connect to one address; over TLS by the first context that trusts the server."""
+        """Connect to one address. For TLS, use the first context that trusts the server."""
         if origin[0] != "https":
             return await self._open_by(None, origin, address, proxy)
         failure: OSError = OSError("no authority is trusted")
@@ -244,11 +244,11 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             try:
                 line = await self._open_by(trust, origin, address, proxy)
             except ssl.SSLCertVerificationError as error:
-                # That one context does not know the authority says nothing of the other.
+                # An unknown CA in one context says nothing about the other context.
                 if getattr(failure, "verify_code", None) in {None, *UNKNOWN}:
                     failure = error
             else:
-                # What was right for one connection is tried first for the next.
+                # Try the context that worked first next time.
                 self._trusts.remove(trust)
                 self._trusts.insert(0, trust)
                 return line
@@ -289,7 +289,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
 
 
 class _Body(httpx.AsyncByteStream):
-    """The body of an answer; closing it returns the connection to the pool."""
+    """The body of a response. Closing it returns the connection to the pool."""
 
     def __init__(
         self,

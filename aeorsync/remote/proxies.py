@@ -82,7 +82,7 @@ class Proxy(NamedTuple):
         answer = b""
         while b"\r\n\r\n" not in answer:
             # The server behind the proxy sends nothing before the client does, so no bytes can
-            # follow the answer.
+            # follow the response.
             piece = await loop.sock_recv(wire, MAX_HEAD)
             answer += piece
             if not piece or len(answer) > MAX_HEAD:

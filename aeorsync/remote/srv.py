@@ -1,4 +1,4 @@
-"""Asks the domain name system which hosts offer a service."""
+"""Looks up the hosts of a service in DNS SRV records."""
 
 from typing import Final
 

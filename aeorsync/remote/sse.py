@@ -16,7 +16,7 @@ from aeorsync.wire.headers import PULSE
 from aeorsync.wire.limits import MIB
 
 LISTENS: Final = {"Accept": "text/event-stream", PULSE: "2"}
-"""Header fields of a request for an event stream; they ask for regular signs of life."""
+"""Request headers for an event stream. They ask for regular heartbeats."""
 MAX_EVENT = MIB
 _LINE_END = re.compile(rb"\r\n|\n|\r")
 
@@ -32,7 +32,7 @@ class EventDecoder:
     """Decodes one stream; keeps at most one unfinished event."""
 
     def __init__(self, limit: int = MAX_EVENT) -> None:
-        # For each event of the last `feed`, the event id from which to go on after it.
+        # For each event of the last `feed`, the event ID from which to resume after it.
         self.marks: list[str] = []
         self.mark = ""  # the last event id, even if it came without an event; empty without one
         self._next_mark = ""

@@ -160,7 +160,7 @@ class PrivateDownload(Download):
             number, some = number + some, min(2 * some, BATCH)
 
     async def _piece_index_before(self, at: int) -> int:
-        """Return a piece from which to read on to an offset; walks back to it if that is near."""
+        """Return the index of a piece at or before an offset, walking back if that is nearer."""
         starts, some = self._starts, 1
         while True:
             before = max(number for number, offset in starts.items() if offset <= at)
