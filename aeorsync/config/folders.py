@@ -70,8 +70,8 @@ KEYS: Final[Mapping[str, type]] = {
     "private": bool,
 }
 _WORDS: Final[Mapping[type, str]] = {
-    str: "a text",
-    list: "a list of texts",
+    str: "a string",
+    list: "a list of strings",
     bool: "true or false",
 }
 
@@ -203,7 +203,10 @@ def _write(file: Path, number: int, words: Mapping[str, str]) -> None:
     except ValueError:
         is_right = False
     if not is_right:
-        text = f"{file} is written in a way that cannot be added to; nothing was changed"
+        text = (
+            f"{file} is formatted in a way that cannot be edited automatically; nothing was "
+            "changed"
+        )
         raise refused(f"{text}. Write into its sync {number + 1}: {', '.join(lines)}")
     try:
         durable.make_folders(file.parent, mode=0o700)
@@ -277,7 +280,7 @@ def parse_remote(given: Given) -> Remote:
     except UnicodeDecodeError as error:
         raise given.refused("has a path that is not UTF-8") from error
     except BadRequestError as error:
-        raise given.refused(f"has a path that no server takes: {error.message}") from error
+        raise given.refused(f"has an invalid path: {error.message}") from error
 
 
 def parse_direction(given: Given) -> Direction:
@@ -293,7 +296,9 @@ def parse_max_delete(given: Given) -> DeleteLimit:
     try:
         return DeleteLimit.parse(given.text)
     except BadRequestError as error:
-        raise given.refused("is neither a number of files nor a share from 0% to 100%") from error
+        raise given.refused(
+            "is neither a number of files nor a percentage from 0% to 100%"
+        ) from error
 
 
 def parse_globs(texts: Sequence[str], origin: str) -> tuple[str, ...]:
@@ -347,7 +352,7 @@ def _check(key: str, value: object, origin: str) -> None:
     if isinstance(value, list):
         is_right = is_right and all(isinstance(item, str) for item in value)
     if not is_right:
-        words = _WORDS.get(wanted, "a whole number or a text like 50%")
+        words = _WORDS.get(wanted, "a whole number or a string like 50%")
         raise refused(f"{origin}.{key}: must be {words}, not {value!r:.60}")
 
 

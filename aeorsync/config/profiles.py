@@ -133,8 +133,8 @@ class Profiles:
             raise refused(f"{self.file}: cannot be read: {error.strerror}") from error
         if facts.st_mode & _FOR_OTHERS:
             raise refused(
-                f"{self.file}: others may read it, and it holds keys; chmod 600 it, and think of"
-                " new keys"
+                f"{self.file}: others may read it, and it holds keys; chmod 600 it, and "
+                "consider replacing the keys"
             )
         try:
             records = dict(json.loads(decode_text(body))["profiles"])
@@ -143,8 +143,8 @@ class Profiles:
             # The message does not quote the file, because the wrong part may be a key.
             where = f"line {error.lineno}" if isinstance(error, json.JSONDecodeError) else "this"
             raise refused(
-                f"{self.file}: {where} is not what aeorsync login writes; mend it, or move the"
-                " file away and log in again"
+                f"{self.file}: {where} is not what aeorsync login writes; fix it, or move the "
+                "file away and log in again"
             ) from error
 
     def _write(self, profiles: Mapping[str, Profile]) -> Path:

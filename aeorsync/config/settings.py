@@ -90,9 +90,9 @@ _COLOURS: Final = ("FORCE_COLOR", "TTY_COMPATIBLE", "TTY_INTERACTIVE")
 
 _WORDS: Final = {
     int: "a whole number",
-    str: "a text",
+    str: "a string",
     bool: "on or off",
-    list: "a list of texts",
+    list: "a list of strings",
     dict: "a table of numbers",
 }
 
@@ -249,7 +249,7 @@ def misspelt(environment: Mapping[str, str] = os.environ) -> Iterator[str]:
     for name in sorted(environment):
         word = name.removeprefix(_PREFIX)
         if name != word and word not in known and (meant := closest(word, known)):
-            yield f"nothing reads the variable {name}; did you mean {_PREFIX}{meant}?"
+            yield f"unknown variable {name}; did you mean {_PREFIX}{meant}?"
 
 
 def _from_flags(flags: Mapping[str, str | None]) -> dict[str, Given]:
@@ -334,7 +334,7 @@ def _parsed(given: Mapping[str, Given]) -> Settings:
         join_token=given["join_token"].text.strip() or None,
         tls_cert=values.parse_optional_path(given["tls_cert"]),
         tls_key=values.parse_optional_path(given["tls_key"]),
-        tls=values.parse_auto(given["tls"], "; for a certificate of yours, use --tls-cert"),
+        tls=values.parse_auto(given["tls"], "; to use your own certificate, use --tls-cert"),
         fingerprint=values.parse_optional_fingerprint(given["fingerprint"]),
         cors_origins=values.parse_list(given["cors_origins"], values.parse_origin),
         trusted_proxies=values.parse_list(given["trusted_proxies"], values.parse_network),
@@ -439,13 +439,13 @@ def _consistent(settings: Settings) -> Settings:
     """Return settings after checking that they do not contradict each other."""
     if settings.auth is AuthMode.DISABLED and not is_loopback(settings.host):
         raise refused(
-            f"auth is disabled and host is {settings.host}: anybody who reaches this machine could"
-            " read and change every file. Use --host 127.0.0.1 or --auth self"
+            f"auth is disabled and host is {settings.host}: anyone who can reach this machine "
+            "could read and change every file. Use --host 127.0.0.1 or --auth self"
         )
     if settings.auth is AuthMode.DISABLED and settings.trusted_proxies:
         raise refused(
-            "auth is disabled and a proxy is trusted: anybody who reaches the proxy could read and"
-            " change every file. Use --auth self"
+            "auth is disabled and a proxy is trusted: anyone who can reach the proxy could "
+            "read and change every file. Use --auth self"
         )
     if settings.join is not None and settings.join_token is None:
         raise refused(
@@ -481,7 +481,8 @@ def _check_own_certificate(settings: Settings) -> None:
     """Reject settings that contradict ``--tls auto``."""
     if settings.tls_cert is not None:
         raise refused(
-            "--tls auto makes a certificate, and --tls-cert names another one: give one of the two"
+            "--tls auto creates a certificate, and --tls-cert names another one: give one of "
+            "the two"
         )
     if settings.trusted_proxies:
         raise refused(
@@ -491,6 +492,6 @@ def _check_own_certificate(settings: Settings) -> None:
         )
     if settings.advertise_url is not None and not settings.advertise_url.startswith("https:"):
         raise refused(
-            f"--tls auto answers by HTTPS alone, but --advertise-url is {settings.advertise_url}:"
-            " write https://"
+            f"--tls auto serves only HTTPS, but --advertise-url is {settings.advertise_url}: "
+            "write https://"
         )

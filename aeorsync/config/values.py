@@ -274,7 +274,9 @@ def parse_consistency(given: Given) -> Level:
     try:
         return parse_level(given.text)
     except BadRequestError as error:
-        raise given.refused("is no level: use eventual, quorum, strong or a number") from error
+        raise given.refused(
+            "is not a consistency level: use eventual, quorum, strong or a number"
+        ) from error
 
 
 def parse_switch(given: Given) -> bool:

@@ -36,5 +36,5 @@ async def ask(  # the parts of a request
     try:
         decoded = msgspec.json.decode(answer, type=dict[str, Any] | list[Any])
     except UNREADABLE as error:
-        raise BadRequestError(f"{url} answered something else than a node does") from error
+        raise BadRequestError(f"the response from {url} did not come from a node") from error
     return {"items": decoded} if isinstance(decoded, list) else decoded

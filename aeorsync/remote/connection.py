@@ -327,7 +327,9 @@ async def _unpacked(
             yield piece
         return
     if encoding != response.request.headers["Accept-Encoding"]:
-        raise BadRequestError(f"the answer comes as {redact(encoding)}, which nobody asked for")
+        raise BadRequestError(
+            f"the response is encoded as {redact(encoding)}, which was not requested"
+        )
     inflater = Decompressor()
     async for piece in pieces:
         for plain in inflater.feed(piece):

@@ -69,16 +69,17 @@ class Forwarder:
         except httpx.TransportError as error:
             if not self._is_away:  # log once, not for every request
                 self._is_away = True
-                log.warning("the caretaker does not answer", url=address, reason=str(error))
+                log.warning("the leader does not respond", url=address, reason=str(error))
             raise UnavailableError(
-                "the process that looks after this node does not answer; another takes over soon"
+                "the leader process of this node does not respond; another process will take "
+                "over soon"
             ) from error
         self._is_away = False
         try:
             raw = cast("Fields", response.headers.raw)
             yield response.status_code, _passed_on(raw), response.aiter_raw()
         except httpx.TransportError as error:
-            raise UnavailableError("the process that looks after this node has ended") from error
+            raise UnavailableError("the leader process of this node has exited") from error
         finally:
             await response.aclose()
 

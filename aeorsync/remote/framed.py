@@ -89,7 +89,7 @@ def told_error(address: str, payload: bytes) -> AeorError:
         text = msgspec.msgpack.decode(payload, type=_Failure).error
     except UNREADABLE:
         text = ""
-    return UnavailableError(f"{address} gave up half-way: {redact(text) or 'no reason'}")
+    return UnavailableError(f"{address} aborted the response: {redact(text) or 'no reason'}")
 
 
 class _Failure(msgspec.Struct, frozen=True):

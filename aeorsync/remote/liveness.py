@@ -139,7 +139,7 @@ class LivenessCheck:
         """
         if line.status == HTTPStatus.EXPECTATION_FAILED and self._asks_for_signs:
             self._asks_for_signs = False
-            raise httpx.ReadError("something on the way gives no signs")
+            raise httpx.ReadError("a proxy or the server rejects Expect: 100-continue")
 
     def end(self, line: Http1Connection) -> None:
         """Stop checking an exchange."""

@@ -214,7 +214,7 @@ def _reason(status: int, body: bytes, location: str) -> str:
     """Return the reason to show for an error response that has none or is a web page."""
     place = _PLACE.match(location)
     if place:
-        return f"it sends its callers to {redact(place[0])}; ask there"
+        return f"it redirects to {redact(place[0])}; use that address"
     if not _is_page(body):
         return "no reason given"
     phrase = HTTPStatus(status).phrase if status in _KNOWN else "no reason given"

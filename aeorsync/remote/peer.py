@@ -368,7 +368,7 @@ def read_page(address: str, frames: Sequence[Frame]) -> DiffPage:
     except UNREADABLE as error:
         raise BadRequestError(f"{address} sent a broken page: {error}") from error
     if end.knowledge is not None and not is_vector(end.knowledge):
-        raise BadRequestError(f"{address} claims to know what cannot be known")
+        raise BadRequestError(f"{address} sent an invalid knowledge vector")
     parts = [frame.payload for frame in frames if frame.kind is Kind.ENTRIES]
     inline = [parse_chunk(frame.payload) for frame in frames if frame.kind is Kind.CHUNK]
     return DiffPage(header, parts, end, inline)

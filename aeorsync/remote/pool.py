@@ -312,7 +312,7 @@ class _Body(httpx.AsyncByteStream):
 
 def _origin(url: httpx.URL) -> tuple[str, str, int]:
     if url.scheme not in _PORTS:
-        raise httpx.UnsupportedProtocol(f"{url.scheme} is not spoken here")
+        raise httpx.UnsupportedProtocol(f"unsupported URL scheme {url.scheme}")
     port = url.port or _PORTS[url.scheme]
     return url.scheme, unquote(url.raw_host.decode("ascii")), port
 
