@@ -76,9 +76,9 @@ class Profiles:
         """Return the names under which a key is stored for a server."""
         return [one.name for one in self.all() if (one.url, one.key) == (url, key)]
 
-    def unused(self, wish: str) -> str:
+    def unused(self, preferred: str) -> str:
         """Return an unused profile name based on ``preferred``."""
-        base, known = re.sub(r"[^\w.-]+", "-", wish)[:60], self._load()
+        base, known = re.sub(r"[^\w.-]+", "-", preferred)[:60], self._load()
         names = (f"{base}-{number}" if number > 1 else base for number in count(1))
         return next(name for name in names if name not in known)
 
@@ -125,13 +125,13 @@ class Profiles:
             return {}
         try:
             with self.file.open("rb") as file:
-                facts = os.fstat(file.fileno())
+                stat_result = os.fstat(file.fileno())
                 body = file.read(_MAX_BYTES)
         except FileNotFoundError:
             return {}
         except OSError as error:
             raise refused(f"{self.file}: cannot be read: {error.strerror}") from error
-        if facts.st_mode & _FOR_OTHERS:
+        if stat_result.st_mode & _FOR_OTHERS:
             raise refused(
                 f"{self.file}: others may read it, and it holds keys; chmod 600 it, and "
                 "consider replacing the keys"
