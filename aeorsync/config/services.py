@@ -13,10 +13,10 @@ _BUS: Final = "XDG_RUNTIME_DIR"
 
 def places(environment: Mapping[str, str] = os.environ) -> list[str]:
     """Return the variables that locate settings and state, each as ``NAME=value``."""
-    told = [f"{name}={environment[name]}" for name in _HOMES if environment.get(name)]
+    variables = [f"{name}={environment[name]}" for name in _HOMES if environment.get(name)]
     if environment.get(CONFIG_VARIABLE):  # a service starts in another directory
-        told.insert(0, f"{CONFIG_VARIABLE}={find(None, environment).absolute()}")
-    return told
+        variables.insert(0, f"{CONFIG_VARIABLE}={find(None, environment).absolute()}")
+    return variables
 
 
 def with_bus(environment: Mapping[str, str] = os.environ) -> dict[str, str]:
