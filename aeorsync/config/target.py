@@ -48,14 +48,14 @@ def target(
     stored = _chosen(profile, environment)
     unless_profile = environment if profile is None else {}
     address = DEFAULT_URL if stored is None else stored.url
-    if asked := _asked(url, "--url", URL_VARIABLE, unless_profile):
-        address = values.parse_url(asked)
-    is_its = stored is not None and stored.url == address
-    if profile is not None and not is_its:
+    if given := _asked(url, "--url", URL_VARIABLE, unless_profile):
+        address = values.parse_url(given)
+    matches_profile = stored is not None and stored.url == address
+    if profile is not None and not matches_profile:
         raise refused(
             f"--profile {profile} is for {stored.url if stored else '?'}, not for {address}"
         )
-    if not is_its:
+    if not matches_profile:
         stored = next((one for one in _others(environment) if one.url == address), None)
     secret = _asked(key, "--key", KEY_VARIABLE, unless_profile)
     if secret is None and stored is not None:
@@ -93,8 +93,8 @@ def names_no_node(environment: Mapping[str, str] = os.environ) -> bool:
 
 def profile_name(flag: str | None, environment: Mapping[str, str] = os.environ) -> str | None:
     """Return the profile that a flag or the variable names; None if neither does."""
-    asked = _asked(flag, "--profile", PROFILE_VARIABLE, environment)
-    return None if asked is None else asked.text
+    given = _asked(flag, "--profile", PROFILE_VARIABLE, environment)
+    return None if given is None else given.text
 
 
 def stored_key(url: str, environment: Mapping[str, str] = os.environ) -> str | None:
@@ -123,12 +123,12 @@ def join_key(url: str, environment: Mapping[str, str] = os.environ) -> str | Non
 def _chosen(profile: str | None, environment: Mapping[str, str]) -> Profile | None:
     """Return the profile that a flag or a variable names, or the default one."""
     profiles = Profiles.find(environment)
-    asked = _asked(profile, "--profile", PROFILE_VARIABLE, environment)
-    found = profiles.get(DEFAULT_PROFILE if asked is None else asked.text)
-    if found is None and asked is not None:
+    given = _asked(profile, "--profile", PROFILE_VARIABLE, environment)
+    found = profiles.get(DEFAULT_PROFILE if given is None else given.text)
+    if found is None and given is not None:
         known = ", ".join(one.name for one in profiles.all())
         hint = f"known are {known}" if known else "log in first: aeorsync login URL"
-        raise refused(f"{asked.origin}: there is no profile {asked.text!r:.80}; {hint}")
+        raise refused(f"{given.origin}: there is no profile {given.text!r:.80}; {hint}")
     return found
 
 
@@ -154,5 +154,5 @@ def _checked_key(given: Given) -> str | None:
 
 def fingerprint_given(flag: str | None, environment: Mapping[str, str] = os.environ) -> str | None:
     """Return the expected CA fingerprint from a flag or a variable, or None."""
-    asked = _asked(flag, "--fingerprint", FINGERPRINT_VARIABLE, environment)
-    return None if asked is None else values.parse_optional_fingerprint(asked)
+    given = _asked(flag, "--fingerprint", FINGERPRINT_VARIABLE, environment)
+    return None if given is None else values.parse_optional_fingerprint(given)
