@@ -30,11 +30,11 @@ async def ask(  # the parts of a request
     connection = Connection(url, None if bearer is None else lambda: bearer, trust=trust)
     sent = b"" if body is None else msgspec.json.encode(body)
     try:
-        answer = await connection.call(method, path, sent, deadline_s=deadline_s, fields=new_id())
+        response = await connection.call(method, path, sent, deadline_s=deadline_s, fields=new_id())
     finally:
         await connection.close()
     try:
-        decoded = msgspec.json.decode(answer, type=dict[str, Any] | list[Any])
+        decoded = msgspec.json.decode(response, type=dict[str, Any] | list[Any])
     except UNREADABLE as error:
         raise BadRequestError(f"the response from {url} did not come from a node") from error
     return {"items": decoded} if isinstance(decoded, list) else decoded
