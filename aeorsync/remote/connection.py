@@ -134,13 +134,13 @@ class Connection:
         headers = {"Content-Type": content_type, "Accept": "application/json", **(fields or {})}
         # The node may send nothing until it has computed the whole response.
         asked = Request(method, path, body, headers, idle_s=max(IDLE_S, deadline_s))
-        async with self.deadline(deadline_s), self.exchange(asked) as answer:
-            return await self._small(path, answer.pieces)
+        async with self.deadline(deadline_s), self.exchange(asked) as response:
+            return await self._small(path, response.pieces)
 
     async def look(self, path: str, *, deadline_s: float) -> tuple[bytes, str | None]:
         """GET a small response without a token, and return its body and ``Date`` header."""
-        async with self.deadline(deadline_s), self._exchange(Request("GET", path), {}) as answer:
-            return await self._small(path, answer.pieces), answer.headers.get("Date")
+        async with self.deadline(deadline_s), self._exchange(Request("GET", path), {}) as response:
+            return await self._small(path, response.pieces), response.headers.get("Date")
 
     async def _small(self, path: str, pieces: AsyncIterator[bytes]) -> bytes:
         body = bytearray()
@@ -163,8 +163,8 @@ class Connection:
     ) -> AsyncIterator[AsyncIterator[bytes]]:
         """Send a request and yield the body of a successful response. See `exchange`."""
         request = Request(method, path, body, headers, idle_s=idle_s)
-        async with self.exchange(request, pace) as answer:
-            yield answer.pieces
+        async with self.exchange(request, pace) as response:
+            yield response.pieces
 
     def exchange(
         self, asked: Request, pace: Pace | None = None
@@ -330,8 +330,8 @@ async def _unpacked(
         raise BadRequestError(
             f"the response is encoded as {redact(encoding)}, which was not requested"
         )
-    inflater = Decompressor()
+    decompressor = Decompressor()
     async for piece in pieces:
-        for plain in inflater.feed(piece):
+        for plain in decompressor.feed(piece):
             yield plain
-    inflater.finish()
+    decompressor.finish()
