@@ -29,8 +29,8 @@ async def frames(
     UnavailableError if it is interrupted.
     """
     decoder = Decoder()
-    async with connection.exchange(request, pace) as answer:
-        async for piece in answer.pieces:
+    async with connection.exchange(request, pace) as response:
+        async for piece in response.pieces:
             found = decoder.feed(piece)
             if found and found[-1].kind is Kind.ERROR:
                 yield found[:-1]
