@@ -80,27 +80,27 @@ async def _take(connection: Connection, code: Code, guest: Guest) -> Welcome:
     def begun() -> Exchange:
         return Exchange(code, is_host=False, random=randomness.token_bytes)
 
-    place = f"/invitations/{code.number}"
+    prefix = f"/invitations/{code.number}"
     ours = await bridge.run(begun)
-    hello = await _post(connection, f"{place}/hello", HelloRequest(ours.message), HelloReply)
+    hello = await _post(connection, f"{prefix}/hello", HelloRequest(ours.message), HelloReply)
     secret: Secret = await bridge.run(ours.agree, hello.message)
-    asked = TakeRequest(hello.exchange, secret.seal(msgspec.json.encode(guest)))
-    told = secret.open((await _patiently(connection, f"{place}/take", asked)).sealed)
-    if told is None:
+    request = TakeRequest(hello.exchange, secret.seal(msgspec.json.encode(guest)))
+    plaintext = secret.open((await _patiently(connection, f"{prefix}/take", request)).sealed)
+    if plaintext is None:
         raise UntrustedError(f"{connection.address} does not know this code; nothing was stored")
-    return _read(connection, told, Welcome)
+    return _read(connection, plaintext, Welcome)
 
 
-async def _patiently(connection: Connection, path: str, asked: TakeRequest) -> TakeReply:
+async def _patiently(connection: Connection, path: str, request: TakeRequest) -> TakeReply:
     """Retry until there is a response, because the first request may have used up the code."""
     for _ in range(_TRIES - 1):
         try:
-            return await _post(connection, path, asked, TakeReply)
+            return await _post(connection, path, request, TakeReply)
         except AeorError as error:
             if not error.is_passing:
                 raise
         await asyncio.sleep(_PAUSE_S)
-    return await _post(connection, path, asked, TakeReply)
+    return await _post(connection, path, request, TakeReply)
 
 
 async def _post(connection: Connection, path: str, body: object, shape: type[T]) -> T:
