@@ -94,7 +94,7 @@ class LivenessCheck:
 
     def __init__(
         self,
-        ask: Callable[[httpx.URL], Awaitable[Http1Connection]],
+        probe: Callable[[httpx.URL], Awaitable[Http1Connection]],
         renew: Callable[[Http1Connection | None], None],
         times: Times,
         clock: WallClock | None = None,
@@ -106,7 +106,7 @@ class LivenessCheck:
         """
         self.gives_signs = False  # whether the server has ever sent ``100 Continue``
         self._asks_for_signs = True
-        self._ask = ask
+        self._ask = probe
         self._renew = renew
         self._times = times
         self._clock = clock or SystemClock()
@@ -126,10 +126,10 @@ class LivenessCheck:
         if has_body(request) and self._asks_for_signs and (line.is_used or not self.gives_signs):
             request.headers["Expect"] = "100-continue"
         now = asyncio.get_running_loop().time()
-        case = self._cases[line] = _Case(line, request, self._times, now)
+        exchange = self._cases[line] = _Case(line, request, self._times, now)
         if self.is_alone:
-            case.limit_s = self._times.again_s
-        self._arm(now + (case.limit_s or _LOOK_S))
+            exchange.limit_s = self._times.again_s
+        self._arm(now + (exchange.limit_s or _LOOK_S))
 
     def hear(self, line: Http1Connection) -> None:
         """Check the status of a response.
@@ -178,42 +178,42 @@ class LivenessCheck:
         self._timer = None
         self.notice_sleep()
         now = asyncio.get_running_loop().time()
-        doubted, next_at = [], now + _LOOK_S
-        for case in list(self._cases.values()):
-            flow = case.look(now)
+        suspects, next_at = [], now + _LOOK_S
+        for exchange in list(self._cases.values()):
+            flow = exchange.look(now)
             if flow.is_vain and flow.silent_s >= self._times.lost_s:
-                case.line.fail(httpx.ReadError("the connection is lost"))
-            elif case.limit_s is None:
+                exchange.line.fail(httpx.ReadError("the connection is lost"))
+            elif exchange.limit_s is None:
                 continue
-            elif now >= case.since + case.limit_s:
-                doubted.append(case)
+            elif now >= exchange.since + exchange.limit_s:
+                suspects.append(exchange)
             else:
-                next_at = min(next_at, case.since + case.limit_s)
-        if doubted and (self._asking is None or self._asking.done()):
-            self._asking = asyncio.create_task(self._judge(doubted))
+                next_at = min(next_at, exchange.since + exchange.limit_s)
+        if suspects and (self._asking is None or self._asking.done()):
+            self._asking = asyncio.create_task(self._judge(suspects))
         if self._cases:
             self._arm(next_at)
 
-    async def _judge(self, doubted: list[_Case]) -> None:
+    async def _judge(self, suspects: list[_Case]) -> None:
         """Probe over a new connection, and drop silent connections according to the result."""
         clock = asyncio.get_running_loop().time
         began = clock()
-        fresh, error = await self._try_beside(doubted[0].url)
-        for case in self._cases.values():
-            case.look(clock())
+        fresh, error = await self._try_beside(suspects[0].url)
+        for exchange in self._cases.values():
+            exchange.look(clock())
         if isinstance(error, httpx.ReadTimeout) and self._has_moved(began):
             return  # the network works, but is slow
         self._alone_until = 0.0 if error is None else clock() + _ALONE_S
-        silent = [case for case in doubted if self._is_silent(case, began)]
-        lost = [case for case in silent if error is not None or self._has_to_sign(case)]
+        silent = [exchange for exchange in suspects if self._is_silent(exchange, began)]
+        lost = [exchange for exchange in silent if error is not None or self._has_to_sign(exchange)]
         if lost or fresh is None:
             self._renew(fresh)
         else:
             fresh.abort()
-        for case in silent:
-            case.limit_s = None
-        for case in lost:
-            case.line.fail(error or httpx.ReadError("the connection is silent"))
+        for exchange in silent:
+            exchange.limit_s = None
+        for exchange in lost:
+            exchange.line.fail(error or httpx.ReadError("the connection is silent"))
 
     async def _try_beside(
         self, url: httpx.URL
@@ -229,13 +229,13 @@ class LivenessCheck:
             return None, httpx.ReadError(str(error))
 
     def _has_moved(self, since: float) -> bool:
-        return any(case.moved_at > since for case in self._cases.values())
+        return any(exchange.moved_at > since for exchange in self._cases.values())
 
-    def _is_silent(self, case: _Case, began: float) -> bool:
-        return self._cases.get(case.line) is case and case.since <= began
+    def _is_silent(self, exchange: _Case, began: float) -> bool:
+        return self._cases.get(exchange.line) is exchange and exchange.since <= began
 
-    def _has_to_sign(self, case: _Case) -> bool:
-        return case.is_owed and (self.gives_signs or not case.has_body)
+    def _has_to_sign(self, exchange: _Case) -> bool:
+        return exchange.is_owed and (self.gives_signs or not exchange.has_body)
 
 
 def _pulse(line: Http1Connection) -> int:
