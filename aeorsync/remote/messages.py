@@ -136,32 +136,32 @@ def refusal(address: str, status: int, wait: str, body: bytes, location: str = "
     ``wait`` and ``location`` are the ``Retry-After`` and ``Location`` headers, or empty. ``body``
     may be truncated.
     """
-    told = _read_body(body)
-    reason = told.error or told.message or _reason(status, body, location)
+    decoded = _read_body(body)
+    reason = decoded.error or decoded.message or _reason(status, body, location)
     text = f"{address} answered {status}: {reason}"
     pause = int(wait) if wait.isdecimal() and len(wait) < 6 else None  # noqa: PLR2004
     error: AeorError
     if status == HTTPStatus.TOO_MANY_REQUESTS:
         error = RateLimitedError(text, (60 if wait else 1) if pause is None else pause)
     else:
-        error = (_TOLD.get((status, told.code)) or _kind(status))(text)
+        error = (_TOLD.get((status, decoded.code)) or _kind(status))(text)
         error.retry_after = pause
-    error.told = told.error
-    if told.path is not None:
-        error.details["path"] = told.path
-    if told.missing:
-        error.details["missing"] = told.missing
-    if told.lines:
-        error.details["lines"] = told.lines
-    if told.fingerprint:
-        error.details["fingerprint"] = told.fingerprint
-    if told.tries_left is not None:
-        error.details["tries_left"] = told.tries_left
-    if told.revoked_until:
-        error.details["revoked_until"] = told.revoked_until
+    error.told = decoded.error
+    if decoded.path is not None:
+        error.details["path"] = decoded.path
+    if decoded.missing:
+        error.details["missing"] = decoded.missing
+    if decoded.lines:
+        error.details["lines"] = decoded.lines
+    if decoded.fingerprint:
+        error.details["fingerprint"] = decoded.fingerprint
+    if decoded.tries_left is not None:
+        error.details["tries_left"] = decoded.tries_left
+    if decoded.revoked_until:
+        error.details["revoked_until"] = decoded.revoked_until
     if isinstance(error, UnconfirmedError):
-        error.details["acknowledged_by"] = told.acknowledged_by
-        error.details["missing_nodes"] = told.missing_nodes
+        error.details["acknowledged_by"] = decoded.acknowledged_by
+        error.details["missing_nodes"] = decoded.missing_nodes
     return error
 
 
@@ -199,14 +199,14 @@ class _Told(msgspec.Struct, frozen=True):
 def _read_body(body: bytes) -> _Told:
     """Decode the body of an error response, and make its strings safe to display."""
     try:
-        told = msgspec.json.decode(body, type=_Told)
+        decoded = msgspec.json.decode(body, type=_Told)
     except UNREADABLE:
-        told = _Told("" if _is_page(body) else body[:_ERROR_TEXT].decode("utf-8", "replace"))
-    error, message = (redact(text[:_ERROR_TEXT]) for text in (told.error, told.message))
-    lines = tuple(redact(line[:_ERROR_TEXT]) for line in told.lines[:_LINES])
-    found = redact(told.fingerprint[:_ERROR_TEXT])
+        decoded = _Told("" if _is_page(body) else body[:_ERROR_TEXT].decode("utf-8", "replace"))
+    error, message = (redact(text[:_ERROR_TEXT]) for text in (decoded.error, decoded.message))
+    lines = tuple(redact(line[:_ERROR_TEXT]) for line in decoded.lines[:_LINES])
+    found = redact(decoded.fingerprint[:_ERROR_TEXT])
     return msgspec.structs.replace(
-        told, error=error, message=message, lines=lines, fingerprint=found
+        decoded, error=error, message=message, lines=lines, fingerprint=found
     )
 
 
