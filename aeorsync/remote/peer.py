@@ -157,8 +157,8 @@ class Remote:
 
     async def node_id(self) -> int | None:
         """Request the node's ID in a way that all nodes support. Returns None if it has none."""
-        answer = await self.connection.call("GET", "/sync/status", deadline_s=STATUS_S)
-        return self._parse(answer, _StatusReply).node_id
+        response = await self.connection.call("GET", "/sync/status", deadline_s=STATUS_S)
+        return self._parse(response, _StatusReply).node_id
 
     async def wake(self, node_id: int, *, repair: bool = False) -> WakeReply:
         """Notify the peer of new changes. With ``repair``, ask it to compare its trees."""
@@ -168,9 +168,9 @@ class Remote:
         """Ask the peer which of some versions it has, or has had."""
         return await self._post("/sync/seen", SeenRequest(versions), SeenReply)
 
-    async def leave(self, node_id: int, told: int | None, deadline_s: float) -> bool:
+    async def leave(self, node_id: int, peer_id: int | None, deadline_s: float) -> bool:
         """Ask a peer to remove its connection to this node, and return whether it had one."""
-        request = LeaveRequest(node_id, told)
+        request = LeaveRequest(node_id, peer_id)
         return (await self._post("/sync/leave", request, LeaveReply, deadline_s)).removed
 
     async def diff(
@@ -219,7 +219,7 @@ class Remote:
     async def chunks(
         self,
         ids: Sequence[bytes],
-        take: Take,
+        receive: Take,
         manner: framed.Manner | None = None,
         bases: Bases = framed.NO_BASES,
     ) -> set[bytes]:
@@ -247,9 +247,9 @@ class Remote:
                     size += sum(map(_weigh, chunks))
                     if size >= TAKE_BYTES:
                         ready, waiting, size = waiting, [], 0
-                        await take(ready)
+                        await receive(ready)
             if waiting:
-                await take(waiting)
+                await receive(waiting)
         return missing
 
     async def offer(
@@ -271,23 +271,23 @@ class Remote:
         first, last = framing.encode(Kind.HEADER, pack(header)), framing.encode(Kind.END, pack({}))
         body = b"".join((first, *frames, last))
         await self.throttle.pay(len(body))
-        answer = await self.connection.call(
+        response = await self.connection.call(
             "POST", path, body, content_type=FRAMES_TYPE, deadline_s=STREAM_S
         )
-        return self._parse(answer, shape)
+        return self._parse(response, shape)
 
     async def nodes(self, names: Sequence[bytes]) -> NodesAnswer:
         """Fetch tree nodes by ID. Without IDs, only the roots are sent.
 
         Tree nodes that are neither returned nor reported as missing must be requested again.
         """
-        asked = set(names)
+        requested = set(names)
         headers = {"Content-Type": IDS_TYPE}
         frames, size = await self._page("/sync/nodes", b"".join(names), headers)
-        return read_nodes(self.address, frames, asked, size)
+        return read_nodes(self.address, frames, requested, size)
 
     async def events(
-        self, node_id: int, heartbeat_s: int, hear: Callable[[float], None]
+        self, node_id: int, heartbeat_s: int, on_heartbeat: Callable[[float], None]
     ) -> AsyncGenerator[Event, None]:
         """Yield the peer's events until the iterator is closed.
 
@@ -299,10 +299,10 @@ class Remote:
         headers = {**LISTENS, PULSE: str(heartbeat_s), NODE_HEADER: str(node_id)}
         path = f"/sync/events?node_id={node_id}"
         request = Request("GET", path, headers=headers, idle_s=SILENCE_S)
-        async with self.connection.exchange(request) as answer:
-            due_s = float(read_pulse(answer.headers.get(PULSE, "")) or BEAT_S)
-            async for piece in answer.pieces:
-                hear(due_s)
+        async with self.connection.exchange(request) as response:
+            due_s = float(read_pulse(response.headers.get(PULSE, "")) or BEAT_S)
+            async for piece in response.pieces:
+                on_heartbeat(due_s)
                 for name, data in decoder.feed(piece):
                     shape = _EVENTS.get(name)
                     if shape is not None:
@@ -375,7 +375,7 @@ def read_page(address: str, frames: Sequence[Frame]) -> DiffPage:
 
 
 def read_nodes(
-    address: str, frames: Sequence[Frame], asked: AbstractSet[bytes], size: int
+    address: str, frames: Sequence[Frame], requested: AbstractSet[bytes], size: int
 ) -> NodesAnswer:
     """Return the tree nodes in frames of ``size`` bytes, rejecting unrequested ones."""
     if len(frames) < 2 or frames[0].kind is not Kind.HEADER:  # noqa: PLR2004
@@ -397,8 +397,8 @@ def read_nodes(
         if frame.kind is Kind.MISSING
         for name in parse_missing(frame.payload)
     }
-    if not (bodies.keys() | missing) <= asked or len(bodies) < len(found):
+    if not (bodies.keys() | missing) <= requested or len(bodies) < len(found):
         raise BadRequestError(f"{address} sent a tree node nobody asked for")
-    if asked and not (bodies or missing):
+    if requested and not (bodies or missing):
         raise BadRequestError(f"{address} sent none of the tree nodes it was asked for")
-    return NodesAnswer(header, bodies, missing, size + len(asked) * HASH_SIZE)
+    return NodesAnswer(header, bodies, missing, size + len(requested) * HASH_SIZE)
