@@ -94,10 +94,10 @@ class ConnectionPool(httpx.AsyncBaseTransport):
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         """Send a request; see `httpx.AsyncBaseTransport`."""
         limits: dict[str, float | None] = request.extensions.get("timeout", {})
-        room = self._free_streams if request.extensions.get(STREAM) else self._free
+        semaphore = self._free_streams if request.extensions.get(STREAM) else self._free
         try:
             async with asyncio.timeout(limits.get("pool")):
-                await room.acquire()
+                await semaphore.acquire()
         except TimeoutError as error:
             raise httpx.PoolTimeout("all connections are in use") from error
         line: Http1Connection | None = None
@@ -112,9 +112,9 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             await line.ask(request, limits.get("read"), limits.get("write"))
             self._liveness.hear(line)
         except BaseException:
-            self._give_back(line, room)
+            self._give_back(line, semaphore)
             raise
-        body = _Body(self, line, room, limits.get("read"))
+        body = _Body(self, line, semaphore, limits.get("read"))
         return httpx.Response(line.status, headers=line.fields, stream=body)
 
     async def aclose(self) -> None:
@@ -125,13 +125,13 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         self._idle.clear()
         await asyncio.sleep(0)  # the event loop closes them in its next iteration
 
-    def end(self, line: Http1Connection, room: asyncio.Semaphore) -> None:
+    def end(self, line: Http1Connection, semaphore: asyncio.Semaphore) -> None:
         """Release a connection whose response was read or is no longer wanted."""
         if line in self._busy:
-            self._give_back(line, room)
+            self._give_back(line, semaphore)
 
-    def _give_back(self, line: Http1Connection | None, room: asyncio.Semaphore) -> None:
-        room.release()
+    def _give_back(self, line: Http1Connection | None, semaphore: asyncio.Semaphore) -> None:
+        semaphore.release()
         if line is None:
             return
         self._busy.discard(line)
@@ -265,25 +265,25 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         if trust is not None:
             trust.set_alpn_protocols(["http/1.1"])
         buffer, loop = _room.buffer, asyncio.get_running_loop()
-        family, place = address
-        wire = socket.socket(family, socket.SOCK_STREAM)
+        family, socket_address = address
+        sock = socket.socket(family, socket.SOCK_STREAM)
         try:
-            wire.settimeout(0)
-            sockets.look_after(wire)
-            await connect(wire, place)
+            sock.settimeout(0)
+            sockets.look_after(sock)
+            await connect(sock, socket_address)
             if proxy is not None and (trust is not None or not proxy.relays):
-                await proxy.open(wire, host, port)
+                await proxy.open(sock, host, port)
                 proxy = None
             transport, line = await loop.create_connection(
-                lambda: Http1Connection(origin, buffer, wire, proxy),
-                sock=wire,
+                lambda: Http1Connection(origin, buffer, sock, proxy),
+                sock=sock,
                 ssl=trust,
                 server_hostname=None if trust is None else host.partition("%")[0],
             )
             if self._members is not None and trust is self._members.members:
                 line.serial = int(transport.get_extra_info("peercert")["serialNumber"], 16)
         except BaseException:
-            wire.close()
+            sock.close()
             raise
         return line
 
@@ -295,12 +295,12 @@ class _Body(httpx.AsyncByteStream):
         self,
         pool: ConnectionPool,
         line: Http1Connection,
-        room: asyncio.Semaphore,
+        semaphore: asyncio.Semaphore,
         read_s: float | None,
     ) -> None:
         self._pool = pool
         self._line = line
-        self._room = room
+        self._room = semaphore
         self._read_s = read_s
 
     def __aiter__(self) -> AsyncIterator[bytes]:
@@ -336,27 +336,27 @@ async def look_up(host: str, port: int) -> list[tuple[socket.AddressFamily, Plac
     """Return the addresses of a host, best first; OSError if it has none."""
     loop = asyncio.get_running_loop()
     found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    if any(_has_lost_scope(place) for *_, place in found):
+    if any(_has_lost_scope(socket_address) for *_, socket_address in found):
         again = partial(socket.getaddrinfo, host, port, type=socket.SOCK_STREAM)
         found = await loop.run_in_executor(None, again)
-    return [(family, place) for family, _, _, _, place in found]
+    return [(family, socket_address) for family, _, _, _, socket_address in found]
 
 
-def _has_lost_scope(place: Place) -> bool:
-    return str(place[0]).startswith(_LINK_LOCAL) and not place[-1]
+def _has_lost_scope(socket_address: Place) -> bool:
+    return str(socket_address[0]).startswith(_LINK_LOCAL) and not socket_address[-1]
 
 
-async def connect(wire: socket.socket, place: Place) -> None:
+async def connect(sock: socket.socket, socket_address: Place) -> None:
     """Connect a non-blocking socket."""
-    result = wire.connect_ex(place)
+    result = sock.connect_ex(socket_address)
     if result == errno.EINPROGRESS:
         loop = asyncio.get_running_loop()
         is_ready = asyncio.Event()
-        loop.add_writer(wire, is_ready.set)
+        loop.add_writer(sock, is_ready.set)
         try:
             await is_ready.wait()
         finally:
-            loop.remove_writer(wire)
-        result = wire.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+            loop.remove_writer(sock)
+        result = sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
     if result:
         raise OSError(result, os.strerror(result))
