@@ -66,45 +66,45 @@ class Proxy(NamedTuple):
         token = b64encode(f"{self.user}:{self.password}".encode())
         return b"Proxy-Authorization: Basic " + token + b"\r\n"
 
-    async def open(self, wire: socket.socket, host: str, port: int) -> None:
+    async def open(self, sock: socket.socket, host: str, port: int) -> None:
         """Open a tunnel to a server, over a connection to the proxy; OSError if that fails."""
         if self.relays:
-            await self._connect(wire, host, port)
+            await self._connect(sock, host, port)
         else:
-            await self._greet(wire)
-            await self._ask(wire, host, port)
+            await self._greet(sock)
+            await self._ask(sock, host, port)
 
-    async def _connect(self, wire: socket.socket, host: str, port: int) -> None:
+    async def _connect(self, sock: socket.socket, host: str, port: int) -> None:
         loop = asyncio.get_running_loop()
         to = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
         head = f"CONNECT {to} HTTP/1.1\r\nHost: {to}\r\n".encode("ascii")
-        await loop.sock_sendall(wire, head + self.fields + b"\r\n")
-        answer = b""
-        while b"\r\n\r\n" not in answer:
+        await loop.sock_sendall(sock, head + self.fields + b"\r\n")
+        response = b""
+        while b"\r\n\r\n" not in response:
             # The server behind the proxy sends nothing before the client does, so no bytes can
             # follow the response.
-            piece = await loop.sock_recv(wire, MAX_HEAD)
-            answer += piece
-            if not piece or len(answer) > MAX_HEAD:
+            piece = await loop.sock_recv(sock, MAX_HEAD)
+            response += piece
+            if not piece or len(response) > MAX_HEAD:
                 raise OSError(None, "it does not answer as a proxy does")
-        line = answer.partition(b"\r\n")[0].decode("latin-1")
+        line = response.partition(b"\r\n")[0].decode("latin-1")
         if line.partition(" ")[2][:1] != "2":
             raise OSError(None, f"it answered {redact(line.partition(' ')[2])}")
 
-    async def _greet(self, wire: socket.socket) -> None:
+    async def _greet(self, sock: socket.socket) -> None:
         loop = asyncio.get_running_loop()
-        await loop.sock_sendall(wire, b"\x05\x02\x00\x02" if self.user else b"\x05\x01\x00")
-        version, manner = await _read(wire, 2)
-        if version != _SOCKS or manner not in {0, 2}:
+        await loop.sock_sendall(sock, b"\x05\x02\x00\x02" if self.user else b"\x05\x01\x00")
+        version, auth_method = await _read(sock, 2)
+        if version != _SOCKS or auth_method not in {0, 2}:
             raise OSError(None, "it wants a login, or is no SOCKS5 proxy")
-        if manner:
+        if auth_method:
             user, password = self.user.encode()[:255], self.password.encode()[:255]
             login = b"\x01%c%b%c%b" % (len(user), user, len(password), password)
-            await loop.sock_sendall(wire, login)
-            if (await _read(wire, 2))[1]:
+            await loop.sock_sendall(sock, login)
+            if (await _read(sock, 2))[1]:
                 raise OSError(None, "it refuses the login")
 
-    async def _ask(self, wire: socket.socket, host: str, port: int) -> None:
+    async def _ask(self, sock: socket.socket, host: str, port: int) -> None:
         loop = asyncio.get_running_loop()
         if self.kind == "socks5":
             host = str((await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))[0][4][0])
@@ -114,12 +114,12 @@ class Proxy(NamedTuple):
         except ValueError:
             name = host.encode("ascii")[:255]
             place = b"\x03%c%b" % (len(name), name)
-        await loop.sock_sendall(wire, b"\x05\x01\x00" + place + port.to_bytes(2, "big"))
-        _, result, _, kind = await _read(wire, 4)
+        await loop.sock_sendall(sock, b"\x05\x01\x00" + place + port.to_bytes(2, "big"))
+        _, result, _, kind = await _read(sock, 4)
         if result:
             raise OSError(None, _REASONS.get(result, f"it refuses that ({result})"))
-        size = {1: 4, 4: 16}.get(kind) or (await _read(wire, 1))[0]
-        await _read(wire, size + 2)
+        size = {1: 4, 4: 16}.get(kind) or (await _read(sock, 1))[0]
+        await _read(sock, size + 2)
 
 
 def proxy_for(address: str, environment: Mapping[str, str] = os.environ) -> Proxy | None:
@@ -134,8 +134,8 @@ def proxy_for(address: str, environment: Mapping[str, str] = os.environ) -> Prox
     names = [f"{scheme}_proxy", *([] if scheme == "http" else [f"{scheme}_proxy".upper()])]
     for name in (*names, "all_proxy", "ALL_PROXY"):
         if environment.get(name):
-            spared = environment.get("no_proxy") or environment.get("NO_PROXY") or ""
-            return None if _is_spared(host, spared) else _parse(name, environment[name])
+            no_proxy = environment.get("no_proxy") or environment.get("NO_PROXY") or ""
+            return None if _is_spared(host, no_proxy) else _parse(name, environment[name])
     return None
 
 
@@ -156,14 +156,14 @@ def _parse(variable: str, text: str) -> Proxy:
     return Proxy(parts.scheme, host, port or _PORT, user, password, variable)
 
 
-def _is_spared(host: str, spared: str) -> bool:
+def _is_spared(host: str, no_proxy: str) -> bool:
     """Return whether ``no_proxy`` matches a host."""
     host = host.lower().rstrip(".")
     try:
         address = ip_address(host)
     except ValueError:
         address = None
-    for entry in spared.lower().replace(",", " ").split():
+    for entry in no_proxy.lower().replace(",", " ").split():
         name = entry.strip(".")
         if entry == "*" or host == name or (address is None and host.endswith(f".{name}")):
             return True
@@ -176,11 +176,11 @@ def _is_spared(host: str, spared: str) -> bool:
     return False
 
 
-async def _read(wire: socket.socket, size: int) -> bytes:
+async def _read(sock: socket.socket, size: int) -> bytes:
     """Read exactly ``size`` bytes."""
     data = b""
     while len(data) < size:
-        piece = await asyncio.get_running_loop().sock_recv(wire, size - len(data))
+        piece = await asyncio.get_running_loop().sock_recv(sock, size - len(data))
         if not piece:
             raise OSError(None, "it hung up")
         data += piece
