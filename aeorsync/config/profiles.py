@@ -76,7 +76,7 @@ class Profiles:
         """Return the names under which a key is stored for a server."""
         return [one.name for one in self.all() if (one.url, one.key) == (url, key)]
 
-    def unused(self, preferred: str) -> str:
+    def unused_name(self, preferred: str) -> str:
         """Return an unused profile name based on ``preferred``."""
         base, known = re.sub(r"[^\w.-]+", "-", preferred)[:60], self._load()
         names = (f"{base}-{number}" if number > 1 else base for number in count(1))

@@ -183,7 +183,7 @@ def _set_aside(taken: str, new: Target) -> None:
     if not is_needed:
         return
     copies = [name for name in profiles.names_of(old.url, old.key) if name != taken]
-    name = copies[0] if copies else profiles.unused(urlsplit(old.url).hostname or "node")
+    name = copies[0] if copies else profiles.unused_name(urlsplit(old.url).hostname or "node")
     profiles.save(Profile(name, old.url, old.key, old.cluster_ca))
     say(Text(f"the login to {old.url} is now profile {name}", "yellow"), err=True)
     try:

@@ -267,7 +267,7 @@ def _profile_for(node: Target, local: Path, entry: SyncFolder | None) -> str:
             return entry.profile or DEFAULT_PROFILE
     if DEFAULT_PROFILE not in known:
         return DEFAULT_PROFILE
-    return Profiles.find().unused(f"{urlsplit(node.url).hostname}-{local.name}")
+    return Profiles.find().unused_name(f"{urlsplit(node.url).hostname}-{local.name}")
 
 
 def _is_login_invalid(login: Profile, node: Target) -> bool:

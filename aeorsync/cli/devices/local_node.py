@@ -133,7 +133,7 @@ def _log_in(url: str, data: Path, process: "subprocess.Popen[bytes] | None") -> 
     except OSError as error:
         text = f"the root key of {data} is not in {folder.root_key}; log in: aeorsync login {url}"
         raise CommandError(text, Exit.CONFIG) from error
-    name = profiles.unused("node") if profiles.get(DEFAULT_PROFILE) else DEFAULT_PROFILE
+    name = profiles.unused_name("node") if profiles.get(DEFAULT_PROFILE) else DEFAULT_PROFILE
     profiles.save(Profile(name, url, key, authority))
 
 
