@@ -95,7 +95,7 @@ class Profiles:
         folder = self._authorities
         return next((ca.stem for ca in kept if ca is not None and ca.parent == folder), None)
 
-    def keep_authority(self, fingerprint: str, certificate: str) -> Path:
+    def store_ca_certificate(self, fingerprint: str, certificate: str) -> Path:
         """Store a CA certificate for a login that trusts it, and return its path."""
         if self._authorities is None:
             raise refused(f"no home folder is known to store the login in; set {HOME_VARIABLE}")

@@ -71,7 +71,7 @@ def trusted_authority(address: str, flag: str | None) -> Path | None:
     profiles = Profiles.find()
     if given is None and profiles.authority_of(address) != found:
         _confirm_fingerprint(address, found, profiles.authority_of(address))
-    return profiles.keep_authority(found, authority)
+    return profiles.store_ca_certificate(found, authority)
 
 
 async def _fetch_authority(address: str, *, is_needed: bool) -> str | None:
@@ -169,5 +169,5 @@ async def _choose_address(url: str, welcome: Welcome) -> RedeemedCode:
     if not is_own:
         return RedeemedCode(Target(best, welcome.key), None, welcome)
     name = fingerprint(welcome.authority)
-    kept = Profiles.find().keep_authority(name, welcome.authority)
+    kept = Profiles.find().store_ca_certificate(name, welcome.authority)
     return RedeemedCode(Target(best, welcome.key, kept), name, welcome)

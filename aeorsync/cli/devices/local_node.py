@@ -127,7 +127,7 @@ def _log_in(url: str, data: Path, process: "subprocess.Popen[bytes] | None") -> 
         found = re.findall(
             r"-+BEGIN CERT.*?END CERT\w+-+\n?", folder.certificate.read_text("ascii"), re.DOTALL
         )
-        authority = profiles.keep_authority(fingerprint(found[-1]), found[-1])
+        authority = profiles.store_ca_certificate(fingerprint(found[-1]), found[-1])
     try:
         key = folder.root_key.read_text("ascii").strip()
     except OSError as error:
