@@ -89,7 +89,7 @@ class Profiles:
         kept = msgspec.structs.replace(profile, cluster_ca=None if ca is None else ca.absolute())
         return self._write({**self._load(), profile.name: kept})
 
-    def authority_of(self, url: str) -> str | None:
+    def ca_fingerprint_of(self, url: str) -> str | None:
         """Return the fingerprint of the CA that was trusted when logging in to a server."""
         kept = (one.cluster_ca for one in self.all() if one.url == url)
         folder = self._authorities

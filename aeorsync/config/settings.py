@@ -368,7 +368,7 @@ def _with_login(settings: Settings, environment: Mapping[str, str]) -> Settings:
     return msgspec.structs.replace(
         settings,
         join_token=settings.join_token or stored_key(settings.join, environment),
-        fingerprint=settings.fingerprint or Profiles.find(environment).authority_of(settings.join),
+        fingerprint=settings.fingerprint or Profiles.find(environment).ca_fingerprint_of(settings.join),
     )
 
 

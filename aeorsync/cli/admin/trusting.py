@@ -69,8 +69,8 @@ def trusted_authority(address: str, flag: str | None) -> Path | None:
             Exit.NODE_UNREACHABLE,
         )
     profiles = Profiles.find()
-    if given is None and profiles.authority_of(address) != found:
-        _confirm_fingerprint(address, found, profiles.authority_of(address))
+    if given is None and profiles.ca_fingerprint_of(address) != found:
+        _confirm_fingerprint(address, found, profiles.ca_fingerprint_of(address))
     return profiles.store_ca_certificate(found, authority)
 
 

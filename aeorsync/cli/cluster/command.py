@@ -135,7 +135,7 @@ def join(
             "--profile",
             Exit.USAGE,
         )
-    known = fingerprint_given(fingerprint) or Profiles.find().authority_of(url)
+    known = fingerprint_given(fingerprint) or Profiles.find().ca_fingerprint_of(url)
     reply = _join_cluster(node, url, _key_for(url, join_token), known, is_merging=merge)
     caller.show(reply, lambda reply: _draw_joined(reply, node.url, url))
 
@@ -286,7 +286,7 @@ def push_config(
         text = f"{printable(url)} is in this cluster; its settings sync automatically"
         caller.show(reply, lambda _: [Text(text)])
         return
-    known = Profiles.find().authority_of(node.url)
+    known = Profiles.find().ca_fingerprint_of(node.url)
     reply = _join_cluster(
         other, ours.get("address") or node.url, node.key, known, is_merging=False
     )
@@ -335,7 +335,7 @@ def _draw_joined(reply: Reply, asked: str, other: str) -> list[RenderableType]:
     """Render who joined whom: of two nodes, one that is alone joins the other."""
     joined, host = (asked, other) if reply["is_restarting"] else (other, asked)
     lines: list[RenderableType] = [Text(f"{joined} is in the cluster of {host}")]
-    if Profiles.find().authority_of(joined) not in {None, Profiles.find().authority_of(host)}:
+    if Profiles.find().ca_fingerprint_of(joined) not in {None, Profiles.find().ca_fingerprint_of(host)}:
         text = f"it has a certificate of that cluster; log in again: aeorsync login {joined}"
         lines.append(Text(text, "dim"))
     return lines

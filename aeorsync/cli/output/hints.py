@@ -13,7 +13,7 @@ def first_steps(node: Target) -> str:
 
 def unknown_authority(node: Target) -> str:
     """Return what to do about a server whose certificate an unknown authority signed."""
-    if Profiles.find().authority_of(node.url) is None:
+    if Profiles.find().ca_fingerprint_of(node.url) is None:
         return (
             f"{node.url} has a certificate from an untrusted certificate authority, so "
             f"nothing was sent. To review its fingerprint: {_login_command(node)}"
