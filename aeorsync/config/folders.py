@@ -272,15 +272,15 @@ def parse_remote(given: Given) -> Remote:
     """Return the server and the path on it that a URL names."""
     match = re.fullmatch(r"([^/?#]*//[^/]*)(/.*)?", given.text.strip())
     if not match:
-        raise given.refused("is not a URL like http://host:6830/path")
+        raise given.error("is not a URL like http://host:6830/path")
     url = values.parse_url(Given(match[1], given.origin))
     try:
         names = unquote(match[2] or "/", errors="strict").strip("/")
         return Remote(url, parse(f"/{names}"))
     except UnicodeDecodeError as error:
-        raise given.refused("has a path that is not UTF-8") from error
+        raise given.error("has a path that is not UTF-8") from error
     except BadRequestError as error:
-        raise given.refused(f"has an invalid path: {error.message}") from error
+        raise given.error(f"has an invalid path: {error.message}") from error
 
 
 def parse_direction(given: Given) -> Direction:
@@ -288,7 +288,7 @@ def parse_direction(given: Given) -> Direction:
     try:
         return Direction(given.text)
     except ValueError as error:
-        raise given.refused("is not a direction: use both, pull or push") from error
+        raise given.error("is not a direction: use both, pull or push") from error
 
 
 def parse_max_delete(given: Given) -> DeleteLimit:
@@ -296,7 +296,7 @@ def parse_max_delete(given: Given) -> DeleteLimit:
     try:
         return DeleteLimit.parse(given.text)
     except BadRequestError as error:
-        raise given.refused(
+        raise given.error(
             "is neither a number of files nor a percentage from 0% to 100%"
         ) from error
 
@@ -305,7 +305,7 @@ def parse_globs(texts: Sequence[str], origin: str) -> tuple[str, ...]:
     """Return patterns in gitignore syntax after checking each."""
     for text in texts:
         if not text.strip() or values.NOT_IN_NAMES.search(text):
-            raise Given(text, origin).refused("is not a pattern")
+            raise Given(text, origin).error("is not a pattern")
     return tuple(texts)
 
 
@@ -324,7 +324,7 @@ def _folder(table: Mapping[str, object], origin: str) -> SyncFolder:
         return parse_globs(texts if isinstance(texts, list) else [], f"{origin}.{key}")
 
     if not text("local", "").text.startswith(("/", "~")):
-        raise text("local", "").refused("is not an absolute path, nor one that begins with ~")
+        raise text("local", "").error("is not an absolute path, nor one that begins with ~")
     return SyncFolder(
         local=parse_local(text("local", "")),
         remote=parse_remote(text("remote", "")),

@@ -404,7 +404,7 @@ def parse_shared(given: Mapping[str, Given]) -> SharedPlace | None:
         case "shared":
             return _parse_place(given)
         case _:
-            raise given["store"].refused("is not a store: use embedded or shared")
+            raise given["store"].error("is not a store: use embedded or shared")
 
 
 def _parse_place(given: Mapping[str, Given]) -> SharedPlace:
@@ -420,9 +420,9 @@ def _parse_place(given: Mapping[str, Given]) -> SharedPlace:
     parts = urlsplit(parse_url(s3))
     bucket, _, prefix = parts.path.strip("/").partition("/")
     if not bucket:
-        raise s3.refused("names no bucket: write https://HOST/BUCKET")
+        raise s3.error("names no bucket: write https://HOST/BUCKET")
     if parts.scheme != "https" and not is_loopback(parts.hostname or ""):
-        raise s3.refused("is not encrypted: use https")
+        raise s3.error("is not encrypted: use https")
     is_machine = credentials == "machine"
     return SharedPlace(
         postgres=postgres.text,

@@ -95,7 +95,7 @@ class Given(msgspec.Struct, frozen=True):
     text: str
     origin: str
 
-    def refused(self, reason: str) -> StartupError:
+    def error(self, reason: str) -> StartupError:
         """Return the error that names the origin of this text and why it cannot be used."""
         return refused(f"{self.origin}: {self.text!r:.200} {reason}")
 
@@ -119,7 +119,7 @@ def parse_whole(given: Given, low: int, high: int) -> int:
     """Return a number from ``low`` to ``high``, both included."""
     if re.fullmatch(r"-?[0-9]{1,18}", given.text) and low <= int(given.text) <= high:
         return int(given.text)
-    raise given.refused(f"is not a whole number from {low} to {high}")
+    raise given.error(f"is not a whole number from {low} to {high}")
 
 
 def parse_detector(given: Given) -> DetectorSettings:
@@ -139,17 +139,17 @@ def parse_duration(given: Given, low: int, high: int) -> int:
     if seconds is not None and low <= seconds <= high:
         return seconds
     longest = durations.duration_text(high)
-    raise given.refused(f"is not a time from {low}s to {longest}, like 30d, 12h, 90m or 10s")
+    raise given.error(f"is not a time from {low}s to {longest}, like 30d, 12h, 90m or 10s")
 
 
 def parse_path(given: Given) -> Path:
     """Return a path, with a leading ``~`` replaced; nothing is looked up on disk."""
     if not given.text or NOT_IN_NAMES.search(given.text):
-        raise given.refused("is not the name of a file or folder")
+        raise given.error("is not the name of a file or folder")
     try:
         return Path(given.text).expanduser()
     except RuntimeError as error:
-        raise given.refused("names a home folder that is not known") from error
+        raise given.error("names a home folder that is not known") from error
 
 
 def parse_optional_path(given: Given) -> Path | None:
@@ -166,13 +166,13 @@ def parse_url(given: Given) -> str:
         parts = urlsplit(given.text)
         host, _ = parts.hostname, parts.port
     except ValueError as error:
-        raise given.refused("is not a URL") from error
+        raise given.error("is not a URL") from error
     if parts.scheme not in {"http", "https"} or not host:
-        raise given.refused("is not a URL like http://host:6830 or https://host")
+        raise given.error("is not a URL like http://host:6830 or https://host")
     if not re.fullmatch(r"[\w.:%\[\]-]+", parts.netloc) or not _is_plain(given.text):
-        raise given.refused("is a URL with a character that does not belong there")
+        raise given.error("is a URL with a character that does not belong there")
     if parts.query or parts.fragment:
-        raise given.refused("must end with its path, without ? or #")
+        raise given.error("must end with its path, without ? or #")
     return f"{parts.scheme}://{parts.netloc.lower()}{parts.path.rstrip('/')}"
 
 
@@ -192,7 +192,7 @@ def parse_origin(given: Given) -> str:
     if given.text == "*":
         return given.text
     if urlsplit(parse_url(given)).path or given.text.endswith("/"):
-        raise given.refused("is not an origin like https://app.example: leave the path out")
+        raise given.error("is not an origin like https://app.example: leave the path out")
     return parse_url(given).lower()
 
 
@@ -202,7 +202,7 @@ def parse_network(given: Given) -> str:
         return str(ipaddress.ip_network(given.text))
     except ValueError as error:
         reason = "is not an address or a network, like 127.0.0.1, ::1 or 10.0.0.0/8"
-        raise given.refused(reason) from error
+        raise given.error(reason) from error
 
 
 def parse_host(given: Given) -> str:
@@ -211,7 +211,7 @@ def parse_host(given: Given) -> str:
     is_address = ":" in host and _is_address(host)
     if (is_address and _is_plain(host)) or re.fullmatch(r"[A-Za-z0-9._-]{1,253}", host):
         return host
-    raise given.refused("is not an address or a host name (the port is a setting of its own)")
+    raise given.error("is not an address or a host name (the port is a setting of its own)")
 
 
 def _is_plain(text: str) -> bool:
@@ -231,7 +231,7 @@ def parse_name(given: Given) -> str:
     name = given.text.strip()
     if is_label(name):
         return name
-    raise given.refused(f"is not a name: it has at most {MAX_LABEL} printable characters")
+    raise given.error(f"is not a name: it has at most {MAX_LABEL} printable characters")
 
 
 def parse_topology(given: Given) -> Topology:
@@ -239,7 +239,7 @@ def parse_topology(given: Given) -> Topology:
     known = {one.value: one for one in (Topology.MESH, Topology.EXPLICIT)}
     if given.text in known:
         return known[given.text]
-    raise given.refused("is not a topology: use mesh or explicit")
+    raise given.error("is not a topology: use mesh or explicit")
 
 
 def parse_srv(given: Given) -> Service | None:
@@ -249,7 +249,7 @@ def parse_srv(given: Given) -> Service | None:
     try:
         return parse_service(given.text)
     except BadRequestError as error:
-        raise given.refused(error.message) from error
+        raise given.error(error.message) from error
 
 
 def parse_log_format(given: Given) -> LogFormat:
@@ -258,7 +258,7 @@ def parse_log_format(given: Given) -> LogFormat:
         case "pretty" | "json" as known:
             return known
         case _:
-            raise given.refused("is not a log format: use pretty or json")
+            raise given.error("is not a log format: use pretty or json")
 
 
 def parse_compression(given: Given) -> Encoding:
@@ -266,7 +266,7 @@ def parse_compression(given: Given) -> Encoding:
     try:
         return Encoding(given.text)
     except ValueError as error:
-        raise given.refused("is not a compression: use zstd, gzip or none") from error
+        raise given.error("is not a compression: use zstd, gzip or none") from error
 
 
 def parse_consistency(given: Given) -> Level:
@@ -274,7 +274,7 @@ def parse_consistency(given: Given) -> Level:
     try:
         return parse_level(given.text)
     except BadRequestError as error:
-        raise given.refused(
+        raise given.error(
             "is not a consistency level: use eventual, quorum, strong or a number"
         ) from error
 
@@ -287,7 +287,7 @@ def parse_switch(given: Given) -> bool:
         case "off" | "false" | "no" | "0":
             return False
         case _:
-            raise given.refused("is neither on nor off")
+            raise given.error("is neither on nor off")
 
 
 def parse_optional_switch(given: Given) -> bool | None:
@@ -299,7 +299,7 @@ def parse_auto(given: Given, hint: str = "") -> bool:
     """Return True for ``auto`` and False for ``off``."""
     if given.text.lower() in {"auto", "off"}:
         return given.text.lower() == "auto"
-    raise given.refused(f"is neither auto nor off{hint}")
+    raise given.error(f"is neither auto nor off{hint}")
 
 
 def parse_optional_fingerprint(given: Given) -> str | None:
@@ -320,7 +320,7 @@ def parse_auth(given: Given) -> tuple[AuthMode, Path | None]:
         case word if word.startswith("file://"):
             return AuthMode.FILE, parse_path(Given(given.text[len("file://") :], given.origin))
         case _:
-            raise given.refused(
+            raise given.error(
                 "is not an auth mode: use self (or ./), disabled (or false, null, no, 0),"
                 " or file:///path/to/identity"
             )
