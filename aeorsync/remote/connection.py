@@ -80,7 +80,7 @@ class Connection:
         trust = _default_trust(address) if trust is None else trust
         try:
             proxy = None if transport else _proxy(address, is_node=is_node)
-            self._by = "" if proxy is None else f" through {proxy}"
+            self._via_proxy = "" if proxy is None else f" through {proxy}"
             self._client = httpx.AsyncClient(
                 base_url=address,
                 headers=FIELDS,
@@ -261,7 +261,7 @@ class Connection:
         wait = response.headers.get("Retry-After", "")
         location = response.headers.get("Location", "")
         # A body that is not JSON comes from a proxy or another server, not from a node.
-        by = "" if body.startswith(b"{") else self._by
+        by = "" if body.startswith(b"{") else self._via_proxy
         error = refusal(self.address + by, status, wait, bytes(body), location)
         error.is_doubtful = REPEAT_HEADER in response.request.headers
         return error
@@ -277,13 +277,13 @@ class Connection:
         try:
             yield
         except httpx.TimeoutException as error:
-            raise SilentError(f"{self.address} did not answer in time{self._by}") from error
+            raise SilentError(f"{self.address} did not answer in time{self._via_proxy}") from error
         except httpx.TransportError as error:
-            untrusted = distrust(self.address + self._by, error)
+            untrusted = distrust(self.address + self._via_proxy, error)
             if untrusted is not None:
                 raise untrusted from error
             text = redact(str(error)) or type(error).__name__
-            text = f"cannot reach {self.address}{self._by}: {text}"
+            text = f"cannot reach {self.address}{self._via_proxy}: {text}"
             is_plain = self.address.startswith("http://")
             if is_plain and isinstance(error, httpx.RemoteProtocolError):
                 # A TLS server closes a connection that does not begin with a handshake.
