@@ -135,14 +135,14 @@ class Connection:
         # The node may send nothing until it has computed the whole response.
         asked = Request(method, path, body, headers, idle_s=max(IDLE_S, deadline_s))
         async with self.deadline(deadline_s), self.exchange(asked) as response:
-            return await self._small(path, response.pieces)
+            return await self._read_small_body(path, response.pieces)
 
     async def look(self, path: str, *, deadline_s: float) -> tuple[bytes, str | None]:
         """GET a small response without a token, and return its body and ``Date`` header."""
         async with self.deadline(deadline_s), self._exchange(Request("GET", path), {}) as response:
-            return await self._small(path, response.pieces), response.headers.get("Date")
+            return await self._read_small_body(path, response.pieces), response.headers.get("Date")
 
-    async def _small(self, path: str, pieces: AsyncIterator[bytes]) -> bytes:
+    async def _read_small_body(self, path: str, pieces: AsyncIterator[bytes]) -> bytes:
         body = bytearray()
         async for piece in pieces:
             body += piece
