@@ -193,7 +193,7 @@ class Connection:
             finally:
                 await response.aclose()
 
-    def _built(self, asked: Request, headers: dict[str, str]) -> httpx.Request:
+    def _build_request(self, asked: Request, headers: dict[str, str]) -> httpx.Request:
         # httpx would normalize the path into one that the caller did not specify.
         if not {".", ".."}.isdisjoint(asked.path.partition("?")[0].split("/")):
             raise BadRequestError("The path contains '.' or '..'.")
@@ -229,13 +229,13 @@ class Connection:
             error.is_passing = False
             raise error
         try:
-            return await self._client.send(self._built(asked, headers), stream=True)
+            return await self._client.send(self._build_request(asked, headers), stream=True)
         except (httpx.RemoteProtocolError, httpx.ReadError, httpx.WriteError):
             if not asked.may_repeat or self._client.is_closed:
                 raise
             # Most likely the peer closed an idle connection at the moment it was taken from the
             # pool.
-            request = self._built(asked, headers)
+            request = self._build_request(asked, headers)
             if ID_HEADER in request.headers:
                 request.headers[REPEAT_HEADER] = "true"
             return await self._client.send(request, stream=True)
