@@ -187,7 +187,7 @@ class Connection:
             response = await self._send(asked, headers)
             try:
                 if response.status_code // 100 != HTTPStatus.OK // 100:
-                    raise await self._refusal(response)
+                    raise await self._error_from_response(response)
                 pieces = _unpacked(response, _paced(response.aiter_raw(), pace))
                 yield Answer(response.status_code, response.headers, self._safely(pieces))
             finally:
@@ -247,7 +247,7 @@ class Connection:
             self._token_until = now + TOKEN_S
         return self._token
 
-    async def _refusal(self, response: httpx.Response) -> AeorError:
+    async def _error_from_response(self, response: httpx.Response) -> AeorError:
         status = response.status_code
         if status == HTTPStatus.UNAUTHORIZED:
             self._token_until = 0.0
