@@ -189,7 +189,7 @@ class Connection:
                 if response.status_code // 100 != HTTPStatus.OK // 100:
                     raise await self._error_from_response(response)
                 pieces = _unpacked(response, _paced(response.aiter_raw(), pace))
-                yield Answer(response.status_code, response.headers, self._safely(pieces))
+                yield Answer(response.status_code, response.headers, self._translate_stream_errors(pieces))
             finally:
                 await response.aclose()
 
@@ -266,7 +266,7 @@ class Connection:
         error.is_doubtful = REPEAT_HEADER in response.request.headers
         return error
 
-    async def _safely(self, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    async def _translate_stream_errors(self, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
         # The caller may read the body outside `exchange`, where errors are no longer translated.
         with self._translated():
             async for piece in pieces:
