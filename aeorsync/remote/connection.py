@@ -183,7 +183,7 @@ class Connection:
     async def _exchange(
         self, asked: Request, headers: dict[str, str], pace: Pace | None = None
     ) -> AsyncIterator[Answer]:
-        with self._translated():
+        with self._translate_errors():
             response = await self._send(asked, headers)
             try:
                 if response.status_code // 100 != HTTPStatus.OK // 100:
@@ -268,12 +268,12 @@ class Connection:
 
     async def _translate_stream_errors(self, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
         # The caller may read the body outside `exchange`, where errors are no longer translated.
-        with self._translated():
+        with self._translate_errors():
             async for piece in pieces:
                 yield piece
 
     @contextmanager
-    def _translated(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
         try:
             yield
         except httpx.TimeoutException as error:
