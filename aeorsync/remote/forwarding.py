@@ -40,7 +40,7 @@ class Forwarder:
         self._trust = trust
         self._client: httpx.AsyncClient | None = None
         self._address = ""
-        self._is_away = False
+        self._is_unreachable = False
 
     async def close(self) -> None:
         """Close all connections."""
@@ -67,14 +67,14 @@ class Forwarder:
         try:
             response = await (await self._connected(address)).send(request, stream=True)
         except httpx.TransportError as error:
-            if not self._is_away:  # log once, not for every request
-                self._is_away = True
+            if not self._is_unreachable:  # log once, not for every request
+                self._is_unreachable = True
                 log.warning("the leader does not respond", url=address, reason=str(error))
             raise UnavailableError(
                 "the leader process of this node does not respond; another process will take "
                 "over soon"
             ) from error
-        self._is_away = False
+        self._is_unreachable = False
         try:
             raw = cast("Fields", response.headers.raw)
             yield response.status_code, _passed_on(raw), response.aiter_raw()
