@@ -52,7 +52,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         self.wire = wire
         self.since = 0.0  # when it was last returned to the pool, in seconds of the loop's clock
         self.is_used = False  # whether it was used for an earlier exchange
-        self.is_promised = False  # whether the server has sent ``100 Continue``
+        self.got_continue = False  # whether the server has sent ``100 Continue``
         self.heard_at = 0.0  # when data last arrived, in seconds of the loop's clock
         self.status = 0
         self.fields: list[tuple[bytes, bytes]] = []
@@ -283,7 +283,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         """Store the status, and find out how the body ends."""
         status = self._parser.get_status_code()
         if status < _INFORMATIONAL:
-            self.is_promised = True
+            self.got_continue = True
             return
         self.status = status
         self._has_head = True

@@ -144,7 +144,7 @@ class LivenessCheck:
     def end(self, line: Http1Connection) -> None:
         """Stop checking an exchange."""
         self._cases.pop(line, None)
-        self.gives_signs = self.gives_signs or line.is_promised
+        self.gives_signs = self.gives_signs or line.got_continue
 
     def close(self) -> None:
         """Stop checking all exchanges."""
