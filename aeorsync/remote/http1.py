@@ -53,7 +53,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         self.since = 0.0  # when it was last returned to the pool, in seconds of the loop's clock
         self.is_used = False  # whether it was used for an earlier exchange
         self.got_continue = False  # whether the server has sent ``100 Continue``
-        self.heard_at = 0.0  # when data last arrived, in seconds of the loop's clock
+        self.last_received_at = 0.0  # when data last arrived, in seconds of the loop's clock
         self.status = 0
         self.fields: list[tuple[bytes, bytes]] = []
         self._buffer = buffer
@@ -194,7 +194,7 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     def buffer_updated(self, nbytes: int) -> None:
         """Parse the received bytes, or add them to a long body."""
-        self.heard_at = asyncio.get_running_loop().time()
+        self.last_received_at = asyncio.get_running_loop().time()
         if self._rest is not None:
             self._gather(self._rest, nbytes)
             return

@@ -78,8 +78,8 @@ class _Case:
     def look(self, now: float) -> sockets.Flow:
         """Record whether any data moved since the last check."""
         flow = sockets.flow(self.line.wire)
-        if self.line.heard_at > self.since:
-            self.since = self.moved_at = self.line.heard_at
+        if self.line.last_received_at > self.since:
+            self.since = self.moved_at = self.line.last_received_at
             pulse_s = _pulse(self.line)
             self.is_owed = pulse_s > 0
             self.limit_s = max(2.0 * pulse_s, _QUIET_S) if self.is_owed else None
