@@ -61,7 +61,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._parser: httptools.HttpResponseParser = cast("httptools.HttpResponseParser", None)
         self._pieces: deque[bytes] = deque()
         self._waiting = 0
-        self._bare = 0
+        self._non_body_bytes = 0
         self._failure: Exception | None = None
         self._has_head = self._is_whole = False
         self._is_sent = True
@@ -139,7 +139,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._has_head = self._is_whole = self._is_sent = False
         # Bytes after the headers of a HEAD response could be a body or the next response.
         self._keeps_alive = self._may_have_body = method != "HEAD"
-        self._bare = self._waiting = self._left = 0
+        self._non_body_bytes = self._waiting = self._left = 0
         self._rest = None
         self._pieces.clear()
         self._read_on()  # the previous response may be unread
@@ -201,13 +201,13 @@ class Http1Connection(asyncio.BufferedProtocol):
         if self._parser is None or self._is_whole:
             self.fail(httpx.RemoteProtocolError("the peer sent what nobody asked for"))
             return
-        self._bare += nbytes
+        self._non_body_bytes += nbytes
         try:
             self._parser.feed_data(self._buffer[:nbytes])
         except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
             self.fail(httpx.RemoteProtocolError(f"the answer is no HTTP: {error}"))
             return
-        if self._bare > MAX_HEAD:
+        if self._non_body_bytes > MAX_HEAD:
             self.fail(httpx.RemoteProtocolError("the head of the answer is too long"))
         elif self._left >= GATHERED:
             self._rest = LongBody(self._left)
@@ -298,7 +298,7 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     def on_body(self, body: bytes) -> None:
         """Store a piece of the body."""
-        self._bare = 0
+        self._non_body_bytes = 0
         self._left -= len(body)
         self._add(body)
 
