@@ -63,7 +63,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._waiting = 0
         self._non_body_bytes = 0
         self._failure: Exception | None = None
-        self._has_head = self._is_whole = False
+        self._has_head = self._is_complete = False
         self._is_sent = True
         self._keeps_alive = False
         self._has_end = True
@@ -79,7 +79,7 @@ class Http1Connection(asyncio.BufferedProtocol):
     def is_free(self) -> bool:
         """Whether another request may be sent."""
         is_open = not self._transport.is_closing() and self._failure is None
-        return is_open and self._is_whole and self._is_sent and self._keeps_alive
+        return is_open and self._is_complete and self._is_sent and self._keeps_alive
 
     @property
     def is_paused(self) -> bool:
@@ -95,7 +95,7 @@ class Http1Connection(asyncio.BufferedProtocol):
     def fail(self, error: Exception) -> None:
         """Close the connection and raise the error in the caller that awaits a response."""
         self._pass_on()
-        if self._failure is None and not self._is_whole:
+        if self._failure is None and not self._is_complete:
             self._failure = error
         self._keeps_alive = False
         self.abort()
@@ -127,7 +127,7 @@ class Http1Connection(asyncio.BufferedProtocol):
                     self._waiting = 0
                     self._read_on()
                 yield piece
-            if self._is_whole:
+            if self._is_complete:
                 return
             await self._wait(read_s, httpx.ReadTimeout)
 
@@ -136,7 +136,7 @@ class Http1Connection(asyncio.BufferedProtocol):
     def _begin(self, method: str) -> None:
         self._parser = httptools.HttpResponseParser(self)
         self.status, self.fields = 0, []
-        self._has_head = self._is_whole = self._is_sent = False
+        self._has_head = self._is_complete = self._is_sent = False
         # Bytes after the headers of a HEAD response could be a body or the next response.
         self._keeps_alive = self._may_have_body = method != "HEAD"
         self._non_body_bytes = self._waiting = self._left = 0
@@ -198,7 +198,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         if self._rest is not None:
             self._gather(self._rest, nbytes)
             return
-        if self._parser is None or self._is_whole:
+        if self._parser is None or self._is_complete:
             self.fail(httpx.RemoteProtocolError("the peer sent what nobody asked for"))
             return
         self._non_body_bytes += nbytes
@@ -223,7 +223,7 @@ class Http1Connection(asyncio.BufferedProtocol):
             asyncio.get_running_loop().call_later(GATHER_S, self._end_gathering)
         if not rest.left:
             self._rest = None
-            self._is_whole = True
+            self._is_complete = True
 
     def _end_gathering(self) -> None:
         self._has_timer = False
@@ -250,7 +250,7 @@ class Http1Connection(asyncio.BufferedProtocol):
             error.__cause__ = exc
             self.fail(error)
         elif self._has_head and not self._has_end and self._failure is None:
-            self._is_whole = True
+            self._is_complete = True
         else:
             self.fail(httpx.RemoteProtocolError("the peer hung up before its answer was whole"))
         self._keeps_alive = False
@@ -270,7 +270,7 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     def on_message_begin(self) -> None:
         """Begin a response, rejecting a second response to the same request."""
-        if self._is_whole:
+        if self._is_complete:
             self._keeps_alive = False
             raise httpx.RemoteProtocolError("a second answer to one request")
 
@@ -292,7 +292,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         is_chunked, length = b"transfer-encoding" in values, values.get(b"content-length")
         self._has_end = status in _NO_BODY or is_chunked or length is not None
         if not self._may_have_body:
-            self._is_whole = True
+            self._is_complete = True
         elif length is not None and not is_chunked and status not in _NO_BODY:
             self._left = int(length)
 
@@ -309,7 +309,7 @@ class Http1Connection(asyncio.BufferedProtocol):
     def on_message_complete(self) -> None:
         """End the response. An interim (1xx) response is followed by the final response."""
         if self._has_head:
-            self._is_whole = True
+            self._is_complete = True
         else:
             self.fields.clear()
 
