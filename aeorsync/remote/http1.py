@@ -125,7 +125,7 @@ class Http1Connection(asyncio.BufferedProtocol):
                     piece = self._pieces.popleft()
                 if not self._pieces:
                     self._waiting = 0
-                    self._read_on()
+                    self._resume_reading()
                 yield piece
             if self._is_complete:
                 return
@@ -142,7 +142,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._non_body_bytes = self._waiting = self._left = 0
         self._rest = None
         self._pieces.clear()
-        self._read_on()  # the previous response may be unread
+        self._resume_reading()  # the previous response may be unread
 
     async def _send(self, request: httpx.Request, send_s: float | None) -> None:
         head = _head(request, self.proxy)
@@ -333,7 +333,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         if self._waiter is not None and not self._waiter.done():
             self._waiter.set_result(None)
 
-    def _read_on(self) -> None:
+    def _resume_reading(self) -> None:
         if self._is_paused:
             self._is_paused = False
             if not self._transport.is_closing():
