@@ -94,7 +94,7 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     def fail(self, error: Exception) -> None:
         """Close the connection and raise the error in the caller that awaits a response."""
-        self._pass_on()
+        self._flush_long_body()
         if self._failure is None and not self._is_complete:
             self._failure = error
         self._keeps_alive = False
@@ -217,7 +217,7 @@ class Http1Connection(asyncio.BufferedProtocol):
     def _gather(self, rest: LongBody, nbytes: int) -> None:
         rest.note(nbytes)
         if rest.is_due:
-            self._pass_on()
+            self._flush_long_body()
         elif not self._has_timer:
             self._has_timer = True
             asyncio.get_running_loop().call_later(GATHER_S, self._end_gathering)
@@ -227,9 +227,9 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     def _end_gathering(self) -> None:
         self._has_timer = False
-        self._pass_on()
+        self._flush_long_body()
 
-    def _pass_on(self) -> None:
+    def _flush_long_body(self) -> None:
         """Queue the accumulated part of a long body for the caller."""
         if self._rest is not None and (piece := self._rest.take()):
             self._add(piece)
