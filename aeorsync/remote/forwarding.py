@@ -21,7 +21,7 @@ _SIZE: Final = 1 << 16
 """Maximum concurrent requests. It is effectively unlimited, as the other process has limits."""
 _KEEP_S: Final = 60.0
 _IDLE_S: Final = 600.0
-_TIMES: Final = Times(again_s=_IDLE_S, first_s=_IDLE_S)
+_TIMES: Final = Times(reused_s=_IDLE_S, first_s=_IDLE_S)
 """Disables liveness checks, because a process that has exited is soon replaced."""
 _OF_LINE: Final = frozenset(
     {b"connection", b"keep-alive", b"transfer-encoding", b"expect", b"upgrade", b"date", b"server"}

@@ -50,7 +50,7 @@ _PULSE: Final = PULSE.lower().encode()
 class Times(NamedTuple):
     """The durations of silence that count as normal, in seconds."""
 
-    again_s: float = 1.5  # until the first data on a reused connection
+    reused_s: float = 1.5  # until the first data on a reused connection
     first_s: float = 6.0  # until the response starts on a new connection
     beside_s: float = 4.0  # until a probe gets its response
     # While sent data is unacknowledged and being retransmitted.
@@ -69,7 +69,7 @@ class _Case:
         self.url = request.url
         self.has_body = has_body(request)
         self.is_owed = line.is_used
-        self.limit_s: float | None = times.again_s if line.is_used else times.first_s
+        self.limit_s: float | None = times.reused_s if line.is_used else times.first_s
         self.since = now
         # When data last moved. Beginning a request proves nothing about the network.
         self.moved_at = -inf
@@ -128,7 +128,7 @@ class LivenessCheck:
         now = asyncio.get_running_loop().time()
         exchange = self._cases[line] = _Case(line, request, self._times, now)
         if self.is_alone:
-            exchange.limit_s = self._times.again_s
+            exchange.limit_s = self._times.reused_s
         self._arm(now + (exchange.limit_s or _LOOK_S))
 
     def hear(self, line: Http1Connection) -> None:

@@ -18,7 +18,7 @@ from aeorsync.runtime.clock import SystemClock
 from tests.remote.servers import OK, Serve, Server, serving
 from tests.support.peer import each
 
-TIMES = Times(again_s=0.1, first_s=0.2, beside_s=0.3, lost_s=1.0)
+TIMES = Times(reused_s=0.1, first_s=0.2, beside_s=0.3, lost_s=1.0)
 GO_ON = b"HTTP/1.1 100 Continue\r\n\r\n"
 STREAM = b"HTTP/1.1 200 OK\r\n%b\r\n: hello\n\n"
 KIB = 1 << 10
