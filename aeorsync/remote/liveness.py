@@ -52,7 +52,7 @@ class Times(NamedTuple):
 
     reused_s: float = 1.5  # until the first data on a reused connection
     first_s: float = 6.0  # until the response starts on a new connection
-    beside_s: float = 4.0  # until a probe gets its response
+    probe_s: float = 4.0  # until a probe gets its response
     # While sent data is unacknowledged and being retransmitted.
     lost_s: float = 5.0
 
@@ -220,7 +220,7 @@ class LivenessCheck:
     ) -> tuple[Http1Connection | None, httpx.TransportError | None]:
         """Return a new connection on which the server responded, or else the error."""
         try:
-            async with asyncio.timeout(self._times.beside_s):
+            async with asyncio.timeout(self._times.probe_s):
                 return await self._ask(url), None
         except TimeoutError:
             return None, httpx.ReadTimeout("nobody answers")

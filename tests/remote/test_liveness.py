@@ -18,7 +18,7 @@ from aeorsync.runtime.clock import SystemClock
 from tests.remote.servers import OK, Serve, Server, serving
 from tests.support.peer import each
 
-TIMES = Times(reused_s=0.1, first_s=0.2, beside_s=0.3, lost_s=1.0)
+TIMES = Times(reused_s=0.1, first_s=0.2, probe_s=0.3, lost_s=1.0)
 GO_ON = b"HTTP/1.1 100 Continue\r\n\r\n"
 STREAM = b"HTTP/1.1 200 OK\r\n%b\r\n: hello\n\n"
 KIB = 1 << 10
@@ -130,7 +130,7 @@ async def test_a_slow_upload_that_flows_is_never_cut_off() -> None:
     pieces, fields = [bytes(KIB)] * (SIZE // KIB), {"Content-Length": str(SIZE)}
     asked = Request("PUT", "/", lambda: each(pieces), fields, may_repeat=False, idle_s=600)
     async with (
-        watched(sip, Times(first_s=0.5, beside_s=0.7)) as way,
+        watched(sip, Times(first_s=0.5, probe_s=0.7)) as way,
         way.exchange(asked) as answer,
     ):
         assert answer.status == 200
@@ -183,7 +183,7 @@ async def test_requests_that_only_begin_do_not_keep_a_dead_stream_open(
     monkeypatch.setattr(liveness, "_QUIET_S", 0)
     is_over = asyncio.Event()
     async with (
-        watched(answer_once, Times(beside_s=1.0)) as way,
+        watched(answer_once, Times(probe_s=1.0)) as way,
         way.exchange(Request("GET", "/stream", idle_s=600)) as answer,
     ):
         retrying = asyncio.create_task(keep_retrying(way))
