@@ -104,7 +104,7 @@ class LivenessCheck:
         ``probe`` sends a small request over a new connection and returns that connection once it
         gets a response. ``renew`` replaces all idle connections with the given one.
         """
-        self.gives_signs = False  # whether the server has ever sent ``100 Continue``
+        self.sends_continue = False  # whether the server has ever sent ``100 Continue``
         self._asks_for_signs = True
         self._ask = probe
         self._renew = renew
@@ -123,7 +123,7 @@ class LivenessCheck:
 
     def begin(self, line: Http1Connection, request: httpx.Request) -> None:
         """Check an exchange from now on; ask for ``100 Continue`` if it has a body."""
-        if has_body(request) and self._asks_for_signs and (line.is_used or not self.gives_signs):
+        if has_body(request) and self._asks_for_signs and (line.is_used or not self.sends_continue):
             request.headers["Expect"] = "100-continue"
         now = asyncio.get_running_loop().time()
         exchange = self._cases[line] = _Case(line, request, self._times, now)
@@ -144,7 +144,7 @@ class LivenessCheck:
     def end(self, line: Http1Connection) -> None:
         """Stop checking an exchange."""
         self._cases.pop(line, None)
-        self.gives_signs = self.gives_signs or line.got_continue
+        self.sends_continue = self.sends_continue or line.got_continue
 
     def close(self) -> None:
         """Stop checking all exchanges."""
@@ -235,7 +235,7 @@ class LivenessCheck:
         return self._cases.get(exchange.line) is exchange and exchange.since <= began
 
     def _has_to_sign(self, exchange: _Case) -> bool:
-        return exchange.is_owed and (self.gives_signs or not exchange.has_body)
+        return exchange.is_owed and (self.sends_continue or not exchange.has_body)
 
 
 def _pulse(line: Http1Connection) -> int:
