@@ -105,7 +105,7 @@ class LivenessCheck:
         gets a response. ``renew`` replaces all idle connections with the given one.
         """
         self.sends_continue = False  # whether the server has ever sent ``100 Continue``
-        self._asks_for_signs = True
+        self._expects_continue = True
         self._ask = probe
         self._renew = renew
         self._times = times
@@ -123,7 +123,7 @@ class LivenessCheck:
 
     def begin(self, line: Http1Connection, request: httpx.Request) -> None:
         """Check an exchange from now on; ask for ``100 Continue`` if it has a body."""
-        if has_body(request) and self._asks_for_signs and (line.is_used or not self.sends_continue):
+        if has_body(request) and self._expects_continue and (line.is_used or not self.sends_continue):
             request.headers["Expect"] = "100-continue"
         now = asyncio.get_running_loop().time()
         exchange = self._cases[line] = _Case(line, request, self._times, now)
@@ -137,8 +137,8 @@ class LivenessCheck:
         If a proxy or server rejects ``Expect: 100-continue``, this raises ``httpx.ReadError``. The
         request must then be retried, and the header is no longer sent.
         """
-        if line.status == HTTPStatus.EXPECTATION_FAILED and self._asks_for_signs:
-            self._asks_for_signs = False
+        if line.status == HTTPStatus.EXPECTATION_FAILED and self._expects_continue:
+            self._expects_continue = False
             raise httpx.ReadError("a proxy or the server rejects Expect: 100-continue")
 
     def end(self, line: Http1Connection) -> None:
