@@ -106,7 +106,7 @@ class LivenessCheck:
         """
         self.sends_continue = False  # whether the server has ever sent ``100 Continue``
         self._expects_continue = True
-        self._ask = probe
+        self._probe = probe
         self._renew = renew
         self._times = times
         self._clock = clock or SystemClock()
@@ -221,7 +221,7 @@ class LivenessCheck:
         """Return a new connection on which the server responded, or else the error."""
         try:
             async with asyncio.timeout(self._times.probe_s):
-                return await self._ask(url), None
+                return await self._probe(url), None
         except TimeoutError:
             return None, httpx.ReadTimeout("nobody answers")
         except httpx.TransportError as error:
