@@ -114,7 +114,7 @@ class LivenessCheck:
         self._cases: dict[Http1Connection, _Case] = {}
         self._alone_until = 0.0
         self._timer: asyncio.TimerHandle | None = None
-        self._asking: asyncio.Task[None] | None = None
+        self._probe_task: asyncio.Task[None] | None = None
 
     @property
     def is_alone(self) -> bool:
@@ -151,8 +151,8 @@ class LivenessCheck:
         self._cases.clear()
         if self._timer is not None:
             self._timer.cancel()
-        if self._asking is not None:
-            self._asking.cancel()
+        if self._probe_task is not None:
+            self._probe_task.cancel()
 
     def notice_sleep(self) -> None:
         """Drop all connections if this machine slept since the last check."""
@@ -189,8 +189,8 @@ class LivenessCheck:
                 suspects.append(exchange)
             else:
                 next_at = min(next_at, exchange.since + exchange.limit_s)
-        if suspects and (self._asking is None or self._asking.done()):
-            self._asking = asyncio.create_task(self._judge(suspects))
+        if suspects and (self._probe_task is None or self._probe_task.done()):
+            self._probe_task = asyncio.create_task(self._judge(suspects))
         if self._cases:
             self._arm(next_at)
 
