@@ -111,7 +111,7 @@ class LivenessCheck:
         self._times = times
         self._clock = clock or SystemClock()
         self._offset = self._now_offset()
-        self._cases: dict[Http1Connection, _Case] = {}
+        self._exchanges: dict[Http1Connection, _Case] = {}
         self._alone_until = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._probe_task: asyncio.Task[None] | None = None
@@ -126,7 +126,7 @@ class LivenessCheck:
         if has_body(request) and self._expects_continue and (line.is_used or not self.sends_continue):
             request.headers["Expect"] = "100-continue"
         now = asyncio.get_running_loop().time()
-        exchange = self._cases[line] = _Case(line, request, self._times, now)
+        exchange = self._exchanges[line] = _Case(line, request, self._times, now)
         if self.is_alone:
             exchange.limit_s = self._times.reused_s
         self._arm(now + (exchange.limit_s or _LOOK_S))
@@ -143,12 +143,12 @@ class LivenessCheck:
 
     def end(self, line: Http1Connection) -> None:
         """Stop checking an exchange."""
-        self._cases.pop(line, None)
+        self._exchanges.pop(line, None)
         self.sends_continue = self.sends_continue or line.got_continue
 
     def close(self) -> None:
         """Stop checking all exchanges."""
-        self._cases.clear()
+        self._exchanges.clear()
         if self._timer is not None:
             self._timer.cancel()
         if self._probe_task is not None:
@@ -161,7 +161,7 @@ class LivenessCheck:
             return
         self._offset = offset
         self._renew(None)
-        for line in list(self._cases):
+        for line in list(self._exchanges):
             line.fail(httpx.ReadError("this machine slept, or its clock was set"))
 
     def _now_offset(self) -> float:
@@ -179,7 +179,7 @@ class LivenessCheck:
         self.notice_sleep()
         now = asyncio.get_running_loop().time()
         suspects, next_at = [], now + _LOOK_S
-        for exchange in list(self._cases.values()):
+        for exchange in list(self._exchanges.values()):
             flow = exchange.look(now)
             if flow.is_vain and flow.silent_s >= self._times.lost_s:
                 exchange.line.fail(httpx.ReadError("the connection is lost"))
@@ -191,7 +191,7 @@ class LivenessCheck:
                 next_at = min(next_at, exchange.since + exchange.limit_s)
         if suspects and (self._probe_task is None or self._probe_task.done()):
             self._probe_task = asyncio.create_task(self._judge(suspects))
-        if self._cases:
+        if self._exchanges:
             self._arm(next_at)
 
     async def _judge(self, suspects: list[_Case]) -> None:
@@ -199,7 +199,7 @@ class LivenessCheck:
         clock = asyncio.get_running_loop().time
         began = clock()
         fresh, error = await self._try_beside(suspects[0].url)
-        for exchange in self._cases.values():
+        for exchange in self._exchanges.values():
             exchange.look(clock())
         if isinstance(error, httpx.ReadTimeout) and self._has_moved(began):
             return  # the network works, but is slow
@@ -229,10 +229,10 @@ class LivenessCheck:
             return None, httpx.ReadError(str(error))
 
     def _has_moved(self, since: float) -> bool:
-        return any(exchange.moved_at > since for exchange in self._cases.values())
+        return any(exchange.moved_at > since for exchange in self._exchanges.values())
 
     def _is_silent(self, exchange: _Case, began: float) -> bool:
-        return self._cases.get(exchange.line) is exchange and exchange.since <= began
+        return self._exchanges.get(exchange.line) is exchange and exchange.since <= began
 
     def _has_to_sign(self, exchange: _Case) -> bool:
         return exchange.is_owed and (self.sends_continue or not exchange.has_body)
