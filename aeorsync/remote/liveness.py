@@ -112,14 +112,14 @@ class LivenessCheck:
         self._clock = clock or SystemClock()
         self._offset = self._now_offset()
         self._exchanges: dict[Http1Connection, _Case] = {}
-        self._alone_until = 0.0
+        self._unresponsive_until = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._probe_task: asyncio.Task[None] | None = None
 
     @property
     def is_alone(self) -> bool:
         """Whether the server recently failed to respond to a probe."""
-        return asyncio.get_running_loop().time() < self._alone_until
+        return asyncio.get_running_loop().time() < self._unresponsive_until
 
     def begin(self, line: Http1Connection, request: httpx.Request) -> None:
         """Check an exchange from now on; ask for ``100 Continue`` if it has a body."""
@@ -203,7 +203,7 @@ class LivenessCheck:
             exchange.look(clock())
         if isinstance(error, httpx.ReadTimeout) and self._has_moved(began):
             return  # the network works, but is slow
-        self._alone_until = 0.0 if error is None else clock() + _ALONE_S
+        self._unresponsive_until = 0.0 if error is None else clock() + _ALONE_S
         silent = [exchange for exchange in suspects if self._is_silent(exchange, began)]
         lost = [exchange for exchange in silent if error is not None or self._has_to_sign(exchange)]
         if lost or fresh is None:
