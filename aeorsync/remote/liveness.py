@@ -117,7 +117,7 @@ class LivenessCheck:
         self._probe_task: asyncio.Task[None] | None = None
 
     @property
-    def is_alone(self) -> bool:
+    def is_unresponsive(self) -> bool:
         """Whether the server recently failed to respond to a probe."""
         return asyncio.get_running_loop().time() < self._unresponsive_until
 
@@ -127,7 +127,7 @@ class LivenessCheck:
             request.headers["Expect"] = "100-continue"
         now = asyncio.get_running_loop().time()
         exchange = self._exchanges[line] = _Case(line, request, self._times, now)
-        if self.is_alone:
+        if self.is_unresponsive:
             exchange.limit_s = self._times.reused_s
         self._arm(now + (exchange.limit_s or _LOOK_S))
 

@@ -102,7 +102,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             raise httpx.PoolTimeout("all connections are in use") from error
         line: Http1Connection | None = None
         try:
-            connect_s = self._times.reused_s if self._liveness.is_alone else limits.get("connect")
+            connect_s = self._times.reused_s if self._liveness.is_unresponsive else limits.get("connect")
             origin = _origin(request.url)
             line = self._take(origin) or await self._connect(origin, connect_s)
             self._busy.add(line)
