@@ -131,7 +131,7 @@ class LivenessCheck:
             exchange.limit_s = self._times.reused_s
         self._arm(now + (exchange.limit_s or _LOOK_S))
 
-    def hear(self, line: Http1Connection) -> None:
+    def check_response(self, line: Http1Connection) -> None:
         """Check the status of a response.
 
         If a proxy or server rejects ``Expect: 100-continue``, this raises ``httpx.ReadError``. The

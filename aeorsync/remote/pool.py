@@ -110,7 +110,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
                 self._members.vet(line.serial)
             self._liveness.begin(line, request)
             await line.ask(request, limits.get("read"), limits.get("write"))
-            self._liveness.hear(line)
+            self._liveness.check_response(line)
         except BaseException:
             self._give_back(line, semaphore)
             raise
