@@ -190,11 +190,11 @@ class LivenessCheck:
             else:
                 next_at = min(next_at, exchange.since + exchange.limit_s)
         if suspects and (self._probe_task is None or self._probe_task.done()):
-            self._probe_task = asyncio.create_task(self._judge(suspects))
+            self._probe_task = asyncio.create_task(self._probe_and_drop(suspects))
         if self._exchanges:
             self._arm(next_at)
 
-    async def _judge(self, suspects: list[_Case]) -> None:
+    async def _probe_and_drop(self, suspects: list[_Case]) -> None:
         """Probe over a new connection, and drop silent connections according to the result."""
         clock = asyncio.get_running_loop().time
         began = clock()
