@@ -198,7 +198,7 @@ class LivenessCheck:
         """Probe over a new connection, and drop silent connections according to the result."""
         clock = asyncio.get_running_loop().time
         began = clock()
-        fresh, error = await self._try_beside(suspects[0].url)
+        fresh, error = await self._try_probe(suspects[0].url)
         for exchange in self._exchanges.values():
             exchange.look(clock())
         if isinstance(error, httpx.ReadTimeout) and self._has_moved(began):
@@ -215,7 +215,7 @@ class LivenessCheck:
         for exchange in lost:
             exchange.line.fail(error or httpx.ReadError("the connection is silent"))
 
-    async def _try_beside(
+    async def _try_probe(
         self, url: httpx.URL
     ) -> tuple[Http1Connection | None, httpx.TransportError | None]:
         """Return a new connection on which the server responded, or else the error."""
