@@ -205,7 +205,7 @@ class LivenessCheck:
             return  # the network works, but is slow
         self._unresponsive_until = 0.0 if error is None else clock() + _ALONE_S
         silent = [exchange for exchange in suspects if self._is_silent(exchange, began)]
-        lost = [exchange for exchange in silent if error is not None or self._has_to_sign(exchange)]
+        lost = [exchange for exchange in silent if error is not None or self._is_heartbeat_due(exchange)]
         if lost or fresh is None:
             self._renew(fresh)
         else:
@@ -234,7 +234,7 @@ class LivenessCheck:
     def _is_silent(self, exchange: _Case, began: float) -> bool:
         return self._exchanges.get(exchange.line) is exchange and exchange.since <= began
 
-    def _has_to_sign(self, exchange: _Case) -> bool:
+    def _is_heartbeat_due(self, exchange: _Case) -> bool:
         return exchange.is_owed and (self.sends_continue or not exchange.has_body)
 
 
