@@ -112,7 +112,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             await line.ask(request, limits.get("read"), limits.get("write"))
             self._liveness.check_response(line)
         except BaseException:
-            self._give_back(line, semaphore)
+            self._release(line, semaphore)
             raise
         body = _Body(self, line, semaphore, limits.get("read"))
         return httpx.Response(line.status, headers=line.fields, stream=body)
@@ -128,9 +128,9 @@ class ConnectionPool(httpx.AsyncBaseTransport):
     def end(self, line: Http1Connection, semaphore: asyncio.Semaphore) -> None:
         """Release a connection whose response was read or is no longer wanted."""
         if line in self._busy:
-            self._give_back(line, semaphore)
+            self._release(line, semaphore)
 
-    def _give_back(self, line: Http1Connection | None, semaphore: asyncio.Semaphore) -> None:
+    def _release(self, line: Http1Connection | None, semaphore: asyncio.Semaphore) -> None:
         semaphore.release()
         if line is None:
             return
