@@ -104,7 +104,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         try:
             connect_s = self._times.reused_s if self._liveness.is_unresponsive else limits.get("connect")
             origin = _origin(request.url)
-            line = self._take(origin) or await self._connect(origin, connect_s)
+            line = self._acquire_idle(origin) or await self._connect(origin, connect_s)
             self._busy.add(line)
             if self._members is not None and line.serial is not None:
                 self._members.vet(line.serial)
@@ -143,7 +143,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         else:
             line.abort()
 
-    def _take(self, origin: tuple[str, str, int]) -> Http1Connection | None:
+    def _acquire_idle(self, origin: tuple[str, str, int]) -> Http1Connection | None:
         """Return the idle connection that was used last; None if none is usable."""
         self._liveness.notice_sleep()
         oldest = asyncio.get_running_loop().time() - self.keep_s
