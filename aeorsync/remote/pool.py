@@ -89,7 +89,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         self._idle: list[Http1Connection] = []
         self._busy: set[Http1Connection] = set()
         self._times = times
-        self._liveness = LivenessCheck(self._ask_beside, self._renew, times, clock)
+        self._liveness = LivenessCheck(self._probe, self._renew, times, clock)
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         """Send a request; see `httpx.AsyncBaseTransport`."""
@@ -163,7 +163,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             fresh.since = asyncio.get_running_loop().time()
             self._idle.append(fresh)
 
-    async def _ask_beside(self, url: httpx.URL) -> Http1Connection:
+    async def _probe(self, url: httpx.URL) -> Http1Connection:
         """Send a probe over a new connection, and return the connection once it responds."""
         line = await self._connect(_origin(url), None)
         try:
