@@ -192,12 +192,12 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         if self._proxy is not None and self._proxy.is_last:
             try:
                 async with asyncio.timeout(_DIRECT_S):
-                    return await self._first(origin, None)
+                    return await self._connect_fastest(origin, None)
             except OSError:
                 pass
-        return await self._first(origin, self._proxy)
+        return await self._connect_fastest(origin, self._proxy)
 
-    async def _first(self, origin: tuple[str, str, int], proxy: Proxy | None) -> Http1Connection:
+    async def _connect_fastest(self, origin: tuple[str, str, int], proxy: Proxy | None) -> Http1Connection:
         """Connect to whichever address of a host or proxy responds first."""
         host, port = origin[1:] if proxy is None else (proxy.host, proxy.port)
         addresses = await look_up(host, port)

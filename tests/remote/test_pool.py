@@ -93,6 +93,6 @@ async def test_of_two_addresses_that_answer_at_once_one_connection_is_closed(
     ways = pool.ConnectionPool(Mock(), 1, 1)
     monkeypatch.setattr(pool, "look_up", AsyncMock(return_value=[0, 1]))
     monkeypatch.setattr(ways, "_open", opens)
-    taken = await ways._first(("http", "some.host", 1), None)
+    taken = await ways._connect_fastest(("http", "some.host", 1), None)
     await asyncio.sleep(0)
     assert [one.abort.called for one in lines] == [one is not taken for one in lines]
