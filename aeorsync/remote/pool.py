@@ -238,11 +238,11 @@ class ConnectionPool(httpx.AsyncBaseTransport):
     ) -> Http1Connection:
         """Connect to one address. For TLS, use the first context that trusts the server."""
         if origin[0] != "https":
-            return await self._open_by(None, origin, address, proxy)
+            return await self._open_with_context(None, origin, address, proxy)
         failure: OSError = OSError("no authority is trusted")
         for trust in self._trusts[:]:
             try:
-                line = await self._open_by(trust, origin, address, proxy)
+                line = await self._open_with_context(trust, origin, address, proxy)
             except ssl.SSLCertVerificationError as error:
                 # An unknown CA in one context says nothing about the other context.
                 if getattr(failure, "verify_code", None) in {None, *UNKNOWN}:
@@ -254,7 +254,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
                 return line
         raise failure
 
-    async def _open_by(
+    async def _open_with_context(
         self,
         trust: ssl.SSLContext | None,
         origin: tuple[str, str, int],
