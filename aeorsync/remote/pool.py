@@ -300,14 +300,14 @@ class _Body(httpx.AsyncByteStream):
     ) -> None:
         self._pool = pool
         self._line = line
-        self._room = semaphore
+        self._semaphore = semaphore
         self._read_s = read_s
 
     def __aiter__(self) -> AsyncIterator[bytes]:
         return self._line.body(self._read_s)
 
     async def aclose(self) -> None:
-        self._pool.end(self._line, self._room)
+        self._pool.end(self._line, self._semaphore)
 
 
 def _origin(url: httpx.URL) -> tuple[str, str, int]:
