@@ -301,7 +301,7 @@ def _proxy(address: str, *, is_node: bool) -> Proxy | None:
         proxy = proxy_for(address) if address.startswith("https:") else None
     except BadRequestError:
         return None  # the node can probably be reached without a proxy
-    return None if proxy is None else proxy._replace(is_last=True)
+    return None if proxy is None else proxy._replace(is_fallback=True)
 
 
 def _default_trust(address: str) -> ssl.SSLContext:

@@ -189,7 +189,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             raise httpx.ConnectError(_reason(error)) from error
 
     async def _reach(self, origin: tuple[str, str, int]) -> Http1Connection:
-        if self._proxy is not None and self._proxy.is_last:
+        if self._proxy is not None and self._proxy.is_fallback:
             try:
                 async with asyncio.timeout(_DIRECT_S):
                     return await self._connect_fastest(origin, None)
