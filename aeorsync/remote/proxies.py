@@ -71,7 +71,7 @@ class Proxy(NamedTuple):
         if self.relays:
             await self._connect(sock, host, port)
         else:
-            await self._greet(sock)
+            await self._socks_authenticate(sock)
             await self._ask(sock, host, port)
 
     async def _connect(self, sock: socket.socket, host: str, port: int) -> None:
@@ -91,7 +91,7 @@ class Proxy(NamedTuple):
         if line.partition(" ")[2][:1] != "2":
             raise OSError(None, f"it answered {redact(line.partition(' ')[2])}")
 
-    async def _greet(self, sock: socket.socket) -> None:
+    async def _socks_authenticate(self, sock: socket.socket) -> None:
         loop = asyncio.get_running_loop()
         await loop.sock_sendall(sock, b"\x05\x02\x00\x02" if self.user else b"\x05\x01\x00")
         version, auth_method = await _read(sock, 2)
