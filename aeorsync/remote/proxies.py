@@ -72,7 +72,7 @@ class Proxy(NamedTuple):
             await self._connect(sock, host, port)
         else:
             await self._socks_authenticate(sock)
-            await self._ask(sock, host, port)
+            await self._socks_connect(sock, host, port)
 
     async def _connect(self, sock: socket.socket, host: str, port: int) -> None:
         loop = asyncio.get_running_loop()
@@ -104,7 +104,7 @@ class Proxy(NamedTuple):
             if (await _read(sock, 2))[1]:
                 raise OSError(None, "it refuses the login")
 
-    async def _ask(self, sock: socket.socket, host: str, port: int) -> None:
+    async def _socks_connect(self, sock: socket.socket, host: str, port: int) -> None:
         loop = asyncio.get_running_loop()
         if self.kind == "socks5":
             host = str((await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))[0][4][0])
