@@ -33,7 +33,7 @@ class EventDecoder:
 
     def __init__(self, limit: int = MAX_EVENT) -> None:
         # For each event of the last `feed`, the event ID from which to resume after it.
-        self.marks: list[str] = []
+        self.event_ids: list[str] = []
         self.mark = ""  # the last event id, even if it came without an event; empty without one
         self._next_mark = ""
         self._limit = limit
@@ -49,7 +49,7 @@ class EventDecoder:
         BadRequestError if a line or an event has more bytes than the limit.
         """
         events: list[ServerEvent] = []
-        self.marks = []
+        self.event_ids = []
         text, at = self._rest, 0
         text += data
         # Bytes that were searched before are skipped, since a line may arrive byte by byte.
@@ -61,7 +61,7 @@ class EventDecoder:
             at = found.end()
             if event is not None:
                 events.append(event)
-                self.marks.append(self.mark)
+                self.event_ids.append(self.mark)
         # The match refers to the buffer, which could not shrink otherwise.
         del found
         del text[:at]

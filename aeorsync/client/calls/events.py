@@ -127,7 +127,7 @@ class EventCalls(Caller):
                 found = decoder.feed(piece)
                 events = [
                     self._event(name, data, mark)
-                    for (name, data), mark in zip(found, decoder.marks, strict=True)
+                    for (name, data), mark in zip(found, decoder.event_ids, strict=True)
                 ]
                 if is_new and decoder.mark:
                     events.insert(0, Event(last_id or decoder.mark, CONNECTED, 0, {}))
