@@ -34,7 +34,7 @@ class EventDecoder:
     def __init__(self, limit: int = MAX_EVENT) -> None:
         # For each event of the last `feed`, the event ID from which to resume after it.
         self.event_ids: list[str] = []
-        self.mark = ""  # the last event id, even if it came without an event; empty without one
+        self.last_event_id = ""  # the last event id, even if it came without an event; empty without one
         self._next_mark = ""
         self._limit = limit
         self._rest = bytearray()
@@ -61,7 +61,7 @@ class EventDecoder:
             at = found.end()
             if event is not None:
                 events.append(event)
-                self.event_ids.append(self.mark)
+                self.event_ids.append(self.last_event_id)
         # The match refers to the buffer, which could not shrink otherwise.
         del found
         del text[:at]
@@ -88,6 +88,6 @@ class EventDecoder:
 
     def _finish_event(self) -> ServerEvent | None:
         name, data = self._name or "message", self._data
-        self.mark = self._next_mark
+        self.last_event_id = self._next_mark
         self._name, self._data, self._size = "", [], 0
         return ServerEvent(name, b"\n".join(data)) if data else None

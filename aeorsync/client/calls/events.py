@@ -129,10 +129,10 @@ class EventCalls(Caller):
                     self._event(name, data, mark)
                     for (name, data), mark in zip(found, decoder.event_ids, strict=True)
                 ]
-                if is_new and decoder.mark:
-                    events.insert(0, Event(last_id or decoder.mark, CONNECTED, 0, {}))
+                if is_new and decoder.last_event_id:
+                    events.insert(0, Event(last_id or decoder.last_event_id, CONNECTED, 0, {}))
                     is_new = False
-                yield [*events, Event(decoder.mark, _MARK, 0, {})]
+                yield [*events, Event(decoder.last_event_id, _MARK, 0, {})]
         raise UnavailableError(f"{self.address} ended its event stream")
 
     def _event(self, name: str, data: bytes, mark: str) -> Event:
