@@ -35,7 +35,7 @@ class EventDecoder:
         # For each event of the last `feed`, the event ID from which to resume after it.
         self.event_ids: list[str] = []
         self.last_event_id = ""  # the last event id, even if it came without an event; empty without one
-        self._next_mark = ""
+        self._next_event_id = ""
         self._limit = limit
         self._rest = bytearray()
         self._searched = 0
@@ -78,7 +78,7 @@ class EventDecoder:
         if field == b"event":
             self._name = value.decode("utf-8", "replace")
         elif field == b"id" and b"\0" not in value:
-            self._next_mark = value.decode("utf-8", "replace")
+            self._next_event_id = value.decode("utf-8", "replace")
         elif field == b"data":
             self._data.append(value)
             self._size += len(value) + 1
@@ -88,6 +88,6 @@ class EventDecoder:
 
     def _finish_event(self) -> ServerEvent | None:
         name, data = self._name or "message", self._data
-        self.last_event_id = self._next_mark
+        self.last_event_id = self._next_event_id
         self._name, self._data, self._size = "", [], 0
         return ServerEvent(name, b"\n".join(data)) if data else None
