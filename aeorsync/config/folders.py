@@ -52,7 +52,7 @@ from aeorsync.runtime.disk import durable
 CONFIG_VARIABLE: Final = "AEORSYNC_CONFIG"
 FILE_NAME: Final = "aeorsync.toml"
 _DEFAULT_LIMIT: Final = DeleteLimit()
-_HEAD: Final = re.compile(r"^[ \t]*\[\[[ \t]*sync[ \t]*\]\]", re.MULTILINE)
+_SYNC_HEADER: Final = re.compile(r"^[ \t]*\[\[[ \t]*sync[ \t]*\]\]", re.MULTILINE)
 _ANY_HEAD: Final = re.compile(r"^[ \t]*\[", re.MULTILINE)
 _TEXT: Final = r"""(?:"(?:[^"\\\n]|\\.)*"|'[^'\n]*')"""
 
@@ -242,7 +242,7 @@ def _words(folder: SyncFolder, keys: Sequence[str]) -> dict[str, str]:
 
 def _with_words(text: str, number: int, words: Mapping[str, str], end: str) -> str:
     """Return the file's text with one table updated. New keys follow the preceding key."""
-    head = next(islice(_HEAD.finditer(text), number, None), None)
+    head = next(islice(_SYNC_HEADER.finditer(text), number, None), None)
     if head is None:
         return text
     following = _ANY_HEAD.search(text, head.end())
