@@ -53,7 +53,7 @@ CONFIG_VARIABLE: Final = "AEORSYNC_CONFIG"
 FILE_NAME: Final = "aeorsync.toml"
 _DEFAULT_LIMIT: Final = DeleteLimit()
 _SYNC_HEADER: Final = re.compile(r"^[ \t]*\[\[[ \t]*sync[ \t]*\]\]", re.MULTILINE)
-_ANY_HEAD: Final = re.compile(r"^[ \t]*\[", re.MULTILINE)
+_ANY_HEADER: Final = re.compile(r"^[ \t]*\[", re.MULTILINE)
 _TEXT: Final = r"""(?:"(?:[^"\\\n]|\\.)*"|'[^'\n]*')"""
 
 KEYS: Final[Mapping[str, type]] = {
@@ -245,7 +245,7 @@ def _with_words(text: str, number: int, words: Mapping[str, str], end: str) -> s
     head = next(islice(_SYNC_HEADER.finditer(text), number, None), None)
     if head is None:
         return text
-    following = _ANY_HEAD.search(text, head.end())
+    following = _ANY_HEADER.search(text, head.end())
     start, stop = head.end(), following.start() if following else len(text)
     table, indent, at = text[start:stop], "", 0
     for key, word in words.items():
