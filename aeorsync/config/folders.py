@@ -54,7 +54,7 @@ FILE_NAME: Final = "aeorsync.toml"
 _DEFAULT_LIMIT: Final = DeleteLimit()
 _SYNC_HEADER: Final = re.compile(r"^[ \t]*\[\[[ \t]*sync[ \t]*\]\]", re.MULTILINE)
 _ANY_HEADER: Final = re.compile(r"^[ \t]*\[", re.MULTILINE)
-_TEXT: Final = r"""(?:"(?:[^"\\\n]|\\.)*"|'[^'\n]*')"""
+_TOML_STRING: Final = r"""(?:"(?:[^"\\\n]|\\.)*"|'[^'\n]*')"""
 
 KEYS: Final[Mapping[str, type]] = {
     "local": str,
@@ -249,7 +249,7 @@ def _with_words(text: str, number: int, words: Mapping[str, str], end: str) -> s
     start, stop = head.end(), following.start() if following else len(text)
     table, indent, at = text[start:stop], "", 0
     for key, word in words.items():
-        if found := re.search(rf"(?m)^([ \t]*)({key}[ \t]*=[ \t]*){_TEXT}([^\r\n]*)", table):
+        if found := re.search(rf"(?m)^([ \t]*)({key}[ \t]*=[ \t]*){_TOML_STRING}([^\r\n]*)", table):
             at, indent = found.start(), found[1]
             line, rest = f"{indent}{found[2]}{_quoted(word)}{found[3]}", table[found.end() :]
         else:
