@@ -69,7 +69,7 @@ KEYS: Final[Mapping[str, type]] = {
     "consistency": str,
     "private": bool,
 }
-_WORDS: Final[Mapping[type, str]] = {
+_TYPE_NAMES: Final[Mapping[type, str]] = {
     str: "a string",
     list: "a list of strings",
     bool: "true or false",
@@ -352,7 +352,7 @@ def _check(key: str, value: object, origin: str) -> None:
     if isinstance(value, list):
         is_right = is_right and all(isinstance(item, str) for item in value)
     if not is_right:
-        words = _WORDS.get(wanted, "a whole number or a string like 50%")
+        words = _TYPE_NAMES.get(wanted, "a whole number or a string like 50%")
         raise refused(f"{origin}.{key}: must be {words}, not {value!r:.60}")
 
 
