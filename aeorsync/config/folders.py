@@ -76,7 +76,7 @@ _TYPE_NAMES: Final[Mapping[type, str]] = {
 }
 
 
-class Remote(msgspec.Struct, frozen=True):
+class RemoteLocation(msgspec.Struct, frozen=True):
     """A path on a server."""
 
     url: str  # server URL, without a trailing slash
@@ -90,7 +90,7 @@ class SyncFolder(msgspec.Struct, frozen=True):
     """A local folder, the server path it is synced with, and the options."""
 
     local: Path  # absolute path of the folder
-    remote: Remote
+    remote: RemoteLocation
     profile: str | None = None  # name of the stored login to use; None for the default
     direction: Direction = Direction.BOTH
     include: tuple[str, ...] = ()  # globs of files to sync; empty for all
@@ -225,7 +225,7 @@ def require_apart(file: Path, local: Path) -> None:
 def _check_new(local: Path, others: Sequence[SyncFolder], file: Path) -> None:
     """Reject a folder that would make `load` reject the whole file."""
     values.parse_path(Given(str(local), "the folder"))
-    _check_apart((*others, SyncFolder(local, Remote("", ROOT))), file)
+    _check_apart((*others, SyncFolder(local, RemoteLocation("", ROOT))), file)
 
 
 def _words(folder: SyncFolder, keys: Sequence[str]) -> dict[str, str]:
@@ -268,7 +268,7 @@ def parse_local(given: Given) -> Path:
     return Path(os.path.normpath(values.parse_path(given).absolute()))
 
 
-def parse_remote(given: Given) -> Remote:
+def parse_remote(given: Given) -> RemoteLocation:
     """Return the server and the path on it that a URL names."""
     match = re.fullmatch(r"([^/?#]*//[^/]*)(/.*)?", given.text.strip())
     if not match:
@@ -276,7 +276,7 @@ def parse_remote(given: Given) -> Remote:
     url = values.parse_url(Given(match[1], given.origin))
     try:
         names = unquote(match[2] or "/", errors="strict").strip("/")
-        return Remote(url, parse(f"/{names}"))
+        return RemoteLocation(url, parse(f"/{names}"))
     except UnicodeDecodeError as error:
         raise given.error("has a path that is not UTF-8") from error
     except BadRequestError as error:

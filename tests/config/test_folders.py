@@ -4,7 +4,7 @@ from typing import Any
 import pytest
 
 from aeorsync.config.folders import (
-    Remote,
+    RemoteLocation,
     SyncFolder,
     add,
     find,
@@ -56,11 +56,11 @@ def test_every_table_is_a_folder(tmp_path: Path) -> None:
     first, second = load(written(tmp_path, TWO))
     assert first == SyncFolder(
         local=Path("/home/ada/docs"),
-        remote=Remote("http://files.example:6830", TreePath("/docs")),
+        remote=RemoteLocation("http://files.example:6830", TreePath("/docs")),
     )
     assert second == SyncFolder(
         local=Path("~/photos").expanduser(),
-        remote=Remote("https://files.example", TreePath("/")),
+        remote=RemoteLocation("https://files.example", TreePath("/")),
         profile="home",
         direction=Direction.PUSH,
         include=("*.jpg",),
@@ -114,7 +114,7 @@ def test_what_cannot_be_used_is_named(tmp_path: Path, text: str, words: str) -> 
 def test_a_remote_path_may_be_written_with_or_without_escapes() -> None:
     for text in ("http://h:1/my%20docs/%C3%A9", "http://h:1/my docs/é/"):
         remote = parse_remote(Given(text, "remote"))
-        assert remote == Remote("http://h:1", TreePath("/my docs/é"))
+        assert remote == RemoteLocation("http://h:1", TreePath("/my docs/é"))
 
 
 def test_a_password_in_a_remote_is_refused_and_not_shown() -> None:

@@ -32,7 +32,7 @@ from aeorsync.cli.sync import keeper
 from aeorsync.cli.sync.folder_status import ClientState, read_status
 from aeorsync.cli.sync.keeper import SyncOptions
 from aeorsync.config import folders, service_environment
-from aeorsync.config.folders import Remote, SyncFolder
+from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, Target
 from aeorsync.config.target import stored_authority
@@ -89,7 +89,7 @@ def set_up_folder(
     sync a listed folder with a new cluster at its old address.
     """
     require_not_private(local, _NOT_ENCRYPTED)
-    file, remote = folders.find(None), Remote(node.url, path)
+    file, remote = folders.find(None), RemoteLocation(node.url, path)
     direction = Direction.BOTH if may_write else Direction.PULL
     known = next((one for one in configured_folders() if one.local == local), None)
     is_moved = known is not None and known.remote != remote
@@ -238,7 +238,7 @@ def _preserve_signal_handlers() -> Iterator[None]:
             signal.signal(number, handler)
 
 
-def _require_same_place(known: SyncFolder, new: Remote, cluster: str | None, file: Path) -> None:
+def _require_same_place(known: SyncFolder, new: RemoteLocation, cluster: str | None, file: Path) -> None:
     """Refuse another remote for a listed folder, unless only the address of its cluster is new.
 
     Else its files would go to other people, and their old server would silently get no more.

@@ -26,7 +26,7 @@ from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import say, say_json
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.cli.undo_commands import node_command
-from aeorsync.config.folders import Remote, parse_local
+from aeorsync.config.folders import RemoteLocation, parse_local
 from aeorsync.config.settings import Exit, Target
 from aeorsync.config.values import Given
 from aeorsync.core.paths import ROOT, TreePath, is_inside, parse
@@ -226,7 +226,7 @@ def _set_up_sync(
     node = caller.node
     _require_plain(node, path)
     for other in configured_folders():
-        if other.remote == Remote(node.url, path) and other.local != local:
+        if other.remote == RemoteLocation(node.url, path) and other.local != local:
             text = (
                 f"{path} on the node is already synced with {other.local}, and the two would "
                 "be mixed"

@@ -25,7 +25,7 @@ from aeorsync.cli.sync.keeper import prepare_dry_run
 from aeorsync.cli.sync.overlaps import refuse_others, refuse_overlaps
 from aeorsync.cli.sync.status_notes import StatusWriter
 from aeorsync.client import AsyncClient
-from aeorsync.config.folders import Remote, SyncFolder
+from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import home
 from aeorsync.core.paths import parse
@@ -132,7 +132,7 @@ class LocalFolder:
         options = note.options or SyncedWith()
         self.folder = SyncFolder(
             local=Path(note.local),
-            remote=Remote(note.url, parse(note.path)),
+            remote=RemoteLocation(note.url, parse(note.path)),
             profile=note.profile,
             direction=Direction(note.direction),
             include=options.include,

@@ -9,7 +9,7 @@ from aeorsync.cli.admin import login, trusting
 from aeorsync.cli.commands import Server
 from aeorsync.cli.output import hints
 from aeorsync.config import folders
-from aeorsync.config.folders import Remote, SyncFolder
+from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.profiles import Profiles
 from aeorsync.config.settings import Exit, target
 from aeorsync.core.paths import ROOT
@@ -45,7 +45,7 @@ def test_a_login_to_another_server_leaves_the_first_its_key_and_its_folders(
     aeorsync: Call, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     file, local = folders.find(None), tmp_path_factory.mktemp("notes")
-    folders.add(file, SyncFolder(local, Remote(A, ROOT), profile="default"))
+    folders.add(file, SyncFolder(local, RemoteLocation(A, ROOT), profile="default"))
     assert "profile a.example" in aeorsync("login", B, give=b"second").err
     aeorsync("login", B, give=b"renewed")
     aeorsync("login", "http://moved.example:1", give=b"renewed")
@@ -73,7 +73,7 @@ def test_folders_keep_their_login_when_the_same_key_is_stored_for_another_node(
     aeorsync: Call, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     file, local = folders.find(None), tmp_path_factory.mktemp("notes")
-    folders.add(file, SyncFolder(local, Remote(A, ROOT), profile="default"))
+    folders.add(file, SyncFolder(local, RemoteLocation(A, ROOT), profile="default"))
     aeorsync("login", B, give=b"first")
     assert target(A, None, profile=folders.load(file)[0].profile).key == "first"
 

@@ -7,7 +7,7 @@ import pytest
 from aeorsync.cli.devices import folder_setup
 from aeorsync.cli.node_call import CommandError
 from aeorsync.config import folders
-from aeorsync.config.folders import Remote, SyncFolder
+from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, Target
 from aeorsync.core.paths import parse
@@ -30,7 +30,7 @@ def test_a_new_key_for_a_listed_folder_replaces_only_a_login_that_has_ended(
     monkeypatch.setattr(folder_setup.keeper, "run", lambda *_: Exit.OK)
     notes, path = tmp_path / "notes", parse("/notes")
     Profiles.find().save(Profile(DEFAULT_PROFILE, URL, "old"))
-    folders.add(folders.find(None), SyncFolder(notes, Remote(URL, path)))
+    folders.add(folders.find(None), SyncFolder(notes, RemoteLocation(URL, path)))
     node = Target(URL, "new")
     folder_setup.set_up_folder(node, path, notes, may_write=True, has_service=False, quiet=True)
     kept = Profiles.find().get(DEFAULT_PROFILE)

@@ -12,7 +12,7 @@ from aeorsync.cli.devices.service import SYNC_SERVICE, ServiceManager
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.sync.folder_status import ClientState, FolderStatus
 from aeorsync.config import service_environment
-from aeorsync.config.folders import Remote, SyncFolder
+from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.core import own_files
 from aeorsync.core.paths import parse
@@ -156,7 +156,7 @@ def test_the_wait_for_the_service_is_bounded_only_while_it_makes_no_progress(
     monkeypatch.setattr(service_check, "SystemClock", lambda: clock)
     monkeypatch.setattr(service_check, "read_status", status)
     monkeypatch.setattr(asyncio, "sleep", sleep)
-    check = service_check.ServiceCheck(SyncFolder(tmp_path, Remote(URL, parse("/notes"))))
+    check = service_check.ServiceCheck(SyncFolder(tmp_path, RemoteLocation(URL, parse("/notes"))))
     if makes_progress:
         check.wait(ServiceManager.SYSTEMD)
     else:
@@ -168,7 +168,7 @@ def test_the_wait_for_the_service_is_bounded_only_while_it_makes_no_progress(
 def test_under_cron_an_earlier_watcher_that_takes_the_folder_late_is_restarted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    folder = SyncFolder(tmp_path, Remote(URL, parse("/notes")))
+    folder = SyncFolder(tmp_path, RemoteLocation(URL, parse("/notes")))
     record = service_check.record_of(folder)
     record.make()
     seconds, started_at = [0], [1]

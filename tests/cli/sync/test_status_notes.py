@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.cli.sync import status_notes
 from aeorsync.cli.sync.status_notes import StatusWriter
-from aeorsync.config.folders import Remote, SyncFolder
+from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.core.paths import parse
 from aeorsync.folder.ledger.registry import FolderRecord, State
 from aeorsync.folder.model.events import Outcome, PassEnded, PassStarted, Problem, ProblemReason
@@ -24,7 +24,7 @@ def place(tmp_path: Path) -> FolderRecord:
 
 
 def noter(place: FolderRecord) -> StatusWriter:
-    folder = SyncFolder(Path("/f"), Remote("http://a:1", parse("/")))
+    folder = SyncFolder(Path("/f"), RemoteLocation("http://a:1", parse("/")))
     return StatusWriter(place, folder, is_real=True)
 
 
