@@ -143,7 +143,7 @@ def load(file: Path) -> tuple[SyncFolder, ...]:
     return tuple(folders)
 
 
-def load_if_there(file: Path) -> tuple[SyncFolder, ...]:
+def load_if_exists(file: Path) -> tuple[SyncFolder, ...]:
     """Return the folders that a file lists, or an empty tuple if the file is missing."""
     return load(file) if file.exists() else ()
 
@@ -155,7 +155,7 @@ def add(file: Path, folder: SyncFolder) -> SyncFolder:
     the server's address has changed, only its ``remote`` and ``profile`` are replaced. Raises
     `StartupError` if the file is invalid or unwritable, or if the folder overlaps another folder.
     """
-    listed = load_if_there(file)
+    listed = load_if_exists(file)
     old = next((one for one in listed if one.local == folder.local), None)
     if old is not None and old.remote == folder.remote:
         return old
@@ -170,14 +170,14 @@ def add(file: Path, folder: SyncFolder) -> SyncFolder:
 
 def set_profile(file: Path, local: Path, name: str) -> None:
     """Set the profile of a listed folder."""
-    for number, one in enumerate(load_if_there(file)):
+    for number, one in enumerate(load_if_exists(file)):
         if one.local == local:
             _write(file, number, {"profile": name})
 
 
 def rename_profile(file: Path, url: str, old: str, new: str) -> None:
     """Replace a profile name in all listed folders of a server."""
-    for number, one in enumerate(load_if_there(file)):
+    for number, one in enumerate(load_if_exists(file)):
         if (one.remote.url, one.profile) == (url, old):
             _write(file, number, {"profile": new})
 
@@ -219,7 +219,7 @@ def _write(file: Path, number: int, words: Mapping[str, str]) -> None:
 
 def require_apart(file: Path, local: Path) -> None:
     """Reject a folder that cannot be listed, for example because it overlaps another."""
-    _check_new(local, [one for one in load_if_there(file) if one.local != local], file)
+    _check_new(local, [one for one in load_if_exists(file) if one.local != local], file)
 
 
 def _check_new(local: Path, others: Sequence[SyncFolder], file: Path) -> None:

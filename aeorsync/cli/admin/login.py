@@ -178,7 +178,7 @@ def _set_aside(taken: str, new: Target) -> None:
 
     is_needed = old.key not in {None, new.key}
     with suppress(StartupError):
-        listed = folders.load_if_there(folders.find(None))
+        listed = folders.load_if_exists(folders.find(None))
         is_needed |= any((one.remote.url, one.profile) == (old.url, taken) for one in listed)
     if not is_needed:
         return

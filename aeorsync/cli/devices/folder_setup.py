@@ -208,7 +208,7 @@ def _save_environment(folder: SyncFolder) -> None:
 
 def configured_folders() -> tuple[SyncFolder, ...]:
     """Return the folders that the service syncs."""
-    return folders.load_if_there(folders.find(None))
+    return folders.load_if_exists(folders.find(None))
 
 
 def is_running(folder: SyncFolder) -> bool:
