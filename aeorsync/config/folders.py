@@ -217,7 +217,7 @@ def _write(file: Path, number: int, words: Mapping[str, str]) -> None:
         raise StartupError(text, Exit.FAILED) from error
 
 
-def require_apart(file: Path, local: Path) -> None:
+def require_no_overlap(file: Path, local: Path) -> None:
     """Reject a folder that cannot be listed, for example because it overlaps another."""
     _check_new(local, [one for one in load_if_exists(file) if one.local != local], file)
 

@@ -10,7 +10,7 @@ from aeorsync.config.folders import (
     find,
     load,
     parse_remote,
-    require_apart,
+    require_no_overlap,
 )
 from aeorsync.config.settings import Exit
 from aeorsync.config.settings import load as load_settings
@@ -160,8 +160,8 @@ def test_a_folder_whose_server_moved_gets_the_new_address(tmp_path: Path) -> Non
     with pytest.raises(StartupError, match="overlap"):
         listed(file, "/a/in", "http://nas:1/c")
     with pytest.raises(StartupError, match="overlap"):
-        require_apart(file, Path("/"))
-    require_apart(file, Path("/a"))
+        require_no_overlap(file, Path("/"))
+    require_no_overlap(file, Path("/a"))
 
 
 @pytest.mark.parametrize("end", ["\n", "\r\n"])

@@ -67,7 +67,7 @@ def require_valid_location(local: Path) -> None:
     if local.exists() and not local.is_dir():
         raise CommandError(f"{local} is a file, not a folder; nothing was sent", Exit.USAGE)
     require_not_private(local, _NOT_ENCRYPTED)
-    folders.require_apart(folders.find(None), local)
+    folders.require_no_overlap(folders.find(None), local)
 
 
 def set_up_folder(
