@@ -139,7 +139,7 @@ def load(file: Path) -> tuple[SyncFolder, ...]:
     if not isinstance(tables, list) or not all(isinstance(table, dict) for table in tables):
         raise refused(f"{file}: sync must be written as tables: [[sync]]")
     folders = [_folder(table, f"{file}: sync {n}") for n, table in enumerate(tables, 1)]
-    _check_apart(folders, file)
+    _check_no_overlap(folders, file)
     return tuple(folders)
 
 
@@ -225,7 +225,7 @@ def require_no_overlap(file: Path, local: Path) -> None:
 def _check_new(local: Path, others: Sequence[SyncFolder], file: Path) -> None:
     """Reject a folder that would make `load` reject the whole file."""
     values.parse_path(Given(str(local), "the folder"))
-    _check_apart((*others, SyncFolder(local, RemoteLocation("", ROOT))), file)
+    _check_no_overlap((*others, SyncFolder(local, RemoteLocation("", ROOT))), file)
 
 
 def _words(folder: SyncFolder, keys: Sequence[str]) -> dict[str, str]:
@@ -356,7 +356,7 @@ def _check(key: str, value: object, origin: str) -> None:
         raise refused(f"{origin}.{key}: must be {words}, not {value!r:.60}")
 
 
-def _check_apart(folders: Sequence[SyncFolder], file: Path) -> None:
+def _check_no_overlap(folders: Sequence[SyncFolder], file: Path) -> None:
     """Refuse nested folders, because each would upload the conflict copies of the other.
 
     A private folder may be inside another one, which skips it.
