@@ -161,10 +161,10 @@ def add(file: Path, folder: SyncFolder) -> SyncFolder:
         return old
     if old is not None and old.remote.path == folder.remote.path:
         folder = replace(old, remote=folder.remote, profile=folder.profile or old.profile)
-        _write(file, listed.index(old), _words(folder, ("remote", "profile")))
+        _write(file, listed.index(old), _table_values(folder, ("remote", "profile")))
     else:
         _check_new(folder.local, listed, file)
-        _write(file, len(listed), _words(folder, ("local", "remote", "profile", "direction")))
+        _write(file, len(listed), _table_values(folder, ("local", "remote", "profile", "direction")))
     return folder
 
 
@@ -228,7 +228,7 @@ def _check_new(local: Path, others: Sequence[SyncFolder], file: Path) -> None:
     _check_no_overlap((*others, SyncFolder(local, RemoteLocation("", ROOT))), file)
 
 
-def _words(folder: SyncFolder, keys: Sequence[str]) -> dict[str, str]:
+def _table_values(folder: SyncFolder, keys: Sequence[str]) -> dict[str, str]:
     """Return a folder's table values for some keys, omitting defaults."""
     path = re.sub(r"[%\s]", lambda found: quote(found[0]), folder.remote.path)
     words = {
