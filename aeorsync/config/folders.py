@@ -194,7 +194,7 @@ def _write(file: Path, number: int, words: Mapping[str, str]) -> None:
     end = "\r\n" if "\r\n" in before else "\n"
     if number < len(tables):
         tables[number].update(words)
-        text = _with_words(before, number, words, end)
+        text = _update_table(before, number, words, end)
     else:
         tables.append(words)
         text = end.join((before.rstrip(), "", "[[sync]]", *lines, "")).lstrip()
@@ -240,7 +240,7 @@ def _table_values(folder: SyncFolder, keys: Sequence[str]) -> dict[str, str]:
     return {key: word for key in keys if (word := words[key])}
 
 
-def _with_words(text: str, number: int, words: Mapping[str, str], end: str) -> str:
+def _update_table(text: str, number: int, words: Mapping[str, str], end: str) -> str:
     """Return the file's text with one table updated. New keys follow the preceding key."""
     head = next(islice(_SYNC_HEADER.finditer(text), number, None), None)
     if head is None:
