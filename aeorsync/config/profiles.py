@@ -31,7 +31,7 @@ HOME_VARIABLE: Final = "XDG_CONFIG_HOME"
 FILE_NAME: Final = "profiles.json"
 _NAME: Final = re.compile(r"[\w.-]{1,64}\Z")
 _MAX_BYTES: Final = 1 << 20
-_FOR_OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
+_GROUP_AND_OTHER_BITS: Final = stat.S_IRWXG | stat.S_IRWXO
 
 
 class Profile(msgspec.Struct, frozen=True):
@@ -131,7 +131,7 @@ class Profiles:
             return {}
         except OSError as error:
             raise refused(f"{self.file}: cannot be read: {error.strerror}") from error
-        if stat_result.st_mode & _FOR_OTHERS:
+        if stat_result.st_mode & _GROUP_AND_OTHER_BITS:
             raise refused(
                 f"{self.file}: others may read it, and it holds keys; chmod 600 it, and "
                 "consider replacing the keys"
