@@ -151,7 +151,7 @@ class Profiles:
         if self.file is None:
             raise refused(f"no home folder is known to store the key in; set {HOME_VARIABLE}")
         body = json.dumps(
-            {"profiles": {one.name: _plain(one) for one in profiles.values()}}, indent=2
+            {"profiles": {one.name: _profile_to_json(one) for one in profiles.values()}}, indent=2
         )
         try:
             durable.make_folders(self.file.parent, mode=0o700)
@@ -174,7 +174,7 @@ def _parse_profile(name: str, record: Mapping[str, object]) -> Profile:
     return Profile(name, url, key, None if ca is None else Path(ca))
 
 
-def _plain(profile: Profile) -> dict[str, str]:
+def _profile_to_json(profile: Profile) -> dict[str, str]:
     fields = {"url": profile.url, "key": profile.key, "cluster_ca": profile.cluster_ca}
     return {word: str(value) for word, value in fields.items() if value is not None}
 
