@@ -105,7 +105,7 @@ class Profiles:
                 durable.make_folders(folder, mode=0o700)
             durable.write_once(file, certificate.encode(), mode=0o600)
         except OSError as error:
-            raise _unwritable(file, error) from error
+            raise _write_error(file, error) from error
         return file
 
     @property
@@ -157,11 +157,11 @@ class Profiles:
             durable.make_folders(self.file.parent, mode=0o700)
             durable.write_once(self.file.resolve(), body.encode() + b"\n", mode=0o600)
         except OSError as error:
-            raise _unwritable(self.file, error) from error
+            raise _write_error(self.file, error) from error
         return self.file
 
 
-def _unwritable(file: Path, error: OSError) -> StartupError:
+def _write_error(file: Path, error: OSError) -> StartupError:
     text = f"{file}: cannot be written: {error.strerror}; nothing was stored"
     return StartupError(text, Exit.FAILED)
 
