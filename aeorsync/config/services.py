@@ -11,7 +11,7 @@ _HOMES: Final = ("XDG_CONFIG_HOME", "XDG_STATE_HOME")
 _BUS: Final = "XDG_RUNTIME_DIR"
 
 
-def places(environment: Mapping[str, str] = os.environ) -> list[str]:
+def location_variables(environment: Mapping[str, str] = os.environ) -> list[str]:
     """Return the variables that locate settings and state, each as ``NAME=value``."""
     variables = [f"{name}={environment[name]}" for name in _HOMES if environment.get(name)]
     if environment.get(CONFIG_VARIABLE):  # a service starts in another directory
