@@ -19,7 +19,7 @@ def location_variables(environment: Mapping[str, str] = os.environ) -> list[str]
     return variables
 
 
-def with_bus(environment: Mapping[str, str] = os.environ) -> dict[str, str]:
+def with_user_bus(environment: Mapping[str, str] = os.environ) -> dict[str, str]:
     """Return an environment for ``systemctl --user``, adding what ``su`` and cron omit."""
     bus = Path("/run/user", str(os.getuid()))
     found = {_BUS: str(bus)} if bus.is_dir() else {}

@@ -337,7 +337,7 @@ def _run(*words: str, given: str = "") -> "subprocess.CompletedProcess[str] | No
             input=given,
             capture_output=True,
             errors="surrogateescape",
-            env=services.with_bus(),
+            env=services.with_user_bus(),
             timeout=_DEADLINE_S,
             check=False,
         )
