@@ -88,7 +88,7 @@ NEW_PASSPHRASE_VARIABLE: Final = "AEORSYNC_NEW_PASSPHRASE"  # noqa: S105  # its 
 _PREFIX: Final = "AEORSYNC_"
 _COLOURS: Final = ("FORCE_COLOR", "TTY_COMPATIBLE", "TTY_INTERACTIVE")
 
-_WORDS: Final = {
+_TYPE_NAMES: Final = {
     int: "a whole number",
     str: "a string",
     bool: "on or off",
@@ -307,7 +307,7 @@ def _as_text(setting: Setting, value: object, origin: str) -> Given:
         found = (
             "" if setting.env in SECRETS or setting.name == "postgres" else f", not {value!r:.60}"
         )
-        raise refused(f"{origin}: must be {_WORDS[setting.kind]}{found}")
+        raise refused(f"{origin}: must be {_TYPE_NAMES[setting.kind]}{found}")
     return Given(str(value), origin)
 
 
