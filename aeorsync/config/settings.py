@@ -99,7 +99,7 @@ _TYPE_NAMES: Final = {
 
 _PASSWORD: Final = re.compile(r"password\s*=|://[^/@]*:[^/@]*@", re.IGNORECASE)
 _KEYS: Final = ("ACCESS_KEY_ID", "SECRET_ACCESS_KEY")
-_STYLE: Final = "AWS_VIRTUAL_HOSTED_STYLE_REQUEST"
+_S3_STYLE_VARIABLE: Final = "AWS_VIRTUAL_HOSTED_STYLE_REQUEST"
 
 
 class Settings(msgspec.Struct, frozen=True):
@@ -380,7 +380,7 @@ def with_keys(place: SharedPlace, environment: Mapping[str, str]) -> SharedPlace
     place = msgspec.structs.replace(
         place,
         region=environment.get("AWS_REGION") or place.region,
-        is_in_host=environment.get(_STYLE, "").lower() in {"true", "1"},
+        is_in_host=environment.get(_S3_STYLE_VARIABLE, "").lower() in {"true", "1"},
     )
     name, secret = (environment.get(f"AWS_{key}", "") for key in _KEYS)
     if name and secret:
