@@ -98,7 +98,7 @@ _TYPE_NAMES: Final = {
 
 
 _PASSWORD: Final = re.compile(r"password\s*=|://[^/@]*:[^/@]*@", re.IGNORECASE)
-_KEYS: Final = ("ACCESS_KEY_ID", "SECRET_ACCESS_KEY")
+_AWS_KEY_NAMES: Final = ("ACCESS_KEY_ID", "SECRET_ACCESS_KEY")
 _S3_STYLE_VARIABLE: Final = "AWS_VIRTUAL_HOSTED_STYLE_REQUEST"
 
 
@@ -382,7 +382,7 @@ def with_keys(place: SharedPlace, environment: Mapping[str, str]) -> SharedPlace
         region=environment.get("AWS_REGION") or place.region,
         is_in_host=environment.get(_S3_STYLE_VARIABLE, "").lower() in {"true", "1"},
     )
-    name, secret = (environment.get(f"AWS_{key}", "") for key in _KEYS)
+    name, secret = (environment.get(f"AWS_{key}", "") for key in _AWS_KEY_NAMES)
     if name and secret:
         return msgspec.structs.replace(place, keys=(name, secret))
     if place.credentials is None and not place.is_machine:
