@@ -190,7 +190,7 @@ def load(flags: Mapping[str, str | None], environment: Mapping[str, str] = os.en
     return msgspec.structs.replace(settings, shared=with_keys(settings.shared, environment))
 
 
-def colours(environment: Mapping[str, str] = os.environ) -> bool:
+def may_force_color(environment: Mapping[str, str] = os.environ) -> bool:
     """Whether the environment may force color output even without a terminal."""
     return not environment.keys().isdisjoint(_COLOURS)
 

@@ -16,7 +16,7 @@ from aeorsync.cli.output.streams import discard_stdout
 from aeorsync.cli.sync import messages
 from aeorsync.cli.sync.held import with_command_lines
 from aeorsync.cli.sync.messages import StyledLine
-from aeorsync.config.settings import colours
+from aeorsync.config.settings import may_force_color
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Outcome
 from aeorsync.runtime.clock import SystemClock
@@ -73,7 +73,7 @@ def screen_for(*, as_json: bool, quiet: bool, names: int) -> Screen:
     is_named = names > 1
     if as_json:
         return JsonScreen()
-    if not sys.stdout.isatty() and not colours():
+    if not sys.stdout.isatty() and not may_force_color():
         return LineScreen(is_named=is_named, quiet=quiet)
     # Imported here: loading it takes longer than a pass with nothing to do.
     from aeorsync.cli.sync.live import terminal_screen  # noqa: PLC0415
