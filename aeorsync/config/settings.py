@@ -214,7 +214,7 @@ def is_service(environment: Mapping[str, str] = os.environ) -> bool:
     return environment.get("SYSTEMD_EXEC_PID") == str(os.getpid())
 
 
-def has_screen(environment: Mapping[str, str] = os.environ) -> bool:
+def has_display(environment: Mapping[str, str] = os.environ) -> bool:
     """Whether there is a display on which to open a browser."""
     return sys.platform == "darwin" or bool(
         environment.get("DISPLAY") or environment.get("WAYLAND_DISPLAY")

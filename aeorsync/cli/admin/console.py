@@ -8,7 +8,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands, Server
 from aeorsync.cli.node_call import CommandError, JsonOption, KeyOption, ProfileOption, send_request
 from aeorsync.cli.output.text import format_time, say, say_json
-from aeorsync.config.settings import DEFAULT_URL, Exit, has_screen
+from aeorsync.config.settings import DEFAULT_URL, Exit, has_display
 from aeorsync.runtime.redact import printable
 
 EPILOG: Final = """\
@@ -58,7 +58,7 @@ def console(
     say(Text(link))
     if "#" in link:
         say(Text(f"single-use sign-in link, valid until {format_time(made['expires_at'])}", "dim"))
-    if has_screen() and not no_open:
+    if has_display() and not no_open:
         typer.launch(link)
 
 

@@ -29,7 +29,7 @@ from aeorsync.client import AsyncClient
 from aeorsync.client.call import Backoff
 from aeorsync.client.calls.events import CONNECTED, DISCONNECTED
 from aeorsync.client.model import Conflict, Event
-from aeorsync.config.settings import Target, has_screen
+from aeorsync.config.settings import Target, has_display
 from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable
@@ -352,7 +352,7 @@ class ClusterView(App[None]):
         async def open_it() -> str:
             made = await self._client.call("POST", "/console/links")
             link = link_to(self._node.url, made["url"])
-            if has_screen():
+            if has_display():
                 typer.launch(link)
                 return "The console is in your browser."
             self.copy_to_clipboard(link)
