@@ -231,7 +231,7 @@ def is_journaled(environment: Mapping[str, str] = os.environ) -> bool:
 
 
 @contextmanager
-def environment_kept() -> Iterator[None]:
+def preserve_environment() -> Iterator[None]:
     """Restore the environment after a library changes it, as other commands may follow."""
     before = dict(os.environ)
     try:

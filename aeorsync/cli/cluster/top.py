@@ -6,7 +6,7 @@ from typing import Final
 from aeorsync.cli.cluster import overview
 from aeorsync.cli.commands import Commands, Server
 from aeorsync.cli.node_call import CommandError
-from aeorsync.config.settings import Exit, environment_kept
+from aeorsync.config.settings import Exit, preserve_environment
 
 EPILOG: Final = """\
 Examples:
@@ -36,5 +36,5 @@ def top(*, server: Server) -> None:
     # Imported here: loading it takes longer than most commands run.
     from aeorsync.cli.cluster.top_view import ClusterView  # noqa: PLC0415
 
-    with environment_kept():
+    with preserve_environment():
         ClusterView(node).run()
