@@ -15,7 +15,7 @@ import typer
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.setting_option import option
-from aeorsync.config.settings import debugging, is_service, load, misspelt
+from aeorsync.config.settings import debugging, is_service, load, misspelled_variable_warnings
 from aeorsync.errors import NotYetError, StartupError
 
 EPILOG: Final = """\
@@ -111,7 +111,7 @@ def start(  # noqa: PLR0913  # one flag a setting; a test compares them with the
     from aeorsync.server.node import run  # noqa: PLC0415
 
     log.set_up(settings.log_format, level=logging.DEBUG if debugging() else logging.INFO)
-    for text in (*misspelt(), *_warn_if_in_synced_folder(settings.data)):
+    for text in (*misspelled_variable_warnings(), *_warn_if_in_synced_folder(settings.data)):
         log.get_logger(__name__).warning(text)
     as_json = settings.log_format == "json"
     reread = partial(load, flags)

@@ -241,7 +241,7 @@ def preserve_environment() -> Iterator[None]:
         os.environ.update(before)
 
 
-def misspelt(environment: Mapping[str, str] = os.environ) -> Iterator[str]:
+def misspelled_variable_warnings(environment: Mapping[str, str] = os.environ) -> Iterator[str]:
     """Yield a warning for each unknown variable that looks like a misspelt setting."""
     others = [DEBUG_VARIABLE, URL_VARIABLE, CA_VARIABLE, KEY_VARIABLE, PROFILE_VARIABLE]
     others += [*SECRETS, *(f"{name}_FILE" for name in SECRETS)]

@@ -18,7 +18,7 @@ from aeorsync.config.settings import (
     debugging,
     is_loopback,
     load,
-    misspelt,
+    misspelled_variable_warnings,
     target,
 )
 from aeorsync.core.replication.failure_detector import DetectorSettings
@@ -371,7 +371,7 @@ def test_a_secret_may_stand_in_a_file(tmp_path: Path) -> None:
     assert told(joining, join="http://a:1").join_token == "aeor_k_filed"
     assert told(joining, join="http://a:1", join_token="given").join_token == "given"
     assert target(None, None, {"AEORSYNC_KEY_FILE": str(file)}).key == "aeor_k_filed"
-    assert list(misspelt(joining)) == []
+    assert list(misspelled_variable_warnings(joining)) == []
 
 
 def test_a_node_joins_with_the_key_of_the_login(tmp_path: Path) -> None:
@@ -457,5 +457,5 @@ def test_proxies_are_addresses_or_networks() -> None:
 
 
 def test_a_misspelt_variable_is_told_and_those_of_others_are_not() -> None:
-    told = list(misspelt({"AEORSYNC_DATABASE": "x", "AEORSYNC_PORT": "1", "AEORSYNC_HOME": "y"}))
+    told = list(misspelled_variable_warnings({"AEORSYNC_DATABASE": "x", "AEORSYNC_PORT": "1", "AEORSYNC_HOME": "y"}))
     assert told == ["nothing reads the variable AEORSYNC_DATABASE; did you mean AEORSYNC_DATA?"]
