@@ -187,7 +187,7 @@ def load(flags: Mapping[str, str | None], environment: Mapping[str, str] = os.en
     settings = _consistent(_with_login(_parsed(given | stated), environment))
     if settings.shared is None:
         return settings
-    return msgspec.structs.replace(settings, shared=with_keys(settings.shared, environment))
+    return msgspec.structs.replace(settings, shared=with_s3_environment(settings.shared, environment))
 
 
 def may_force_color(environment: Mapping[str, str] = os.environ) -> bool:
@@ -372,7 +372,7 @@ def _with_login(settings: Settings, environment: Mapping[str, str]) -> Settings:
     )
 
 
-def with_keys(place: SharedPlace, environment: Mapping[str, str]) -> SharedPlace:
+def with_s3_environment(place: SharedPlace, environment: Mapping[str, str]) -> SharedPlace:
     """Add the S3 credentials, region and addressing style from the environment.
 
     Raises `StartupError` if no credentials are configured.

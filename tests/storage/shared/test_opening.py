@@ -8,7 +8,7 @@ import psycopg
 import pytest
 from obstore.store import MemoryStore as Bucket
 
-from aeorsync.config.settings import with_keys
+from aeorsync.config.settings import with_s3_environment
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.shared_place import SharedPlace
 from aeorsync.storage.shared import database, opening
@@ -37,7 +37,7 @@ def test_the_name_of_a_bucket_may_be_a_part_of_that_of_its_host(
         # The server is its own proxy, so nobody has to find it by a made-up name.
         monkeypatch.setenv("http_proxy", server.url.removesuffix("/bucket"))
         for style, names in (("true", ["folder/a"]), ("", ["folder/a", "pictures/folder/a"])):
-            chosen = with_keys(place, keys | {"AWS_VIRTUAL_HOSTED_STYLE_REQUEST": style})
+            chosen = with_s3_environment(place, keys | {"AWS_VIRTUAL_HOSTED_STYLE_REQUEST": style})
             bucket = Calls(opening.connect(chosen))
             bucket.put("a", b"12")
             assert bucket.read("a", 0, 2) == b"12"
