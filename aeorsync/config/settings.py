@@ -402,12 +402,12 @@ def parse_shared(given: Mapping[str, Given]) -> SharedPlace | None:
                 raise refused(f"{others[0].origin} is for --store shared")
             return None
         case "shared":
-            return _parse_place(given)
+            return _parse_shared_location(given)
         case _:
             raise given["store"].error("is not a store: use embedded or shared")
 
 
-def _parse_place(given: Mapping[str, Given]) -> SharedPlace:
+def _parse_shared_location(given: Mapping[str, Given]) -> SharedPlace:
     postgres, s3, credentials = given["postgres"], given["s3"], given["s3_credentials"].text
     if not (postgres.text and s3.text):
         raise refused("--store shared needs --postgres and --s3")
