@@ -184,7 +184,7 @@ def load(flags: Mapping[str, str | None], environment: Mapping[str, str] = os.en
     config = stated.get("config", given["config"])
     if config.text:
         given |= _from_file(values.parse_path(config))
-    settings = _consistent(_with_login(_parsed(given | stated), environment))
+    settings = _check_consistency(_with_login(_parsed(given | stated), environment))
     if settings.shared is None:
         return settings
     return msgspec.structs.replace(settings, shared=with_s3_environment(settings.shared, environment))
@@ -435,7 +435,7 @@ def _parse_shared_location(given: Mapping[str, Given]) -> SharedPlace:
     )
 
 
-def _consistent(settings: Settings) -> Settings:
+def _check_consistency(settings: Settings) -> Settings:
     """Return settings after checking that they do not contradict each other."""
     if settings.auth is AuthMode.DISABLED and not is_loopback(settings.host):
         raise refused(
