@@ -184,7 +184,7 @@ def load(flags: Mapping[str, str | None], environment: Mapping[str, str] = os.en
     config = stated.get("config", given["config"])
     if config.text:
         given |= _from_file(values.parse_path(config))
-    settings = _check_consistency(_with_login(_parsed(given | stated), environment))
+    settings = _check_consistency(_with_login(_parse_settings(given | stated), environment))
     if settings.shared is None:
         return settings
     return msgspec.structs.replace(settings, shared=with_s3_environment(settings.shared, environment))
@@ -311,7 +311,7 @@ def _as_text(setting: Setting, value: object, origin: str) -> Given:
     return Given(str(value), origin)
 
 
-def _parsed(given: Mapping[str, Given]) -> Settings:
+def _parse_settings(given: Mapping[str, Given]) -> Settings:
     auth, identity_file = values.parse_auth(given["auth"])
     return Settings(
         data=values.parse_path(given["data"]),
