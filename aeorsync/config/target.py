@@ -60,7 +60,7 @@ def target(
     secret = _asked(key, "--key", KEY_VARIABLE, unless_profile)
     if secret is None and stored is not None:
         secret = Given(stored.key or "", f"profile {stored.name}")
-    ca = authorities_given(environment) or (None if stored is None else stored.cluster_ca)
+    ca = ca_file_from_environment(environment) or (None if stored is None else stored.cluster_ca)
     return Target(address, None if secret is None else _checked_key(secret), ca)
 
 
@@ -80,7 +80,7 @@ def folder_target(
     return target(urls[0], key, environment, profile=profile)
 
 
-def authorities_given(environment: Mapping[str, str] = os.environ) -> Path | None:
+def ca_file_from_environment(environment: Mapping[str, str] = os.environ) -> Path | None:
     """Return the CA file from the environment, or None if it is not set."""
     text = variable(environment, CA_VARIABLE)
     return Path(text) if text else None

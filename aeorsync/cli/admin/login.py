@@ -20,7 +20,7 @@ from aeorsync.config.settings import DEFAULT_PROFILE, DEFAULT_URL, Exit, Profile
 from aeorsync.config.target import (
     CA_VARIABLE,
     FINGERPRINT_VARIABLE,
-    authorities_given,
+    ca_file_from_environment,
     fingerprint_given,
     profile_name,
 )
@@ -134,7 +134,7 @@ def _with_key(
     if not (secret.isascii() and secret.isprintable()) or " " in secret:
         raise CommandError("that is not an API key; nothing was stored", Exit.CONFIG)
     if address.startswith("https:") and fingerprint_given(fingerprint) is None:
-        cluster_ca = cluster_ca or authorities_given()
+        cluster_ca = cluster_ca or ca_file_from_environment()
     if cluster_ca is None:
         from aeorsync.cli.admin.trusting import trusted_authority  # noqa: PLC0415
 
