@@ -152,7 +152,7 @@ def _means_server_path(text: str, synced: SyncedPath, server: Server, node: Targ
     names = Path(text).parts[text.startswith("/") :]
     is_same_path = "/" + "/".join(names) == synced.path
     is_only_local = text.startswith("~") or ".." in names
-    if is_only_local or target.names_no_node() or (is_same_path and server.node == node):
+    if is_only_local or target.is_unconfigured() or (is_same_path and server.node == node):
         return False
     if not text.startswith("/") and _has_key_of_other(node, synced.note, server):
         return True

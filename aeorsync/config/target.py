@@ -86,7 +86,7 @@ def ca_file_from_environment(environment: Mapping[str, str] = os.environ) -> Pat
     return Path(text) if text else None
 
 
-def names_no_node(environment: Mapping[str, str] = os.environ) -> bool:
+def is_unconfigured(environment: Mapping[str, str] = os.environ) -> bool:
     """Whether neither a variable nor a stored login specifies a node."""
     return not (variable(environment, URL_VARIABLE) or _others(environment))
 

@@ -22,7 +22,7 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, Target, is_loopback
-from aeorsync.config.target import names_no_node, stored_key
+from aeorsync.config.target import is_unconfigured, stored_key
 from aeorsync.config.xdg import home
 from aeorsync.core.addresses import PORT
 from aeorsync.core.auth.fingerprints import fingerprint
@@ -59,7 +59,7 @@ def ensure_node_running(
     if not may_start:
         text = f"no node responds at {place.netloc}; to start one, specify a local folder"
         raise CommandError(text, Exit.NODE_UNREACHABLE)
-    url = _URL if names_no_node() and not is_named else node.url
+    url = _URL if is_unconfigured() and not is_named else node.url
     service, data = _service(url), home("XDG_DATA_HOME")
     if node.key is not None and DataFolder(data).is_new:
         # A new node would refuse the key, and take the port of the old one at every restart.
