@@ -102,7 +102,7 @@ def stored_key(url: str, environment: Mapping[str, str] = os.environ) -> str | N
     return next((one.key for one in _others(environment) if one.url == url), None)
 
 
-def stored_authority(
+def stored_ca_file(
     url: str, profile: str | None, environment: Mapping[str, str] = os.environ
 ) -> Path | None:
     """Return the CA file that a server's login trusts, or None for the system's CAs."""

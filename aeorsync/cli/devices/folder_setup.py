@@ -35,7 +35,7 @@ from aeorsync.config import folders, service_environment
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, Target
-from aeorsync.config.target import stored_authority
+from aeorsync.config.target import stored_ca_file
 from aeorsync.config.xdg import home
 from aeorsync.core.paths import TreePath
 from aeorsync.core.reconcile import Direction
@@ -196,7 +196,7 @@ def _save_environment(folder: SyncFolder) -> None:
     url = folder.remote.url
     try:
         uses_proxy = proxy_for(url) is not None
-        authority = stored_authority(url, folder.profile)
+        authority = stored_ca_file(url, folder.profile)
     except AeorError:  # the first pass reports that
         return
     service_environment.save(
