@@ -152,7 +152,7 @@ def _checked_key(given: Given) -> str | None:
     return secret or None
 
 
-def fingerprint_given(flag: str | None, environment: Mapping[str, str] = os.environ) -> str | None:
+def expected_fingerprint(flag: str | None, environment: Mapping[str, str] = os.environ) -> str | None:
     """Return the expected CA fingerprint from a flag or a variable, or None."""
     given = _asked(flag, "--fingerprint", FINGERPRINT_VARIABLE, environment)
     return None if given is None else values.parse_optional_fingerprint(given)

@@ -21,7 +21,7 @@ from aeorsync.config.target import (
     CA_VARIABLE,
     FINGERPRINT_VARIABLE,
     ca_file_from_environment,
-    fingerprint_given,
+    expected_fingerprint,
     profile_name,
 )
 from aeorsync.core.auth.codes import looks_like_code
@@ -133,7 +133,7 @@ def _with_key(
     """Return a server with its key and its trusted certificate authorities."""
     if not (secret.isascii() and secret.isprintable()) or " " in secret:
         raise CommandError("that is not an API key; nothing was stored", Exit.CONFIG)
-    if address.startswith("https:") and fingerprint_given(fingerprint) is None:
+    if address.startswith("https:") and expected_fingerprint(fingerprint) is None:
         cluster_ca = cluster_ca or ca_file_from_environment()
     if cluster_ca is None:
         from aeorsync.cli.admin.trusting import trusted_authority  # noqa: PLC0415

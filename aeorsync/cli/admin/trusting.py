@@ -19,7 +19,7 @@ from aeorsync.cli.output.confirm import confirm
 from aeorsync.config import values
 from aeorsync.config.profiles import Profiles
 from aeorsync.config.settings import Exit, Target
-from aeorsync.config.target import fingerprint_given
+from aeorsync.config.target import expected_fingerprint
 from aeorsync.core.addresses import PORT, complete, is_weaker
 from aeorsync.core.auth.codes import Code
 from aeorsync.core.auth.fingerprints import fingerprint
@@ -48,7 +48,7 @@ UNENCRYPTED: Final = (
 
 def trusted_authority(address: str, flag: str | None) -> Path | None:
     """Return the file with the authority to trust for a server; None for the system's."""
-    given = fingerprint_given(flag)
+    given = expected_fingerprint(flag)
     if not address.startswith("https:"):
         if flag is not None:
             text = f"--fingerprint: {address} is not encrypted, so it has no certificate"

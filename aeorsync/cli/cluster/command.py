@@ -26,7 +26,7 @@ from aeorsync.cli.output.text import console
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.config import values
 from aeorsync.config.settings import Exit, Profiles, Target, target
-from aeorsync.config.target import FINGERPRINT_VARIABLE, fingerprint_given, join_key
+from aeorsync.config.target import FINGERPRINT_VARIABLE, expected_fingerprint, join_key
 from aeorsync.core.addresses import complete
 from aeorsync.errors import AeorError, NotFoundError, UnavailableError
 from aeorsync.runtime.redact import printable
@@ -135,7 +135,7 @@ def join(
             "--profile",
             Exit.USAGE,
         )
-    known = fingerprint_given(fingerprint) or Profiles.find().ca_fingerprint_of(url)
+    known = expected_fingerprint(fingerprint) or Profiles.find().ca_fingerprint_of(url)
     reply = _join_cluster(node, url, _key_for(url, join_token), known, is_merging=merge)
     caller.show(reply, lambda reply: _draw_joined(reply, node.url, url))
 
