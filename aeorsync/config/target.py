@@ -45,7 +45,7 @@ def target(
 
     ``url``, ``key`` and ``profile`` are the texts of the flags; None if not given.
     """
-    stored = _chosen(profile, environment)
+    stored = _selected_profile(profile, environment)
     unless_profile = environment if profile is None else {}
     address = DEFAULT_URL if stored is None else stored.url
     if given := _asked(url, "--url", URL_VARIABLE, unless_profile):
@@ -120,7 +120,7 @@ def join_key(url: str, environment: Mapping[str, str] = os.environ) -> str | Non
     return variable(environment, JOIN_VARIABLE).strip() or stored_key(url, environment)
 
 
-def _chosen(profile: str | None, environment: Mapping[str, str]) -> Profile | None:
+def _selected_profile(profile: str | None, environment: Mapping[str, str]) -> Profile | None:
     """Return the profile that a flag or a variable names, or the default one."""
     profiles = Profiles.find(environment)
     given = _asked(profile, "--profile", PROFILE_VARIABLE, environment)
