@@ -56,7 +56,7 @@ def target(
             f"--profile {profile} is for {stored.url if stored else '?'}, not for {address}"
         )
     if not matches_profile:
-        stored = next((one for one in _others(environment) if one.url == address), None)
+        stored = next((one for one in _all_profiles(environment) if one.url == address), None)
     secret = _asked(key, "--key", KEY_VARIABLE, unless_profile)
     if secret is None and stored is not None:
         secret = Given(stored.key or "", f"profile {stored.name}")
@@ -88,7 +88,7 @@ def ca_file_from_environment(environment: Mapping[str, str] = os.environ) -> Pat
 
 def is_unconfigured(environment: Mapping[str, str] = os.environ) -> bool:
     """Whether neither a variable nor a stored login specifies a node."""
-    return not (variable(environment, URL_VARIABLE) or _others(environment))
+    return not (variable(environment, URL_VARIABLE) or _all_profiles(environment))
 
 
 def profile_name(flag: str | None, environment: Mapping[str, str] = os.environ) -> str | None:
@@ -99,7 +99,7 @@ def profile_name(flag: str | None, environment: Mapping[str, str] = os.environ) 
 
 def stored_key(url: str, environment: Mapping[str, str] = os.environ) -> str | None:
     """Return the key that ``aeorsync login`` stored for a server; None for none."""
-    return next((one.key for one in _others(environment) if one.url == url), None)
+    return next((one.key for one in _all_profiles(environment) if one.url == url), None)
 
 
 def stored_ca_file(
@@ -132,7 +132,7 @@ def _selected_profile(profile: str | None, environment: Mapping[str, str]) -> Pr
     return found
 
 
-def _others(environment: Mapping[str, str]) -> list[Profile]:
+def _all_profiles(environment: Mapping[str, str]) -> list[Profile]:
     return Profiles.find(environment).all()
 
 
