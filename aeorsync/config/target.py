@@ -48,7 +48,7 @@ def target(
     stored = _selected_profile(profile, environment)
     unless_profile = environment if profile is None else {}
     address = DEFAULT_URL if stored is None else stored.url
-    if given := _asked(url, "--url", URL_VARIABLE, unless_profile):
+    if given := _flag_or_variable(url, "--url", URL_VARIABLE, unless_profile):
         address = values.parse_url(given)
     matches_profile = stored is not None and stored.url == address
     if profile is not None and not matches_profile:
@@ -57,7 +57,7 @@ def target(
         )
     if not matches_profile:
         stored = next((one for one in _all_profiles(environment) if one.url == address), None)
-    secret = _asked(key, "--key", KEY_VARIABLE, unless_profile)
+    secret = _flag_or_variable(key, "--key", KEY_VARIABLE, unless_profile)
     if secret is None and stored is not None:
         secret = Given(stored.key or "", f"profile {stored.name}")
     ca = ca_file_from_environment(environment) or (None if stored is None else stored.cluster_ca)
@@ -74,7 +74,7 @@ def folder_target(
 
     If the environment names another server, its key is not sent to this one.
     """
-    named = _asked(None, "--url", URL_VARIABLE, environment)
+    named = _flag_or_variable(None, "--url", URL_VARIABLE, environment)
     if named is not None and values.parse_url(named) not in urls:
         environment = {name: text for name, text in environment.items() if name != KEY_VARIABLE}
     return target(urls[0], key, environment, profile=profile)
@@ -93,7 +93,7 @@ def is_unconfigured(environment: Mapping[str, str] = os.environ) -> bool:
 
 def profile_name(flag: str | None, environment: Mapping[str, str] = os.environ) -> str | None:
     """Return the profile that a flag or the variable names; None if neither does."""
-    given = _asked(flag, "--profile", PROFILE_VARIABLE, environment)
+    given = _flag_or_variable(flag, "--profile", PROFILE_VARIABLE, environment)
     return None if given is None else given.text
 
 
@@ -123,7 +123,7 @@ def join_key(url: str, environment: Mapping[str, str] = os.environ) -> str | Non
 def _selected_profile(profile: str | None, environment: Mapping[str, str]) -> Profile | None:
     """Return the profile that a flag or a variable names, or the default one."""
     profiles = Profiles.find(environment)
-    given = _asked(profile, "--profile", PROFILE_VARIABLE, environment)
+    given = _flag_or_variable(profile, "--profile", PROFILE_VARIABLE, environment)
     found = profiles.get(DEFAULT_PROFILE if given is None else given.text)
     if found is None and given is not None:
         known = ", ".join(one.name for one in profiles.all())
@@ -136,7 +136,7 @@ def _all_profiles(environment: Mapping[str, str]) -> list[Profile]:
     return Profiles.find(environment).all()
 
 
-def _asked(text: str | None, flag: str, name: str, environment: Mapping[str, str]) -> Given | None:
+def _flag_or_variable(text: str | None, flag: str, name: str, environment: Mapping[str, str]) -> Given | None:
     """Return the text of a flag if it was given, else that of a variable unless it is empty."""
     if text is not None:
         return Given(text, flag)
@@ -154,5 +154,5 @@ def _checked_key(given: Given) -> str | None:
 
 def expected_fingerprint(flag: str | None, environment: Mapping[str, str] = os.environ) -> str | None:
     """Return the expected CA fingerprint from a flag or a variable, or None."""
-    given = _asked(flag, "--fingerprint", FINGERPRINT_VARIABLE, environment)
+    given = _flag_or_variable(flag, "--fingerprint", FINGERPRINT_VARIABLE, environment)
     return None if given is None else values.parse_optional_fingerprint(given)
