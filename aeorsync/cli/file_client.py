@@ -182,7 +182,7 @@ def parse_server_path(text: str, server: Server) -> ServerPath:
     if text.startswith(("http://", "https://")):
         from aeorsync.config.folders import parse_remote  # noqa: PLC0415  # loads much
 
-        remote = parse_remote(values.Given(text, "the path"))
+        remote = parse_remote(values.RawValue(text, "the path"))
         node = Server(remote.url, server.key, server.profile).node
         if server.url is not None and server.node.url != remote.url:
             raise CommandError(f"{text} is not on the server that --url names", Exit.USAGE)

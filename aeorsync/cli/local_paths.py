@@ -28,7 +28,7 @@ from aeorsync.cli.output.text import say
 from aeorsync.cli.private.local import enclosing_private_folder
 from aeorsync.config import target
 from aeorsync.config.settings import Exit, Target
-from aeorsync.config.values import Given, parse_path
+from aeorsync.config.values import RawValue, parse_path
 from aeorsync.config.xdg import home
 from aeorsync.core import paths
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
@@ -65,7 +65,7 @@ def find_synced(text: str) -> list[SyncedPath]:
         StartupError: The text cannot be a path.
     """
     try:
-        local = Path(os.path.normpath(parse_path(Given(text, "PATH")).absolute()))
+        local = Path(os.path.normpath(parse_path(RawValue(text, "PATH")).absolute()))
     except FileNotFoundError:  # the working directory was deleted
         return []
     found = _in_folders(local)

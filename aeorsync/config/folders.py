@@ -38,7 +38,7 @@ from msgspec.structs import replace
 
 from aeorsync.config import toml, values
 from aeorsync.config.table import SETTINGS
-from aeorsync.config.values import Exit, Given, refused
+from aeorsync.config.values import Exit, RawValue, refused
 from aeorsync.config.xdg import home
 from aeorsync.core.paths import ROOT, TreePath, parse
 from aeorsync.core.reconcile import Direction
@@ -122,9 +122,9 @@ class SyncFolder(msgspec.Struct, frozen=True):
 def find(flag: str | None, environment: Mapping[str, str] = os.environ) -> Path:
     """Return the path of the file that lists folders; the file need not exist."""
     if flag:
-        return values.parse_path(Given(flag, "--config"))
+        return values.parse_path(RawValue(flag, "--config"))
     if text := environment.get(CONFIG_VARIABLE):
-        return values.parse_path(Given(text, CONFIG_VARIABLE))
+        return values.parse_path(RawValue(text, CONFIG_VARIABLE))
     return home("XDG_CONFIG_HOME", environment) / FILE_NAME
 
 
@@ -224,7 +224,7 @@ def require_no_overlap(file: Path, local: Path) -> None:
 
 def _check_new(local: Path, others: Sequence[SyncFolder], file: Path) -> None:
     """Reject a folder that would make `load` reject the whole file."""
-    values.parse_path(Given(str(local), "the folder"))
+    values.parse_path(RawValue(str(local), "the folder"))
     _check_no_overlap((*others, SyncFolder(local, RemoteLocation("", ROOT))), file)
 
 
@@ -263,17 +263,17 @@ def _quoted(text: str) -> str:
     return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007f")
 
 
-def parse_local(given: Given) -> Path:
+def parse_local(given: RawValue) -> Path:
     """Return an absolute path of a folder; nothing is looked up on disk."""
     return Path(os.path.normpath(values.parse_path(given).absolute()))
 
 
-def parse_remote(given: Given) -> RemoteLocation:
+def parse_remote(given: RawValue) -> RemoteLocation:
     """Return the server and the path on it that a URL names."""
     match = re.fullmatch(r"([^/?#]*//[^/]*)(/.*)?", given.text.strip())
     if not match:
         raise given.error("is not a URL like http://host:6830/path")
-    url = values.parse_url(Given(match[1], given.origin))
+    url = values.parse_url(RawValue(match[1], given.origin))
     try:
         names = unquote(match[2] or "/", errors="strict").strip("/")
         return RemoteLocation(url, parse(f"/{names}"))
@@ -283,7 +283,7 @@ def parse_remote(given: Given) -> RemoteLocation:
         raise given.error(f"has an invalid path: {error.message}") from error
 
 
-def parse_direction(given: Given) -> Direction:
+def parse_direction(given: RawValue) -> Direction:
     """Parse a sync direction."""
     try:
         return Direction(given.text)
@@ -291,7 +291,7 @@ def parse_direction(given: Given) -> Direction:
         raise given.error("is not a direction: use both, pull or push") from error
 
 
-def parse_max_delete(given: Given) -> DeleteLimit:
+def parse_max_delete(given: RawValue) -> DeleteLimit:
     """Parse the deletion limit: a number of files, or a percentage like ``50%``."""
     try:
         return DeleteLimit.parse(given.text)
@@ -305,7 +305,7 @@ def parse_globs(texts: Sequence[str], origin: str) -> tuple[str, ...]:
     """Return patterns in gitignore syntax after checking each."""
     for text in texts:
         if not text.strip() or values.NOT_IN_NAMES.search(text):
-            raise Given(text, origin).error("is not a pattern")
+            raise RawValue(text, origin).error("is not a pattern")
     return tuple(texts)
 
 
@@ -316,8 +316,8 @@ def _parse_folder(table: Mapping[str, object], origin: str) -> SyncFolder:
         if key not in table:
             raise refused(f"{origin}: {key} is missing")
 
-    def text(key: str, default: str) -> Given:
-        return Given(str(table.get(key, default)), f"{origin}.{key}")
+    def text(key: str, default: str) -> RawValue:
+        return RawValue(str(table.get(key, default)), f"{origin}.{key}")
 
     def globs(key: str) -> tuple[str, ...]:
         texts = table.get(key, [])

@@ -36,7 +36,7 @@ from aeorsync.config.values import (
     SECRETS,
     AuthMode,
     Exit,
-    Given,
+    RawValue,
     LogFormat,
     is_loopback,
     parse_optional_url,
@@ -179,7 +179,7 @@ def load(flags: Mapping[str, str | None], environment: Mapping[str, str] = os.en
 
     ``flags`` has the text given for each setting, by its name; None or absent if not given.
     """
-    given = {setting.name: Given(setting.default, "default") for setting in SETTINGS}
+    given = {setting.name: RawValue(setting.default, "default") for setting in SETTINGS}
     stated = _from_environment(environment) | _from_flags(flags)
     config = stated.get("config", given["config"])
     if config.text:
@@ -252,17 +252,17 @@ def misspelled_variable_warnings(environment: Mapping[str, str] = os.environ) ->
             yield f"unknown variable {name}; did you mean {_PREFIX}{meant}?"
 
 
-def _from_flags(flags: Mapping[str, str | None]) -> dict[str, Given]:
+def _from_flags(flags: Mapping[str, str | None]) -> dict[str, RawValue]:
     texts = ((setting, flags.get(setting.name)) for setting in SETTINGS)
-    return {s.name: Given(text, s.flag) for s, text in texts if text is not None}
+    return {s.name: RawValue(text, s.flag) for s, text in texts if text is not None}
 
 
-def _from_environment(environment: Mapping[str, str]) -> dict[str, Given]:
+def _from_environment(environment: Mapping[str, str]) -> dict[str, RawValue]:
     texts = ((setting, variable(environment, setting.env)) for setting in SETTINGS)
-    return {s.name: Given(text, s.env) for s, text in texts if text}
+    return {s.name: RawValue(text, s.env) for s, text in texts if text}
 
 
-def _from_file(path: Path) -> dict[str, Given]:
+def _from_file(path: Path) -> dict[str, RawValue]:
     known = {setting.toml: setting for setting in SETTINGS if setting.toml}
     given = {}
     # The same file may list synced folders, which `config.folders` reads.
@@ -293,13 +293,13 @@ def _flattened(
             yield dotted, value
 
 
-def _as_text(setting: Setting, value: object, origin: str) -> Given:
+def _as_text(setting: Setting, value: object, origin: str) -> RawValue:
     if setting.kind is list and isinstance(value, list):
         texts = [item for item in value if isinstance(item, str) and "," not in item]
         if len(texts) == len(value):
-            return Given(",".join(texts), origin)
+            return RawValue(",".join(texts), origin)
     if setting.kind is dict and isinstance(value, dict):
-        return Given(",".join(f"{name}={number}" for name, number in value.items()), origin)
+        return RawValue(",".join(f"{name}={number}" for name, number in value.items()), origin)
     # A list may be a comma-separated string, and a switch may be `on` or `off`. In Python True is
     # an int, but here it is a mistake.
     others: dict[type, set[type]] = {list: {str}, dict: {str}, bool: {bool, str}}
@@ -308,10 +308,10 @@ def _as_text(setting: Setting, value: object, origin: str) -> Given:
             "" if setting.env in SECRETS or setting.name == "postgres" else f", not {value!r:.60}"
         )
         raise refused(f"{origin}: must be {_TYPE_NAMES[setting.kind]}{found}")
-    return Given(str(value), origin)
+    return RawValue(str(value), origin)
 
 
-def _parse_settings(given: Mapping[str, Given]) -> Settings:
+def _parse_settings(given: Mapping[str, RawValue]) -> Settings:
     auth, identity_file = values.parse_auth(given["auth"])
     return Settings(
         data=values.parse_path(given["data"]),
@@ -393,7 +393,7 @@ def with_s3_environment(place: SharedPlace, environment: Mapping[str, str]) -> S
     return place
 
 
-def parse_shared(given: Mapping[str, Given]) -> SharedPlace | None:
+def parse_shared(given: Mapping[str, RawValue]) -> SharedPlace | None:
     """Return the shared store's location, or None if the data folder is used."""
     match given["store"].text:
         case "embedded":
@@ -407,7 +407,7 @@ def parse_shared(given: Mapping[str, Given]) -> SharedPlace | None:
             raise given["store"].error("is not a store: use embedded or shared")
 
 
-def _parse_shared_location(given: Mapping[str, Given]) -> SharedPlace:
+def _parse_shared_location(given: Mapping[str, RawValue]) -> SharedPlace:
     postgres, s3, credentials = given["postgres"], given["s3"], given["s3_credentials"].text
     if not (postgres.text and s3.text):
         raise refused("--store shared needs --postgres and --s3")

@@ -9,7 +9,7 @@ import msgspec
 
 from aeorsync.config import values
 from aeorsync.config.profiles import DEFAULT_PROFILE, PROFILE_VARIABLE, Profile, Profiles
-from aeorsync.config.values import Given, refused, variable
+from aeorsync.config.values import RawValue, refused, variable
 
 URL_VARIABLE: Final = "AEORSYNC_URL"
 CA_VARIABLE: Final = "AEORSYNC_CLUSTER_CA"
@@ -59,7 +59,7 @@ def target(
         stored = next((one for one in _all_profiles(environment) if one.url == address), None)
     secret = _flag_or_variable(key, "--key", KEY_VARIABLE, unless_profile)
     if secret is None and stored is not None:
-        secret = Given(stored.key or "", f"profile {stored.name}")
+        secret = RawValue(stored.key or "", f"profile {stored.name}")
     ca = ca_file_from_environment(environment) or (None if stored is None else stored.cluster_ca)
     return Target(address, None if secret is None else _checked_key(secret), ca)
 
@@ -136,15 +136,15 @@ def _all_profiles(environment: Mapping[str, str]) -> list[Profile]:
     return Profiles.find(environment).all()
 
 
-def _flag_or_variable(text: str | None, flag: str, name: str, environment: Mapping[str, str]) -> Given | None:
+def _flag_or_variable(text: str | None, flag: str, name: str, environment: Mapping[str, str]) -> RawValue | None:
     """Return the text of a flag if it was given, else that of a variable unless it is empty."""
     if text is not None:
-        return Given(text, flag)
+        return RawValue(text, flag)
     text = variable(environment, name)
-    return Given(text, name) if text else None
+    return RawValue(text, name) if text else None
 
 
-def _checked_key(given: Given) -> str | None:
+def _checked_key(given: RawValue) -> str | None:
     secret = given.text.strip()
     if not (secret.isascii() and secret.isprintable()) or " " in secret:
         # The message does not quote the text, because it is a secret.

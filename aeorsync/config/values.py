@@ -1,6 +1,6 @@
 """Parses strings from flags, variables and files into the values of ``Settings``.
 
-Every parser takes a ``Given`` and raises only ``StartupError`` with ``Exit.CONFIG``. The error
+Every parser takes a ``RawValue`` and raises only ``StartupError`` with ``Exit.CONFIG``. The error
 message names the origin of the value.
 
 A secret can be set in a variable, or in a file that a variable names:
@@ -89,7 +89,7 @@ class AuthMode(StrEnum):
     FILE = "file"
 
 
-class Given(msgspec.Struct, frozen=True):
+class RawValue(msgspec.Struct, frozen=True):
     """An unparsed value and its origin: the flag, variable or key that the user can change."""
 
     text: str
@@ -115,25 +115,25 @@ def is_loopback(host: str) -> bool:
         return False
 
 
-def parse_whole(given: Given, low: int, high: int) -> int:
+def parse_whole(given: RawValue, low: int, high: int) -> int:
     """Return a number from ``low`` to ``high``, both included."""
     if re.fullmatch(r"-?[0-9]{1,18}", given.text) and low <= int(given.text) <= high:
         return int(given.text)
     raise given.error(f"is not a whole number from {low} to {high}")
 
 
-def parse_detector(given: Given) -> DetectorSettings:
+def parse_detector(given: RawValue) -> DetectorSettings:
     """Return the numbers of the failure detector; each may be given as ``NAME=NUMBER``."""
     numbers = {}
     for part in filter(None, map(str.strip, given.text.split(","))):
         name, _, number = map(str.strip, part.partition("="))
         if name not in _DETECTOR:
             raise refused(f"{given.origin}: {no_such('number', name, _DETECTOR)}")
-        numbers[name] = parse_whole(Given(number, f"{given.origin}: {name}"), *_DETECTOR[name])
+        numbers[name] = parse_whole(RawValue(number, f"{given.origin}: {name}"), *_DETECTOR[name])
     return DetectorSettings(**numbers)
 
 
-def parse_duration(given: Given, low: int, high: int) -> int:
+def parse_duration(given: RawValue, low: int, high: int) -> int:
     """Parse a whole number with s, m, h or d into seconds, from ``low`` to ``high``."""
     seconds = durations.parse_duration(given.text)
     if seconds is not None and low <= seconds <= high:
@@ -142,7 +142,7 @@ def parse_duration(given: Given, low: int, high: int) -> int:
     raise given.error(f"is not a time from {low}s to {longest}, like 30d, 12h, 90m or 10s")
 
 
-def parse_path(given: Given) -> Path:
+def parse_path(given: RawValue) -> Path:
     """Return a path, with a leading ``~`` replaced; nothing is looked up on disk."""
     if not given.text or NOT_IN_NAMES.search(given.text):
         raise given.error("is not the name of a file or folder")
@@ -152,12 +152,12 @@ def parse_path(given: Given) -> Path:
         raise given.error("names a home folder that is not known") from error
 
 
-def parse_optional_path(given: Given) -> Path | None:
+def parse_optional_path(given: RawValue) -> Path | None:
     """Return a path, or None for an empty string."""
     return parse_path(given) if given.text else None
 
 
-def parse_url(given: Given) -> str:
+def parse_url(given: RawValue) -> str:
     """Return an ``http`` or ``https`` URL with a host and without a trailing slash."""
     if "@" in given.text:
         # The message omits the value, which may contain a password.
@@ -176,18 +176,18 @@ def parse_url(given: Given) -> str:
     return f"{parts.scheme}://{parts.netloc.lower()}{parts.path.rstrip('/')}"
 
 
-def parse_optional_url(given: Given) -> str | None:
+def parse_optional_url(given: RawValue) -> str | None:
     """Return a URL, or None for an empty string."""
-    return parse_url(Given(given.text.strip(), given.origin)) if given.text else None
+    return parse_url(RawValue(given.text.strip(), given.origin)) if given.text else None
 
 
-def parse_list(given: Given, parse: Callable[[Given], str]) -> tuple[str, ...]:
+def parse_list(given: RawValue, parse: Callable[[RawValue], str]) -> tuple[str, ...]:
     """Return the unique values of a comma-separated list, in order."""
     texts = [text.strip() for text in given.text.split(",")]
-    return tuple(dict.fromkeys(parse(Given(text, given.origin)) for text in texts if text))
+    return tuple(dict.fromkeys(parse(RawValue(text, given.origin)) for text in texts if text))
 
 
-def parse_origin(given: Given) -> str:
+def parse_origin(given: RawValue) -> str:
     """Return an origin as browsers spell it; ``*`` stands for all."""
     if given.text == "*":
         return given.text
@@ -196,7 +196,7 @@ def parse_origin(given: Given) -> str:
     return parse_url(given).lower()
 
 
-def parse_network(given: Given) -> str:
+def parse_network(given: RawValue) -> str:
     """Return an address or a network as a network."""
     try:
         return str(ipaddress.ip_network(given.text))
@@ -205,7 +205,7 @@ def parse_network(given: Given) -> str:
         raise given.error(reason) from error
 
 
-def parse_host(given: Given) -> str:
+def parse_host(given: RawValue) -> str:
     """Return an address or a host name, without brackets."""
     host = given.text.removeprefix("[").removesuffix("]")
     is_address = ":" in host and _is_address(host)
@@ -226,7 +226,7 @@ def _is_address(host: str) -> bool:
     return True
 
 
-def parse_name(given: Given) -> str:
+def parse_name(given: RawValue) -> str:
     """Return the name of a node or zone, without the spaces around it."""
     name = given.text.strip()
     if is_label(name):
@@ -234,7 +234,7 @@ def parse_name(given: Given) -> str:
     raise given.error(f"is not a name: it has at most {MAX_LABEL} printable characters")
 
 
-def parse_topology(given: Given) -> Topology:
+def parse_topology(given: RawValue) -> Topology:
     """Parse a peer topology."""
     known = {one.value: one for one in (Topology.MESH, Topology.EXPLICIT)}
     if given.text in known:
@@ -242,7 +242,7 @@ def parse_topology(given: Given) -> Topology:
     raise given.error("is not a topology: use mesh or explicit")
 
 
-def parse_srv(given: Given) -> Service | None:
+def parse_srv(given: RawValue) -> Service | None:
     """Return the service whose SRV records name nodes; None for an empty text."""
     if not given.text:
         return None
@@ -252,7 +252,7 @@ def parse_srv(given: Given) -> Service | None:
         raise given.error(error.message) from error
 
 
-def parse_log_format(given: Given) -> LogFormat:
+def parse_log_format(given: RawValue) -> LogFormat:
     """Return a format of ``runtime.log``."""
     match given.text:
         case "pretty" | "json" as known:
@@ -261,7 +261,7 @@ def parse_log_format(given: Given) -> LogFormat:
             raise given.error("is not a log format: use pretty or json")
 
 
-def parse_compression(given: Given) -> Encoding:
+def parse_compression(given: RawValue) -> Encoding:
     """Parse the compression for peer connections."""
     try:
         return Encoding(given.text)
@@ -269,7 +269,7 @@ def parse_compression(given: Given) -> Encoding:
         raise given.error("is not a compression: use zstd, gzip or none") from error
 
 
-def parse_consistency(given: Given) -> Level:
+def parse_consistency(given: RawValue) -> Level:
     """Parse a consistency level."""
     try:
         return parse_level(given.text)
@@ -279,7 +279,7 @@ def parse_consistency(given: Given) -> Level:
         ) from error
 
 
-def parse_switch(given: Given) -> bool:
+def parse_switch(given: RawValue) -> bool:
     """Parse an on/off value."""
     match given.text.lower():
         case "on" | "true" | "yes" | "1":
@@ -290,19 +290,19 @@ def parse_switch(given: Given) -> bool:
             raise given.error("is neither on nor off")
 
 
-def parse_optional_switch(given: Given) -> bool | None:
+def parse_optional_switch(given: RawValue) -> bool | None:
     """Parse an on/off value, or return None if it is not set."""
     return parse_switch(given) if given.text else None
 
 
-def parse_auto(given: Given, hint: str = "") -> bool:
+def parse_auto(given: RawValue, hint: str = "") -> bool:
     """Return True for ``auto`` and False for ``off``."""
     if given.text.lower() in {"auto", "off"}:
         return given.text.lower() == "auto"
     raise given.error(f"is neither auto nor off{hint}")
 
 
-def parse_optional_fingerprint(given: Given) -> str | None:
+def parse_optional_fingerprint(given: RawValue) -> str | None:
     """Return the fingerprint of a certificate authority, or None for an empty text."""
     try:
         return parse_fingerprint(given.text) if given.text.strip() else None
@@ -310,7 +310,7 @@ def parse_optional_fingerprint(given: Given) -> str | None:
         raise refused(f"{given.origin}: {error.message}") from error
 
 
-def parse_auth(given: Given) -> tuple[AuthMode, Path | None]:
+def parse_auth(given: RawValue) -> tuple[AuthMode, Path | None]:
     """Return the authentication mode and, for ``file://``, the identity file."""
     match given.text.lower():
         case "self" | "./":
@@ -318,7 +318,7 @@ def parse_auth(given: Given) -> tuple[AuthMode, Path | None]:
         case "disabled" | "false" | "null" | "no" | "0":
             return AuthMode.DISABLED, None
         case word if word.startswith("file://"):
-            return AuthMode.FILE, parse_path(Given(given.text[len("file://") :], given.origin))
+            return AuthMode.FILE, parse_path(RawValue(given.text[len("file://") :], given.origin))
         case _:
             raise given.error(
                 "is not an auth mode: use self (or ./), disabled (or false, null, no, 0),"

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from aeorsync.config import values
-from aeorsync.config.values import Given
+from aeorsync.config.values import RawValue
 
 _USUAL = {
     "XDG_CONFIG_HOME": ".config",
@@ -19,4 +19,4 @@ def home(variable: str, environment: Mapping[str, str] = os.environ) -> Path:
     folder = environment.get(variable, "")
     if not folder.startswith("/"):  # the specification says to ignore a relative one
         folder = f"~/{_USUAL[variable]}"
-    return values.parse_path(Given(folder, variable)) / "aeorsync"
+    return values.parse_path(RawValue(folder, variable)) / "aeorsync"

@@ -14,7 +14,7 @@ from aeorsync.config.folders import (
 )
 from aeorsync.config.settings import Exit
 from aeorsync.config.settings import load as load_settings
-from aeorsync.config.values import Given
+from aeorsync.config.values import RawValue
 from aeorsync.core.paths import TreePath
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import StartupError
@@ -113,13 +113,13 @@ def test_what_cannot_be_used_is_named(tmp_path: Path, text: str, words: str) -> 
 
 def test_a_remote_path_may_be_written_with_or_without_escapes() -> None:
     for text in ("http://h:1/my%20docs/%C3%A9", "http://h:1/my docs/é/"):
-        remote = parse_remote(Given(text, "remote"))
+        remote = parse_remote(RawValue(text, "remote"))
         assert remote == RemoteLocation("http://h:1", TreePath("/my docs/é"))
 
 
 def test_a_password_in_a_remote_is_refused_and_not_shown() -> None:
     with pytest.raises(StartupError) as caught:
-        parse_remote(Given("http://ada:secret@h/x", "remote"))
+        parse_remote(RawValue("http://ada:secret@h/x", "remote"))
     assert "secret" not in caught.value.message
 
 
@@ -134,7 +134,7 @@ def test_the_file_is_the_one_given_else_that_of_the_person(tmp_path: Path) -> No
 
 def listed(file: Path, local: str, url: str, **changes: Any) -> SyncFolder:
     """A folder that was added to a file."""
-    folder = SyncFolder(Path(local), parse_remote(Given(url, "x")), **changes)
+    folder = SyncFolder(Path(local), parse_remote(RawValue(url, "x")), **changes)
     return add(file, folder)
 
 

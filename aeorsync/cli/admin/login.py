@@ -101,7 +101,7 @@ def login(
     name = _profile_name(profile)
     if cluster_ca is not None and fingerprint is not None:
         say(Text("--fingerprint is ignored because --cluster-ca is given", "yellow"), err=True)
-    given = values.Given(DEFAULT_URL if url is None else url, "URL")
+    given = values.RawValue(DEFAULT_URL if url is None else url, "URL")
     if "://" in given.text or not given.text:  # with a code, a host does
         values.parse_url(given)
     secret = (_read_secret() if key is None else key).strip()

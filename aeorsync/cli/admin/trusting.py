@@ -126,7 +126,7 @@ def redeem(address: str, code: Code) -> RedeemedCode:
     ``address`` is a URL, or a host, at which HTTPS is tried first.
     """
     schemes = ("https", "http") if "://" not in address else ("",)
-    urls = [values.parse_url(values.Given(complete(address, one), "ADDRESS")) for one in schemes]
+    urls = [values.parse_url(values.RawValue(complete(address, one), "ADDRESS")) for one in schemes]
     return asyncio.run(_redeemed(urls, code))
 
 

@@ -328,7 +328,7 @@ push.command("records", help="Push changes to peers now, like aeorsync peers pus
 
 def _url(address: str, node: Target) -> str:
     """Return the URL of another node; ``host:port`` gets the scheme by which ``node`` is asked."""
-    return values.parse_url(values.Given(complete(address, node.url.partition(":")[0]), "ADDRESS"))
+    return values.parse_url(values.RawValue(complete(address, node.url.partition(":")[0]), "ADDRESS"))
 
 
 def _draw_joined(reply: Reply, asked: str, other: str) -> list[RenderableType]:

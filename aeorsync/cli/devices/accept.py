@@ -13,7 +13,7 @@ from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import count, say, say_json
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
-from aeorsync.config.values import Given
+from aeorsync.config.values import RawValue
 from aeorsync.core.paths import parse
 from aeorsync.core.text import decode_text
 from aeorsync.runtime.redact import printable
@@ -83,7 +83,7 @@ def accept(
     from aeorsync.cli.devices.service import ServiceManager, limits  # noqa: PLC0415
 
     given = parse_code(_read_code() if code is None else code)
-    local = None if folder is None else parse_local(Given(folder, "FOLDER"))
+    local = None if folder is None else parse_local(RawValue(folder, "FOLDER"))
     if local is not None:
         require_valid_location(local)
         if (

@@ -28,7 +28,7 @@ from aeorsync.cli.private.opening import require_plain
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.folders import RemoteLocation, parse_local
 from aeorsync.config.settings import Exit, Target
-from aeorsync.config.values import Given
+from aeorsync.config.values import RawValue
 from aeorsync.core.paths import ROOT, TreePath, is_inside, parse
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.runtime.redact import printable
@@ -100,7 +100,7 @@ def invite(
     from aeorsync.cli.devices.local_node import ensure_node_running  # noqa: PLC0415  # loads HTTP
 
     # Do not start a node for a folder that does not exist.
-    may_start = node or parse_local(Given(path or "", "PATH")).is_dir()
+    may_start = node or parse_local(RawValue(path or "", "PATH")).is_dir()
     is_named = caller.url is not None
     first = (
         parse_server_path(path, caller).node if path and path.startswith(_URLS) else caller.node
@@ -147,7 +147,7 @@ def _folder(
 ) -> tuple[Target, TreePath]:
     """Return the node and the path there that somebody means by the name of a folder."""
     is_url = text.startswith(_URLS)
-    local = None if is_url else parse_local(Given(text, "PATH"))
+    local = None if is_url else parse_local(RawValue(text, "PATH"))
     is_here = local is not None and local.is_dir()
     found = find_local_path(text) if is_here else None
     is_only_local = starts_with_dot(text) or text.startswith("~")

@@ -11,7 +11,7 @@ from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import JsonOption
 from aeorsync.cli.output.confirm import YesOption
-from aeorsync.config.values import Given
+from aeorsync.config.values import RawValue
 
 EPILOG: Final = """\
 Examples:
@@ -173,7 +173,7 @@ def unmark(folder: LocalArgument, *, yes: YesOption = False, as_json: JsonOption
 def _local(text: str) -> Path:
     from aeorsync.config.folders import parse_local  # noqa: PLC0415
 
-    return parse_local(Given(text, "FOLDER"))
+    return parse_local(RawValue(text, "FOLDER"))
 
 
 @private.command("path")

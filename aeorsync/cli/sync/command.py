@@ -23,7 +23,7 @@ from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config import folders as table
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
-from aeorsync.config.values import Given, parse_consistency
+from aeorsync.config.values import RawValue, parse_consistency
 from aeorsync.errors import StartupError
 from aeorsync.folder.model.events import Side
 
@@ -248,17 +248,17 @@ def folder_from_arguments(local: str, remote: str, flags: FolderFlags) -> SyncFo
     """Return the folder that the command line names."""
     level = flags.consistency
     return SyncFolder(
-        local=table.parse_local(Given(local, "LOCAL")),
-        remote=table.parse_remote(Given(remote, "REMOTE_URL")),
+        local=table.parse_local(RawValue(local, "LOCAL")),
+        remote=table.parse_remote(RawValue(remote, "REMOTE_URL")),
         profile=flags.profile,
         private=flags.private,
-        direction=table.parse_direction(Given(flags.direction or "both", "--direction")),
+        direction=table.parse_direction(RawValue(flags.direction or "both", "--direction")),
         include=table.parse_globs(flags.include or (), "--include"),
         exclude=table.parse_globs(flags.exclude or (), "--exclude"),
-        max_delete=table.parse_max_delete(Given(flags.max_delete or "50%", "--max-delete")),
+        max_delete=table.parse_max_delete(RawValue(flags.max_delete or "50%", "--max-delete")),
         delete_local=flags.delete_local is not False,
         delete_remote=flags.delete_remote is not False,
-        consistency=None if level is None else parse_consistency(Given(level, "--consistency")),
+        consistency=None if level is None else parse_consistency(RawValue(level, "--consistency")),
     )
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from aeorsync.cli.sync.overlaps import remove_sync_marker
 from aeorsync.config.folders import parse_local, parse_remote
 from aeorsync.config.settings import Exit
-from aeorsync.config.values import Given
+from aeorsync.config.values import RawValue
 from aeorsync.config.xdg import home
 from aeorsync.errors import BusyError, StartupError
 from aeorsync.folder.ledger import heartbeat
@@ -136,10 +136,10 @@ def _find(text: str | None, verb: str) -> tuple[FolderRecord, Note]:
         raise StartupError(f"specify the folder to {verb}; {advice}", Exit.USAGE)
     known = FolderRegistry(home("XDG_STATE_HOME")).all()
     if text.startswith(("http://", "https://")):
-        remote = parse_remote(Given(text, "FOLDER"))
+        remote = parse_remote(RawValue(text, "FOLDER"))
         found = [one for one in known if one[1].is_at(remote.url) and one[1].path == remote.path]
     else:
-        local = str(parse_local(Given(text, "FOLDER")))
+        local = str(parse_local(RawValue(text, "FOLDER")))
         found = [one for one in known if one[1].local == local]
     if not found:
         raise StartupError(f"{redact(text)} is not a synced folder; {advice}", Exit.USAGE)

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
-from aeorsync.config.values import Given
+from aeorsync.config.values import RawValue
 from aeorsync.config.xdg import home
 from aeorsync.errors import StartupError
 from aeorsync.folder.ledger.ledger import Ledger
@@ -20,7 +20,7 @@ def release_withheld(text: str | None, *, as_json: bool) -> int:
     advice = "aeorsync sync status lists the withheld paths"
     if text is None:
         raise StartupError(f"specify the path to release; {advice}", Exit.USAGE)
-    path = parse_local(Given(text, "PATH"))
+    path = parse_local(RawValue(text, "PATH"))
     released: dict[Path, bool] = {}
     for place, note in FolderRegistry(home("XDG_STATE_HOME")).around(path):
         if place.ledger.exists():

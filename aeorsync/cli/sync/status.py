@@ -18,7 +18,7 @@ from aeorsync.cli.sync.held import held_facts, with_command_lines
 from aeorsync.cli.sync.messages import about
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
-from aeorsync.config.values import Given
+from aeorsync.config.values import RawValue
 from aeorsync.config.xdg import home
 from aeorsync.errors import AeorError, StartupError
 from aeorsync.folder.ledger.private_key import read_key, state_code
@@ -67,7 +67,7 @@ def show_status(local: str | None, *, as_json: bool) -> int:
     places = FolderRegistry(home("XDG_STATE_HOME"))
     found = places.all()
     if local is not None:
-        path = parse_local(Given(local, "LOCAL"))
+        path = parse_local(RawValue(local, "LOCAL"))
         found = places.around(path)
         if not found:
             text = f"{path} is not in a synced folder; aeorsync sync status lists them"

@@ -36,7 +36,7 @@ from aeorsync.cluster.peers.records import parse_filters, parse_label
 from aeorsync.cluster.pull import plan
 from aeorsync.config import folders, profiles, values
 from aeorsync.config import settings as config
-from aeorsync.config.values import Given
+from aeorsync.config.values import RawValue
 from aeorsync.core import (
     durations,
     globs,
@@ -509,8 +509,8 @@ def environment(data: bytes) -> object:
     return None
 
 
-def given(parse: Callable[[Given], Any]) -> Callable[[bytes], Any]:
-    return lambda data: parse(Given(text(data), "--here"))
+def given(parse: Callable[[RawValue], Any]) -> Callable[[bytes], Any]:
+    return lambda data: parse(RawValue(text(data), "--here"))
 
 
 def words(data: bytes) -> list[str]:
