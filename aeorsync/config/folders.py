@@ -38,7 +38,7 @@ from msgspec.structs import replace
 
 from aeorsync.config import toml, values
 from aeorsync.config.table import SETTINGS
-from aeorsync.config.values import Exit, RawValue, refused
+from aeorsync.config.values import Exit, RawValue, config_error
 from aeorsync.config.xdg import home
 from aeorsync.core.paths import ROOT, TreePath, parse
 from aeorsync.core.reconcile import Direction
@@ -134,10 +134,10 @@ def load(file: Path) -> tuple[SyncFolder, ...]:
     known = {"sync"} | {setting.toml.split(".")[0] for setting in SETTINGS if setting.toml}
     for key in document:
         if key not in known:
-            raise refused(f"{file}: {no_such('setting', key, sorted(known))}")
+            raise config_error(f"{file}: {no_such('setting', key, sorted(known))}")
     tables = document.get("sync", [])
     if not isinstance(tables, list) or not all(isinstance(table, dict) for table in tables):
-        raise refused(f"{file}: sync must be written as tables: [[sync]]")
+        raise config_error(f"{file}: sync must be written as tables: [[sync]]")
     folders = [_parse_folder(table, f"{file}: sync {n}") for n, table in enumerate(tables, 1)]
     _check_no_overlap(folders, file)
     return tuple(folders)
@@ -207,7 +207,7 @@ def _write(file: Path, number: int, words: Mapping[str, str]) -> None:
             f"{file} is formatted in a way that cannot be edited automatically; nothing was "
             "changed"
         )
-        raise refused(f"{text}. Write into its sync {number + 1}: {', '.join(lines)}")
+        raise config_error(f"{text}. Write into its sync {number + 1}: {', '.join(lines)}")
     try:
         durable.make_folders(file.parent, mode=0o700)
         mode = file.stat().st_mode & 0o777 if file.exists() else 0o600
@@ -314,7 +314,7 @@ def _parse_folder(table: Mapping[str, object], origin: str) -> SyncFolder:
         _check(key, value, origin)
     for key in ("local", "remote"):
         if key not in table:
-            raise refused(f"{origin}: {key} is missing")
+            raise config_error(f"{origin}: {key} is missing")
 
     def text(key: str, default: str) -> RawValue:
         return RawValue(str(table.get(key, default)), f"{origin}.{key}")
@@ -345,7 +345,7 @@ def _parse_folder(table: Mapping[str, object], origin: str) -> SyncFolder:
 def _check(key: str, value: object, origin: str) -> None:
     """Reject an unknown key or a value of the wrong type."""
     if key not in KEYS:
-        raise refused(f"{origin}: {no_such('setting', key, KEYS)}")
+        raise config_error(f"{origin}: {no_such('setting', key, KEYS)}")
     wanted = KEYS[key]
     # In Python True is an int, but here a boolean is a mistake.
     is_right = type(value) in ({int, str} if wanted is object else {wanted})
@@ -353,7 +353,7 @@ def _check(key: str, value: object, origin: str) -> None:
         is_right = is_right and all(isinstance(item, str) for item in value)
     if not is_right:
         words = _TYPE_NAMES.get(wanted, "a whole number or a string like 50%")
-        raise refused(f"{origin}.{key}: must be {words}, not {value!r:.60}")
+        raise config_error(f"{origin}.{key}: must be {words}, not {value!r:.60}")
 
 
 def _check_no_overlap(folders: Sequence[SyncFolder], file: Path) -> None:
@@ -366,6 +366,6 @@ def _check_no_overlap(folders: Sequence[SyncFolder], file: Path) -> None:
             if one.is_private_in(other) or other.is_private_in(one):
                 continue
             if one.local.is_relative_to(other.local) or other.local.is_relative_to(one.local):
-                raise refused(
+                raise config_error(
                     f"{file}: sync {m + 1} and {n + 1} overlap: {other.local} and {one.local}"
                 )

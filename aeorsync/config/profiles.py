@@ -20,7 +20,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.config.values import Exit, refused
+from aeorsync.config.values import Exit, config_error
 from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError, StartupError
 from aeorsync.runtime.disk import durable
@@ -98,7 +98,7 @@ class Profiles:
     def store_ca_certificate(self, fingerprint: str, certificate: str) -> Path:
         """Store a CA certificate for a login that trusts it, and return its path."""
         if self._authorities is None:
-            raise refused(f"no home folder is known to store the login in; set {HOME_VARIABLE}")
+            raise config_error(f"no home folder is known to store the login in; set {HOME_VARIABLE}")
         file = self._authorities / f"{fingerprint}.pem"
         try:
             for folder in (file.parent.parent, file.parent):
@@ -130,9 +130,9 @@ class Profiles:
         except FileNotFoundError:
             return {}
         except OSError as error:
-            raise refused(f"{self.file}: cannot be read: {error.strerror}") from error
+            raise config_error(f"{self.file}: cannot be read: {error.strerror}") from error
         if stat_result.st_mode & _GROUP_AND_OTHER_BITS:
-            raise refused(
+            raise config_error(
                 f"{self.file}: others may read it, and it holds keys; chmod 600 it, and "
                 "consider replacing the keys"
             )
@@ -142,14 +142,14 @@ class Profiles:
         except (BadRequestError, ValueError, TypeError, LookupError, RecursionError) as error:
             # The message does not quote the file, because the wrong part may be a key.
             where = f"line {error.lineno}" if isinstance(error, json.JSONDecodeError) else "this"
-            raise refused(
+            raise config_error(
                 f"{self.file}: {where} is not what aeorsync login writes; fix it, or move the "
                 "file away and log in again"
             ) from error
 
     def _write(self, profiles: Mapping[str, Profile]) -> Path:
         if self.file is None:
-            raise refused(f"no home folder is known to store the key in; set {HOME_VARIABLE}")
+            raise config_error(f"no home folder is known to store the key in; set {HOME_VARIABLE}")
         body = json.dumps(
             {"profiles": {one.name: _profile_to_json(one) for one in profiles.values()}}, indent=2
         )
@@ -182,7 +182,7 @@ def _profile_to_json(profile: Profile) -> dict[str, str]:
 def check_name(name: str) -> str:
     """Return the name of a profile after checking it."""
     if not _NAME.match(name):
-        raise refused(
+        raise config_error(
             f"--profile: {name!r:.80} is not a name: use letters, digits, dot, dash, underscore"
         )
     return name

@@ -41,7 +41,7 @@ from aeorsync.config.values import (
     is_loopback,
     parse_optional_url,
     parse_url,
-    refused,
+    config_error,
     variable,
 )
 from aeorsync.core.addresses import Service
@@ -270,7 +270,7 @@ def _from_file(path: Path) -> dict[str, RawValue]:
         if key == "sync":
             continue
         if key not in known:
-            raise refused(f"{path}: {no_such('setting', key, known)}")
+            raise config_error(f"{path}: {no_such('setting', key, known)}")
         given[known[key].name] = _as_text(known[key], value, f"{path}: {key}")
     return given
 
@@ -307,7 +307,7 @@ def _as_text(setting: Setting, value: object, origin: str) -> RawValue:
         found = (
             "" if setting.env in SECRETS or setting.name == "postgres" else f", not {value!r:.60}"
         )
-        raise refused(f"{origin}: must be {_TYPE_NAMES[setting.kind]}{found}")
+        raise config_error(f"{origin}: must be {_TYPE_NAMES[setting.kind]}{found}")
     return RawValue(str(value), origin)
 
 
@@ -386,7 +386,7 @@ def with_s3_environment(place: SharedPlace, environment: Mapping[str, str]) -> S
     if name and secret:
         return msgspec.structs.replace(place, keys=(name, secret))
     if place.credentials is None and not place.is_machine:
-        raise refused(
+        raise config_error(
             "the bucket needs keys: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a file that"
             " AEORSYNC_S3_CREDENTIALS names"
         )
@@ -399,7 +399,7 @@ def parse_shared(given: Mapping[str, RawValue]) -> SharedPlace | None:
         case "embedded":
             others = [given[name] for name in ("postgres", "s3", "own_url") if given[name].text]
             if others:
-                raise refused(f"{others[0].origin} is for --store shared")
+                raise config_error(f"{others[0].origin} is for --store shared")
             return None
         case "shared":
             return _parse_shared_location(given)
@@ -410,10 +410,10 @@ def parse_shared(given: Mapping[str, RawValue]) -> SharedPlace | None:
 def _parse_shared_location(given: Mapping[str, RawValue]) -> SharedPlace:
     postgres, s3, credentials = given["postgres"], given["s3"], given["s3_credentials"].text
     if not (postgres.text and s3.text):
-        raise refused("--store shared needs --postgres and --s3")
+        raise config_error("--store shared needs --postgres and --s3")
     if _PASSWORD.search(postgres.text):
         # The message omits the value, which contains a password.
-        raise refused(
+        raise config_error(
             f"{postgres.origin} holds a password, which others could read there: put it into the"
             " file that PGPASSFILE names, or use a client certificate"
         )
@@ -438,22 +438,22 @@ def _parse_shared_location(given: Mapping[str, RawValue]) -> SharedPlace:
 def _check_consistency(settings: Settings) -> Settings:
     """Return settings after checking that they do not contradict each other."""
     if settings.auth is AuthMode.DISABLED and not is_loopback(settings.host):
-        raise refused(
+        raise config_error(
             f"auth is disabled and host is {settings.host}: anyone who can reach this machine "
             "could read and change every file. Use --host 127.0.0.1 or --auth self"
         )
     if settings.auth is AuthMode.DISABLED and settings.trusted_proxies:
-        raise refused(
+        raise config_error(
             "auth is disabled and a proxy is trusted: anyone who can reach the proxy could "
             "read and change every file. Use --auth self"
         )
     if settings.join is not None and settings.join_token is None:
-        raise refused(
+        raise config_error(
             f"--join needs a root key of that cluster: aeorsync login {settings.join} stores it,"
             " or set AEORSYNC_JOIN_TOKEN to it"
         )
     if (settings.tls_cert is None) != (settings.tls_key is None):
-        raise refused("--tls-cert and --tls-key belong together: give both or none")
+        raise config_error("--tls-cert and --tls-key belong together: give both or none")
     if settings.tls:
         _check_own_certificate(settings)
     if settings.shared is not None:
@@ -464,34 +464,34 @@ def _check_consistency(settings: Settings) -> Settings:
 def _check_shared(settings: Settings) -> None:
     """Reject settings that contradict ``--store shared``."""
     if settings.auth is not AuthMode.FILE:
-        raise refused(
+        raise config_error(
             "--store shared needs the same keys on each machine: --auth file:///path/to/identity;"
             " the first start makes that file, copy it to the others"
         )
     if settings.join is not None:
-        raise refused(
+        raise config_error(
             "--store shared cannot --join a cluster: use the identity file of that cluster, and"
             " --peers with its nodes"
         )
     if settings.tls or settings.cluster_port:
-        raise refused("--store shared does not work with --tls auto or --cluster-port")
+        raise config_error("--store shared does not work with --tls auto or --cluster-port")
 
 
 def _check_own_certificate(settings: Settings) -> None:
     """Reject settings that contradict ``--tls auto``."""
     if settings.tls_cert is not None:
-        raise refused(
+        raise config_error(
             "--tls auto creates a certificate, and --tls-cert names another one: give one of "
             "the two"
         )
     if settings.trusted_proxies:
-        raise refused(
+        raise config_error(
             "--tls auto is for clients that reach the node directly, and a proxy is trusted. The"
             " proxy has a certificate of its own: leave out --tls, and use --host 127.0.0.1 if it"
             " runs on this machine; if not, give this node one by --tls-cert"
         )
     if settings.advertise_url is not None and not settings.advertise_url.startswith("https:"):
-        raise refused(
+        raise config_error(
             f"--tls auto serves only HTTPS, but --advertise-url is {settings.advertise_url}: "
             "write https://"
         )

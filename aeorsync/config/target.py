@@ -9,7 +9,7 @@ import msgspec
 
 from aeorsync.config import values
 from aeorsync.config.profiles import DEFAULT_PROFILE, PROFILE_VARIABLE, Profile, Profiles
-from aeorsync.config.values import RawValue, refused, variable
+from aeorsync.config.values import RawValue, config_error, variable
 
 URL_VARIABLE: Final = "AEORSYNC_URL"
 CA_VARIABLE: Final = "AEORSYNC_CLUSTER_CA"
@@ -52,7 +52,7 @@ def target(
         address = values.parse_url(given)
     matches_profile = stored is not None and stored.url == address
     if profile is not None and not matches_profile:
-        raise refused(
+        raise config_error(
             f"--profile {profile} is for {stored.url if stored else '?'}, not for {address}"
         )
     if not matches_profile:
@@ -128,7 +128,7 @@ def _selected_profile(profile: str | None, environment: Mapping[str, str]) -> Pr
     if found is None and given is not None:
         known = ", ".join(one.name for one in profiles.all())
         hint = f"known are {known}" if known else "log in first: aeorsync login URL"
-        raise refused(f"{given.origin}: there is no profile {given.text!r:.80}; {hint}")
+        raise config_error(f"{given.origin}: there is no profile {given.text!r:.80}; {hint}")
     return found
 
 
@@ -148,7 +148,7 @@ def _checked_key(given: RawValue) -> str | None:
     secret = given.text.strip()
     if not (secret.isascii() and secret.isprintable()) or " " in secret:
         # The message does not quote the text, because it is a secret.
-        raise refused(f"{given.origin}: not an API key or a token")
+        raise config_error(f"{given.origin}: not an API key or a token")
     return secret or None
 
 

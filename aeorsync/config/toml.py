@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Final
 
-from aeorsync.config.values import refused
+from aeorsync.config.values import config_error
 from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError
 
@@ -18,12 +18,12 @@ def read(path: Path) -> dict[str, object]:
         with path.open("rb") as file:
             body = file.read(FILE_MAX_BYTES + 1)
     except OSError as error:
-        raise refused(f"cannot read the settings in {str(path)!r}: {error.strerror}") from error
+        raise config_error(f"cannot read the settings in {str(path)!r}: {error.strerror}") from error
     if len(body) > FILE_MAX_BYTES:
-        raise refused(f"{path}: larger than {FILE_MAX_BYTES} bytes; is this the right file?")
+        raise config_error(f"{path}: larger than {FILE_MAX_BYTES} bytes; is this the right file?")
     try:
         return tomllib.loads(decode_text(body))
     except BadRequestError as error:
-        raise refused(f"{path}: {error.message}") from error
+        raise config_error(f"{path}: {error.message}") from error
     except (ValueError, RecursionError) as error:
-        raise refused(f"{path}: not TOML: {error}") from error
+        raise config_error(f"{path}: not TOML: {error}") from error

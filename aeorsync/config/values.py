@@ -97,10 +97,10 @@ class RawValue(msgspec.Struct, frozen=True):
 
     def error(self, reason: str) -> StartupError:
         """Return the error that names the origin of this text and why it cannot be used."""
-        return refused(f"{self.origin}: {self.text!r:.200} {reason}")
+        return config_error(f"{self.origin}: {self.text!r:.200} {reason}")
 
 
-def refused(message: str) -> StartupError:
+def config_error(message: str) -> StartupError:
     """Return the error for settings that cannot be used."""
     return StartupError(message, Exit.CONFIG)
 
@@ -128,7 +128,7 @@ def parse_detector(given: RawValue) -> DetectorSettings:
     for part in filter(None, map(str.strip, given.text.split(","))):
         name, _, number = map(str.strip, part.partition("="))
         if name not in _DETECTOR:
-            raise refused(f"{given.origin}: {no_such('number', name, _DETECTOR)}")
+            raise config_error(f"{given.origin}: {no_such('number', name, _DETECTOR)}")
         numbers[name] = parse_whole(RawValue(number, f"{given.origin}: {name}"), *_DETECTOR[name])
     return DetectorSettings(**numbers)
 
@@ -161,7 +161,7 @@ def parse_url(given: RawValue) -> str:
     """Return an ``http`` or ``https`` URL with a host and without a trailing slash."""
     if "@" in given.text:
         # The message omits the value, which may contain a password.
-        raise refused(f"{given.origin}: a URL here must hold no user name or password")
+        raise config_error(f"{given.origin}: a URL here must hold no user name or password")
     try:
         parts = urlsplit(given.text)
         host, _ = parts.hostname, parts.port
@@ -307,7 +307,7 @@ def parse_optional_fingerprint(given: RawValue) -> str | None:
     try:
         return parse_fingerprint(given.text) if given.text.strip() else None
     except BadRequestError as error:
-        raise refused(f"{given.origin}: {error.message}") from error
+        raise config_error(f"{given.origin}: {error.message}") from error
 
 
 def parse_auth(given: RawValue) -> tuple[AuthMode, Path | None]:
@@ -339,4 +339,4 @@ def variable(environment: Mapping[str, str], name: str) -> str:
         return decode_text(Path(file).read_bytes()).strip() if file else ""
     except (OSError, BadRequestError) as error:
         reason = error.strerror if isinstance(error, OSError) else error.message
-        raise refused(f"{name}_FILE: cannot read {file}: {reason}") from error
+        raise config_error(f"{name}_FILE: cannot read {file}: {reason}") from error
