@@ -115,7 +115,7 @@ def is_loopback(host: str) -> bool:
         return False
 
 
-def parse_whole(given: RawValue, low: int, high: int) -> int:
+def parse_int(given: RawValue, low: int, high: int) -> int:
     """Return a number from ``low`` to ``high``, both included."""
     if re.fullmatch(r"-?[0-9]{1,18}", given.text) and low <= int(given.text) <= high:
         return int(given.text)
@@ -129,7 +129,7 @@ def parse_detector(given: RawValue) -> DetectorSettings:
         name, _, number = map(str.strip, part.partition("="))
         if name not in _DETECTOR:
             raise config_error(f"{given.origin}: {no_such('number', name, _DETECTOR)}")
-        numbers[name] = parse_whole(RawValue(number, f"{given.origin}: {name}"), *_DETECTOR[name])
+        numbers[name] = parse_int(RawValue(number, f"{given.origin}: {name}"), *_DETECTOR[name])
     return DetectorSettings(**numbers)
 
 

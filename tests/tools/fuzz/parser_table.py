@@ -1379,7 +1379,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "whole number",
-        given(lambda one: values.parse_whole(one, 1, 100)),
+        given(lambda one: values.parse_int(one, 1, 100)),
         lines("5", "-1"),
         ("config.values:parse_whole",),
     ),
