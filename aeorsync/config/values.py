@@ -31,7 +31,7 @@ from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError, StartupError
 from aeorsync.wire.compression import Encoding
 
-_DETECTOR = {
+_DETECTOR_RANGES = {
     "heartbeat_s": (1, 10),
     "phi_threshold": (1, 300),
     "suspicion_s": (2, 3600),
@@ -127,9 +127,9 @@ def parse_detector(given: RawValue) -> DetectorSettings:
     numbers = {}
     for part in filter(None, map(str.strip, given.text.split(","))):
         name, _, number = map(str.strip, part.partition("="))
-        if name not in _DETECTOR:
-            raise config_error(f"{given.origin}: {no_such('number', name, _DETECTOR)}")
-        numbers[name] = parse_int(RawValue(number, f"{given.origin}: {name}"), *_DETECTOR[name])
+        if name not in _DETECTOR_RANGES:
+            raise config_error(f"{given.origin}: {no_such('number', name, _DETECTOR_RANGES)}")
+        numbers[name] = parse_int(RawValue(number, f"{given.origin}: {name}"), *_DETECTOR_RANGES[name])
     return DetectorSettings(**numbers)
 
 
