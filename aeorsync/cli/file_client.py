@@ -25,7 +25,7 @@ from aeorsync.cli.private.local import require_no_private_names
 from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config import values
 from aeorsync.config.settings import Exit, Target
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError, StartupError
 
@@ -142,7 +142,7 @@ def resolve_path(text: str, server: Server) -> ServerPath:
 
 def _has_synced_folders() -> bool:
     try:
-        return os.path.isdir(home("XDG_STATE_HOME") / "folders")  # noqa: PTH112  # does not raise
+        return os.path.isdir(app_directory("XDG_STATE_HOME") / "folders")  # noqa: PTH112  # does not raise
     except StartupError:  # a service has no home directory
         return False
 

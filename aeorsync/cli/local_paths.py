@@ -29,7 +29,7 @@ from aeorsync.cli.private.local import enclosing_private_folder
 from aeorsync.config import target
 from aeorsync.config.settings import Exit, Target
 from aeorsync.config.values import RawValue, parse_path
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.core import paths
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
@@ -81,7 +81,7 @@ def _in_folders(local: Path) -> list[SyncedPath]:
     is_private = enclosing_private_folder(local.parent if is_link else local) is not None
     found = [
         SyncedPath(record, note, inside)
-        for record, note in FolderRegistry(home("XDG_STATE_HOME")).all()
+        for record, note in FolderRegistry(app_directory("XDG_STATE_HOME")).all()
         if note.is_private or not is_private
         if (inside := _relative(local, Path(note.local))) is not None
     ]

@@ -142,11 +142,11 @@ def start(  # noqa: PLR0913  # one flag a setting; a test compares them with the
 
 def _warn_if_in_synced_folder(data: Path) -> Iterator[str]:
     """Yield a warning if the data folder is inside one of this user's synced folders."""
-    from aeorsync.config.xdg import home  # noqa: PLC0415
+    from aeorsync.config.xdg import app_directory  # noqa: PLC0415
     from aeorsync.folder.ledger.registry import FolderRegistry  # noqa: PLC0415
 
     with suppress(StartupError, OSError):  # a service has no home
-        known = FolderRegistry(home("XDG_STATE_HOME"))
+        known = FolderRegistry(app_directory("XDG_STATE_HOME"))
         for place in dict.fromkeys((data.absolute(), data.resolve())):
             for _, note in known.around(place)[:1]:
                 yield (

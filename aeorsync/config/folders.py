@@ -39,7 +39,7 @@ from msgspec.structs import replace
 from aeorsync.config import toml, values
 from aeorsync.config.table import SETTINGS
 from aeorsync.config.values import Exit, RawValue, config_error
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import ROOT, TreePath, parse
 from aeorsync.core.reconcile import Direction
 from aeorsync.core.replication.consistency import Level
@@ -125,7 +125,7 @@ def find(flag: str | None, environment: Mapping[str, str] = os.environ) -> Path:
         return values.parse_path(RawValue(flag, "--config"))
     if text := environment.get(CONFIG_VARIABLE):
         return values.parse_path(RawValue(text, CONFIG_VARIABLE))
-    return home("XDG_CONFIG_HOME", environment) / FILE_NAME
+    return app_directory("XDG_CONFIG_HOME", environment) / FILE_NAME
 
 
 def load(file: Path) -> tuple[SyncFolder, ...]:

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.runtime.disk import durable
 
 FILE_VARIABLE: Final = "AEORSYNC_ENV_FILE"
@@ -24,7 +24,7 @@ _HEADER: Final = "# Environment of the aeorsync service."
 
 def file() -> Path:
     """Return the path of the file; it exists only if the service needs a variable."""
-    return home("XDG_CONFIG_HOME") / "service.env"
+    return app_directory("XDG_CONFIG_HOME") / "service.env"
 
 
 def save(

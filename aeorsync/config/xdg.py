@@ -14,7 +14,7 @@ _DEFAULTS = {
 }
 
 
-def home(variable: str, environment: Mapping[str, str] = os.environ) -> Path:
+def app_directory(variable: str, environment: Mapping[str, str] = os.environ) -> Path:
     """Return aeorsync's folder in the XDG base directory ``variable``. It need not exist."""
     folder = environment.get(variable, "")
     if not folder.startswith("/"):  # the specification says to ignore a relative one

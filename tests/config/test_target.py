@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.config import folders
 from aeorsync.config.settings import DEFAULT_URL, Exit, Profile, Profiles, Target, target
-from aeorsync.config.xdg import home as home_of
+from aeorsync.config.xdg import app_directory as home_of
 from aeorsync.errors import StartupError
 
 

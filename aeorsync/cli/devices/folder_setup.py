@@ -36,7 +36,7 @@ from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, Target
 from aeorsync.config.target import stored_ca_file
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import TreePath
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import AeorError, StartupError, UntrustedError
@@ -213,7 +213,7 @@ def configured_folders() -> tuple[SyncFolder, ...]:
 
 def is_running(folder: SyncFolder) -> bool:
     """Whether a process of this user is syncing a folder now."""
-    records = FolderRegistry(home("XDG_STATE_HOME")).of(folder.local, folder.remote.path)
+    records = FolderRegistry(app_directory("XDG_STATE_HOME")).of(folder.local, folder.remote.path)
     return any(record.is_running for record, _ in records)
 
 
@@ -244,7 +244,7 @@ def _require_same_place(known: SyncFolder, new: RemoteLocation, cluster: str | N
     Else its files would go to other people, and their old server would silently get no more.
     """
     old = known.remote
-    notes = FolderRegistry(home("XDG_STATE_HOME")).of(known.local, old.path)
+    notes = FolderRegistry(app_directory("XDG_STATE_HOME")).of(known.local, old.path)
     clusters = {note.cluster for _, note in notes if note.is_at(old.url)}
     if old.path != new.path or cluster not in clusters:
         raise CommandError(

@@ -23,7 +23,7 @@ from aeorsync.cli.output.text import say
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, Target, is_loopback
 from aeorsync.config.target import is_unconfigured, stored_key
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.core.addresses import PORT
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import AeorError, SilentError, UnavailableError
@@ -60,7 +60,7 @@ def ensure_node_running(
         text = f"no node responds at {place.netloc}; to start one, specify a local folder"
         raise CommandError(text, Exit.NODE_UNREACHABLE)
     url = _URL if is_unconfigured() and not is_named else node.url
-    service, data = _service(url), home("XDG_DATA_HOME")
+    service, data = _service(url), app_directory("XDG_DATA_HOME")
     if node.key is not None and DataFolder(data).is_new:
         # A new node would refuse the key, and take the port of the old one at every restart.
         text = (
@@ -89,7 +89,7 @@ def _service(url: str) -> Service:
     parts = urlsplit(url)
     tls = ("--tls", "auto") if parts.scheme == "https" else ()
     port = () if parts.port in {None, PORT} else ("--port", str(parts.port))
-    return Service("aeorsync-node", ("start", *tls, "-D", str(home("XDG_DATA_HOME")), *port))
+    return Service("aeorsync-node", ("start", *tls, "-D", str(app_directory("XDG_DATA_HOME")), *port))
 
 
 @contextmanager

@@ -15,7 +15,7 @@ from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.sync.overlaps import remove_sync_marker
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit, Target
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.errors import BusyError
 from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
@@ -71,5 +71,5 @@ def _forget(record: FolderRecord) -> bool:
 
 
 def _records(folder: SyncFolder) -> list[tuple[FolderRecord, Note]]:
-    records = FolderRegistry(home("XDG_STATE_HOME")).of(folder.local, folder.remote.path)
+    records = FolderRegistry(app_directory("XDG_STATE_HOME")).of(folder.local, folder.remote.path)
     return [(record, note) for record, note in records if note.is_at(folder.remote.url)]

@@ -28,7 +28,7 @@ from rich.text import Text
 
 from aeorsync.cli.output.text import say
 from aeorsync.config import service_environment, services
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.runtime.disk import durable
 from aeorsync.runtime.redact import printable
 
@@ -176,7 +176,7 @@ def _systemd(service: Service, command: list[str], *, start: bool = True) -> boo
 
 
 def _unit_file(service: Service) -> Path:
-    return home("XDG_CONFIG_HOME").parent / "systemd/user" / f"{service.name}.service"
+    return app_directory("XDG_CONFIG_HOME").parent / "systemd/user" / f"{service.name}.service"
 
 
 def _template(name: str) -> str:

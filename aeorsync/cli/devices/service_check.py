@@ -17,7 +17,7 @@ from aeorsync.cli.sync.folder_status import ClientState, FolderStatus, read_stat
 from aeorsync.config import service_environment
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.errors import BusyError
 from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
@@ -37,7 +37,7 @@ _RUN_BY_HAND: Final = "aeorsync sync --all --watch"
 
 def record_of(folder: SyncFolder) -> FolderRecord:
     """Return the record of a listed folder."""
-    registry = FolderRegistry(home("XDG_STATE_HOME"))
+    registry = FolderRegistry(app_directory("XDG_STATE_HOME"))
     return registry.place(folder.local, folder.remote.url, folder.remote.path)
 
 

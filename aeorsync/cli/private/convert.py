@@ -27,7 +27,7 @@ from aeorsync.client import AsyncClient
 from aeorsync.client.private.conversion import STAGING, Conversion, Purge
 from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.config.settings import Exit
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.core.private.keys import FolderKey
 from aeorsync.core.private.layout import SUFFIX
 from aeorsync.errors import AeorError, NotFoundError, PreconditionError
@@ -53,7 +53,7 @@ def convert_folder(local: Path, where: ServerPath, caller: Caller, *, is_agreed:
     Raises:
         CommandError: It was not converted, or plaintext remains on a node.
     """
-    root, registry = where.path, FolderRegistry(home("XDG_STATE_HOME"))
+    root, registry = where.path, FolderRegistry(app_directory("XDG_STATE_HOME"))
     if local.exists() and not local.is_dir():
         raise CommandError(f"{local} is a file, not a folder; nothing was changed", Exit.USAGE)
     is_new = run_with_client(where.node, lambda client: _conversion(client, root).check())

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from aeorsync.config.settings import Exit
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import parse
 from aeorsync.errors import AeorError, StartupError
 from aeorsync.runtime import private_marker
@@ -21,7 +21,7 @@ from aeorsync.runtime.redact import printable
 def private_folder_test() -> Callable[[Path], bool]:
     """Return a function that says whether a directory itself is a private folder."""
     with suppress(StartupError):  # a service has no home directory
-        state = home("XDG_STATE_HOME")
+        state = app_directory("XDG_STATE_HOME")
         if any(state.glob("folders/*/private.key")):
             from aeorsync.folder.observe.private_folders import PrivateFolders  # noqa: PLC0415
 

@@ -15,7 +15,7 @@ from aeorsync.client.call import Caller
 from aeorsync.client.model import Entry
 from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.config.settings import Exit
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.core.private.layout import KDF, SUFFIX
 from aeorsync.errors import (
     BadRequestError,
@@ -145,7 +145,7 @@ async def _key(client: AsyncClient, root: str, where: ServerPath) -> "FolderKey"
 
 def _synced_private_folders() -> "Iterator[tuple[Note, PrivateKey]]":
     """Yield the private folders that this machine syncs."""
-    state = home("XDG_STATE_HOME")
+    state = app_directory("XDG_STATE_HOME")
     if not any(state.glob("folders/*/private.key")):
         return
     # Imported here: they take a while to load.

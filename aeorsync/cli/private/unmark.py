@@ -9,7 +9,7 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import say, say_json
 from aeorsync.config.settings import Exit
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.folder.disk import identity
 from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.folder.observe.private_folders import PrivateFolders
@@ -23,7 +23,7 @@ def unmark(folder: Path, *, is_agreed: bool, as_json: bool) -> None:
     name = printable(str(folder))
     if not folder.is_dir():
         raise CommandError(f"{name} is not a folder on this machine", Exit.NOT_FOUND)
-    private_folders = PrivateFolders(home("XDG_STATE_HOME"))
+    private_folders = PrivateFolders(app_directory("XDG_STATE_HOME"))
     was_private = private_folders.enclosing(folder) is not None
     if was_private:
         _require_not_synced(folder)
@@ -47,7 +47,7 @@ def unmark(folder: Path, *, is_agreed: bool, as_json: bool) -> None:
 
 def _require_not_synced(folder: Path) -> None:
     """Refuse a folder that has an encrypted sync, which would mark it again."""
-    for record, note in FolderRegistry(home("XDG_STATE_HOME")).all():
+    for record, note in FolderRegistry(app_directory("XDG_STATE_HOME")).all():
         if not note.is_private:
             continue
         is_same_path = os.path.realpath(note.local) == os.path.realpath(folder)

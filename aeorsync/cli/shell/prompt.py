@@ -17,7 +17,7 @@ from prompt_toolkit.output import create_output
 from aeorsync.cli.commands import Server
 from aeorsync.cli.shell.session import Session, complete, split
 from aeorsync.config.settings import Exit
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError
 from aeorsync.runtime.disk import durable
 from aeorsync.runtime.redact import redact
@@ -29,7 +29,7 @@ _SECRET: Final = re.compile(r"--[\w-]*(key|token|password|secret)\b")
 def run_prompt(session: Session) -> None:
     """Ask for lines and run them, until the user leaves."""
     asker: PromptSession[str] = PromptSession(
-        history=ShellHistory(home("XDG_STATE_HOME") / "shell-history"),
+        history=ShellHistory(app_directory("XDG_STATE_HOME") / "shell-history"),
         completer=_Completer(session),
         complete_while_typing=False,
         complete_in_thread=True,

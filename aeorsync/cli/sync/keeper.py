@@ -45,7 +45,7 @@ from aeorsync.client.folder_client import FolderClient
 from aeorsync.client.private.roots import find_root
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit, Target, target
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.errors import (
     AeorError,
     StartupError,
@@ -90,7 +90,7 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions) -> int:
     Returns the exit code of the folder with the worst status.
     """
     screen = screen_for(as_json=sync_options.as_json, quiet=sync_options.quiet, names=len(folders))
-    places = FolderRegistry(home("XDG_STATE_HOME"))
+    places = FolderRegistry(app_directory("XDG_STATE_HOME"))
     if (
         sync_options.watch
         and not sync_options.dry_run
@@ -107,7 +107,7 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions) -> int:
         inner = [one.local for one in folders if one.is_private_in(folder)]
         keepers.append(FolderRunner(folder, sync_options, places, screen, inner))
     if not sync_options.dry_run:
-        PrivateFolders(home("XDG_STATE_HOME")).mark_recorded()
+        PrivateFolders(app_directory("XDG_STATE_HOME")).mark_recorded()
     with screen:
         share_arenas()
         keep_spare()
@@ -169,7 +169,7 @@ class FolderRunner:
         self._screen = screen
         self._name = str(folder.local)
         self._places = places
-        self._private_folders = PrivateFolders(home("XDG_STATE_HOME"), inner_private)
+        self._private_folders = PrivateFolders(app_directory("XDG_STATE_HOME"), inner_private)
         self._done = 0
         self._pass_ended = asyncio.Event()
         self._reported_problems: dict[str, events.Problem] = {}

@@ -13,7 +13,7 @@ from aeorsync.cli.sync.overlaps import remove_sync_marker
 from aeorsync.config.folders import parse_local, parse_remote
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.errors import BusyError, StartupError
 from aeorsync.folder.ledger import heartbeat
 from aeorsync.folder.ledger.ledger import Ledger
@@ -32,7 +32,7 @@ def forget(text: str | None, *, as_json: bool) -> int:
     """
     place, note = _find(text, "forget")
     # Afterwards only the marker says that the folder is private.
-    PrivateFolders(home("XDG_STATE_HOME")).mark_recorded()
+    PrivateFolders(app_directory("XDG_STATE_HOME")).mark_recorded()
     is_watched = heartbeat.read(place.folder) is not heartbeat.Liveness.ABSENT
     try:
         place.forget(dismiss_watchers=True)
@@ -134,7 +134,7 @@ def _find(text: str | None, verb: str) -> tuple[FolderRecord, Note]:
     advice = "aeorsync sync status lists them"
     if text is None:
         raise StartupError(f"specify the folder to {verb}; {advice}", Exit.USAGE)
-    known = FolderRegistry(home("XDG_STATE_HOME")).all()
+    known = FolderRegistry(app_directory("XDG_STATE_HOME")).all()
     if text.startswith(("http://", "https://")):
         remote = parse_remote(RawValue(text, "FOLDER"))
         found = [one for one in known if one[1].is_at(remote.url) and one[1].path == remote.path]

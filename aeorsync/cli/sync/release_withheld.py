@@ -6,7 +6,7 @@ from pathlib import Path
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRegistry
@@ -22,7 +22,7 @@ def release_withheld(text: str | None, *, as_json: bool) -> int:
         raise StartupError(f"specify the path to release; {advice}", Exit.USAGE)
     path = parse_local(RawValue(text, "PATH"))
     released: dict[Path, bool] = {}
-    for place, note in FolderRegistry(home("XDG_STATE_HOME")).around(path):
+    for place, note in FolderRegistry(app_directory("XDG_STATE_HOME")).around(path):
         if place.ledger.exists():
             inner = "/".join(path.relative_to(note.local).parts)
             with Ledger(place.ledger) as ledger:

@@ -27,7 +27,7 @@ from aeorsync.cli.sync.status_notes import StatusWriter
 from aeorsync.client import AsyncClient
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.settings import Exit
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import parse
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import BusyError, OtherFolderError
@@ -100,7 +100,7 @@ def find_folder(where: ServerPath) -> "LocalFolder | None":
     For a local path, that is the innermost folder which contains it.
     """
     if where.local is None:
-        known = FolderRegistry(home("XDG_STATE_HOME")).all()
+        known = FolderRegistry(app_directory("XDG_STATE_HOME")).all()
     else:
         known = [(one.record, one.note) for one in find_synced(str(where.local))]
     for record, note in known:
@@ -151,7 +151,7 @@ class LocalFolder:
 
     def inner_folders(self) -> list[Path]:
         """Return the other synced folders inside the restored path."""
-        known = {Path(note.local) for _, note in FolderRegistry(home("XDG_STATE_HOME")).all()}
+        known = {Path(note.local) for _, note in FolderRegistry(app_directory("XDG_STATE_HOME")).all()}
         return sorted(one for one in known if self.path in one.parents and one.is_dir())
 
     def compare(self) -> Comparison:
@@ -209,7 +209,7 @@ class LocalFolder:
         Raises:
             CommandError: Another process does not close the folder.
         """
-        registry = FolderRegistry(home("XDG_STATE_HOME"))
+        registry = FolderRegistry(app_directory("XDG_STATE_HOME"))
         refuse_overlaps(registry, self.folder, self._record, self._note)
         refuse_others(self.folder, self._note, {one.folder.name for one, _ in registry.all()})
         with ExitStack() as held:
@@ -306,7 +306,7 @@ class LocalFolder:
             options,
             ledger,
             private=private,
-            private_folders=PrivateFolders(home("XDG_STATE_HOME")),
+            private_folders=PrivateFolders(app_directory("XDG_STATE_HOME")),
         )
 
     def _relevant(self, ledger: Ledger, problems: Iterable[Problem]) -> dict[str, Problem]:

@@ -19,7 +19,7 @@ from aeorsync.cli.sync.messages import about
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
-from aeorsync.config.xdg import home
+from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError, StartupError
 from aeorsync.folder.ledger.private_key import read_key, state_code
 from aeorsync.folder.ledger.registry import (
@@ -64,7 +64,7 @@ _WORST_FIRST: Final = (
 
 def show_status(local: str | None, *, as_json: bool) -> int:
     """Print the status of folders, and return the exit code of the worst."""
-    places = FolderRegistry(home("XDG_STATE_HOME"))
+    places = FolderRegistry(app_directory("XDG_STATE_HOME"))
     found = places.all()
     if local is not None:
         path = parse_local(RawValue(local, "LOCAL"))
