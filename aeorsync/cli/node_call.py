@@ -140,7 +140,7 @@ def send_request(
 
     from aeorsync.remote import admin  # noqa: PLC0415
 
-    call = admin.ask(
+    call = admin.request_json(
         node.url,
         node.key,
         method,

@@ -11,7 +11,7 @@ from aeorsync.remote.messages import CALL_S, new_id
 from aeorsync.remote.trust import load_trust
 
 
-async def ask(  # the parts of a request
+async def request_json(  # the parts of a request
     url: str,
     bearer: str | None,
     method: str,
