@@ -17,7 +17,7 @@ PATH: Final = "/system/authority.pem"
 _DEADLINE_S: Final = 10.0
 
 
-async def ask_authority(address: str) -> str | None:
+async def fetch_untrusted_ca(address: str) -> str | None:
     """Return the CA certificate (PEM) that signed a node's certificate.
 
     Returns None if the node does not publish one, or if another CA signed its certificate.

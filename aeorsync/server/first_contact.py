@@ -4,7 +4,7 @@ from aeorsync.cluster.members.join import Dial, as_startup_errors, dialer
 from aeorsync.config.settings import Exit
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import StartupError
-from aeorsync.remote.authorities import ask_authority, ask_to_trust, is_trusted
+from aeorsync.remote.authorities import fetch_untrusted_ca, ask_to_trust, is_trusted
 from aeorsync.remote.trust import trust_cluster
 
 
@@ -38,7 +38,7 @@ async def dial_first(address: str, given: str | None, dial: Dial) -> Dial:
     if given is None and await is_trusted(dial(address, None).connection):
         return dial
     with as_startup_errors():
-        authority = await ask_authority(address)
+        authority = await fetch_untrusted_ca(address)
     if authority is None:
         if given is None:
             return dial  # which says what is wrong with the certificate

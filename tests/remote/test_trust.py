@@ -11,7 +11,7 @@ import pytest
 from aeorsync.core.auth.certificates import KEY_SIZE, Authority
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import RevokedError, UnavailableError, UntrustedError
-from aeorsync.remote.authorities import ask_authority
+from aeorsync.remote.authorities import fetch_untrusted_ca
 from aeorsync.remote.trust import MemberTrust, distrust, load_trust, system_trust, trust_cluster
 from tests.remote.servers import OK, Server, listening, serving
 from tests.support import certificates
@@ -138,7 +138,7 @@ async def test_no_second_authority_hides_behind_the_fingerprint_of_the_first(
     async def ask(shown: Authority, told: str) -> str | None:
         server = Server(b"HTTP/1.1 200 OK\r\n\r\n" + told.encode())
         async with listening(server, member(tmp_path, shown)) as port:
-            return await ask_authority(f"https://127.0.0.1:{port}")
+            return await fetch_untrusted_ca(f"https://127.0.0.1:{port}")
 
     # Decoding stops at the padding, which two of three certificates have.
     all_ = (Authority(SigningKey(bytes([number]) * 32)) for number in range(256))

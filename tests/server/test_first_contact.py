@@ -26,7 +26,7 @@ def shown(monkeypatch: pytest.MonkeyPatch) -> None:
         await connection.close()
         return False
 
-    monkeypatch.setattr(first_contact, "ask_authority", ask)
+    monkeypatch.setattr(first_contact, "fetch_untrusted_ca", ask)
     monkeypatch.setattr(first_contact, "is_trusted", is_trusted)
 
 

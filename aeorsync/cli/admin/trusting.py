@@ -31,7 +31,7 @@ from aeorsync.errors import (
     UntrustedError,
 )
 from aeorsync.remote.authorities import (
-    ask_authority,
+    fetch_untrusted_ca,
     ask_to_trust,
     is_trusted,
     shows,
@@ -78,7 +78,7 @@ async def _fetch_authority(address: str, *, is_needed: bool) -> str | None:
     """Return the authority of a server, unless its certificate is trusted without it."""
     if not is_needed and await is_trusted(Connection(address)):
         return None
-    return await ask_authority(address)
+    return await fetch_untrusted_ca(address)
 
 
 def _confirm_fingerprint(address: str, found: str, before: str | None) -> None:

@@ -44,7 +44,7 @@ def server(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Server:
 
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     monkeypatch.delenv("AEORSYNC_FINGERPRINT", raising=False)
-    monkeypatch.setattr(trusting, "ask_authority", ask)
+    monkeypatch.setattr(trusting, "fetch_untrusted_ca", ask)
     monkeypatch.setattr(trusting, "is_trusted", is_trusted)
     monkeypatch.setattr(trusting, "confirm", confirm)
     monkeypatch.setattr("sys.stdin.isatty", lambda: True, raising=False)
