@@ -33,7 +33,7 @@ async def fetch_untrusted_ca(address: str) -> str | None:
     return authority
 
 
-async def read_authority(address: str, authorities: Path | None) -> str:
+async def fetch_trusted_ca(address: str, authorities: Path | None) -> str:
     """Return the CA certificate (PEM) of a node whose certificate is already trusted.
 
     ``authorities`` is a PEM file of CAs to trust instead of the system's.
