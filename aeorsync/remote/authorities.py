@@ -42,7 +42,7 @@ async def fetch_trusted_ca(address: str, authorities: Path | None) -> str:
     return (await _look(address, PATH, trust)).decode("ascii", "replace")
 
 
-async def shows(address: str, authority: str) -> bool:
+async def is_signed_by(address: str, authority: str) -> bool:
     """Return whether a node's certificate was signed by the given cluster CA (PEM).
 
     Returns False if the system trusts the certificate instead, as behind a proxy. Raises

@@ -34,7 +34,7 @@ from aeorsync.remote.authorities import (
     fetch_untrusted_ca,
     ask_to_trust,
     is_trusted,
-    shows,
+    is_signed_by,
 )
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.invitations import take
@@ -162,7 +162,7 @@ async def _choose_address(url: str, welcome: Welcome) -> RedeemedCode:
     if not best.startswith("https:"):
         return RedeemedCode(Target(best, welcome.key), None, welcome)
     try:
-        is_own = await shows(best, welcome.authority)
+        is_own = await is_signed_by(best, welcome.authority)
     except AeorError as error:
         text = f"the node advertises the address {best}, which does not work: {error.message}"
         raise CommandError(f"{text}. Nothing was stored", Exit.NODE_UNREACHABLE) from error

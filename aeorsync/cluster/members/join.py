@@ -35,7 +35,7 @@ from aeorsync.errors import (
     UnavailableError,
     UntrustedError,
 )
-from aeorsync.remote.authorities import shows
+from aeorsync.remote.authorities import is_signed_by
 from aeorsync.remote.connection import Connection, Mint
 from aeorsync.remote.invitations import take
 from aeorsync.remote.peer import PROBE_S, Remote
@@ -146,7 +146,7 @@ async def redeem_code(
             welcome = await take(address, Code.parse(secret), Guest(name, is_node=True))
         except (BadRequestError, UnauthorizedError) as error:
             raise StartupError(f"cannot join: {error.message}", REFUSED) from error
-        if address.startswith("https:") and await shows(address, welcome.authority):
+        if address.startswith("https:") and await is_signed_by(address, welcome.authority):
             known = fingerprint(welcome.authority)
     _redeemed[address, secret] = welcome.key, known
     return welcome.key, known
