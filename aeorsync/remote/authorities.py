@@ -73,7 +73,7 @@ async def is_trusted(connection: Connection) -> bool:
     return True
 
 
-def ask_to_trust(address: str, found: str) -> str:
+def trust_prompt(address: str, found: str) -> str:
     """Return the prompt that asks the user to confirm a CA fingerprint."""
     return (
         f"{address} belongs to a cluster that this machine does not know yet.\n"

@@ -4,7 +4,7 @@ from aeorsync.cluster.members.join import Dial, as_startup_errors, dialer
 from aeorsync.config.settings import Exit
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import StartupError
-from aeorsync.remote.authorities import fetch_untrusted_ca, ask_to_trust, is_trusted
+from aeorsync.remote.authorities import fetch_untrusted_ca, trust_prompt, is_trusted
 from aeorsync.remote.trust import trust_cluster
 
 
@@ -20,7 +20,7 @@ class UnknownAuthorityError(StartupError):
         super().__init__(text, Exit.TLS)
         self.fingerprint = fingerprint
         # What somebody at a terminal has to decide.
-        self.question = ask_to_trust(address, fingerprint)
+        self.question = trust_prompt(address, fingerprint)
 
 
 async def dial_first(address: str, given: str | None, dial: Dial) -> Dial:

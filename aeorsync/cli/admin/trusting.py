@@ -32,7 +32,7 @@ from aeorsync.errors import (
 )
 from aeorsync.remote.authorities import (
     fetch_untrusted_ca,
-    ask_to_trust,
+    trust_prompt,
     is_trusted,
     is_signed_by,
 )
@@ -89,7 +89,7 @@ def _confirm_fingerprint(address: str, found: str, before: str | None) -> None:
             f"cluster's (aeorsync certificates list), pass it: --fingerprint {found}",
             Exit.NODE_UNREACHABLE,
         )
-    question = ask_to_trust(address, found)
+    question = trust_prompt(address, found)
     if before is not None:
         question = (
             f"The certificate authority of {address} has changed! When you logged in, it "

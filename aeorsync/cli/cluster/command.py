@@ -354,9 +354,9 @@ def _join_cluster(
         lines, found = details.get("lines"), details.get("fingerprint")
         if isinstance(found, str) and fingerprint is None and sys.stdin.isatty():
             # Imported here: it loads what makes connections.
-            from aeorsync.remote.authorities import ask_to_trust  # noqa: PLC0415
+            from aeorsync.remote.authorities import trust_prompt  # noqa: PLC0415
 
-            confirm(ask_to_trust(address, found), is_agreed=False)
+            confirm(trust_prompt(address, found), is_agreed=False)
             return _join_cluster(node, address, key, found, is_merging=is_merging)
         if not isinstance(lines, tuple) or is_merging:
             raise
