@@ -23,11 +23,11 @@ async def fetch_untrusted_ca(address: str) -> str | None:
     Returns None if the node does not publish one, or if another CA signed its certificate.
     """
     try:
-        body = await _look(address, PATH, any_certificate())
+        body = await _get(address, PATH, any_certificate())
         # Re-encode the certificate, so that only the fingerprinted bytes are trusted. Decoding
         # stops at the padding, but OpenSSL would also trust a certificate appended after it.
         authority = ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(body.decode("ascii")))
-        await _look(address, "/system/health", trust_cluster(authority))
+        await _get(address, "/system/health", trust_cluster(authority))
     except (NotFoundError, UntrustedError, ssl.SSLError, *UNREADABLE):
         return None
     return authority
@@ -39,7 +39,7 @@ async def fetch_trusted_ca(address: str, authorities: Path | None) -> str:
     ``authorities`` is a PEM file of CAs to trust instead of the system's.
     """
     trust = None if authorities is None else load_trust(authorities)
-    return (await _look(address, PATH, trust)).decode("ascii", "replace")
+    return (await _get(address, PATH, trust)).decode("ascii", "replace")
 
 
 async def is_signed_by(address: str, authority: str) -> bool:
@@ -49,9 +49,9 @@ async def is_signed_by(address: str, authority: str) -> bool:
     UntrustedError if neither trusts it.
     """
     try:
-        await _look(address, "/system/health", trust_cluster(authority))
+        await _get(address, "/system/health", trust_cluster(authority))
     except UntrustedError:
-        await _look(address, "/system/health", None)
+        await _get(address, "/system/health", None)
         return False
     return True
 
@@ -83,7 +83,7 @@ def trust_prompt(address: str, found: str) -> str:
     )
 
 
-async def _look(address: str, path: str, trust: ssl.SSLContext | None) -> bytes:
+async def _get(address: str, path: str, trust: ssl.SSLContext | None) -> bytes:
     connection = Connection(address, trust=trust)
     try:
         body, _ = await connection.look(path, deadline_s=_DEADLINE_S)
