@@ -61,7 +61,7 @@ from aeorsync.core.policies import has_writer
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.write_rights import EVERYTHING
 from aeorsync.errors import AeorError, ConflictError, NotFoundError
-from aeorsync.remote.connection import Mint
+from aeorsync.remote.connection import TokenFactory
 from aeorsync.remote.peer import Remote
 from aeorsync.runtime import bridge, randomness
 from aeorsync.runtime.clock import WallClock
@@ -87,7 +87,7 @@ class Member:
     def __init__(  # noqa: PLR0913  # takes all dependencies by keyword
         self,
         repository: Repository,
-        mint: Mint,
+        mint: TokenFactory,
         wall: WallClock,
         *,
         sync_interval_s: float,

@@ -47,7 +47,7 @@ TOKEN_S: Final = 120.0
 # One event stream, four batches of chunks, and room for a page, a probe and a wake-up call.
 _CONNECTIONS: Final = 8
 
-Mint = Callable[[], str]
+TokenFactory = Callable[[], str]
 """Creates a bearer token. This is cheap but not free."""
 Pace = Callable[[int], Awaitable[None]]
 """Sleeps for as long as the given number of bytes takes at the permitted rate."""
@@ -59,7 +59,7 @@ class Connection:
     def __init__(
         self,
         address: str,
-        mint: Mint | None = None,
+        mint: TokenFactory | None = None,
         transport: httpx.AsyncBaseTransport | None = None,
         trust: ssl.SSLContext | MemberTrust | None = None,
         size: int = _CONNECTIONS,
@@ -240,7 +240,7 @@ class Connection:
                 request.headers[REPEAT_HEADER] = "true"
             return await self._client.send(request, stream=True)
 
-    def _bearer(self, mint: Mint) -> str:
+    def _bearer(self, mint: TokenFactory) -> str:
         now = asyncio.get_running_loop().time()
         if now >= self._token_until:
             self._token = mint()

@@ -23,7 +23,7 @@ from aeorsync.cluster.peers.records import (
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import Content
 from aeorsync.errors import ConflictError
-from aeorsync.remote.connection import Connection, Mint
+from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.peer import Remote
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
@@ -123,7 +123,7 @@ class Network:
         finally:
             await member.stop()
 
-    def _dial(self, address: str, mint: Mint | None) -> Remote:
+    def _dial(self, address: str, mint: TokenFactory | None) -> Remote:
         self.dialed.append(address)
         peer = self.peers.get(address) or FakePeer(self.ours, down=True)
         return Remote(Connection(address, mint, peer))

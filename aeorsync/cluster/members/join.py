@@ -36,7 +36,7 @@ from aeorsync.errors import (
     UntrustedError,
 )
 from aeorsync.remote.authorities import is_signed_by
-from aeorsync.remote.connection import Connection, Mint
+from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.invitations import take
 from aeorsync.remote.peer import PROBE_S, Remote
 from aeorsync.remote.trust import TLS, MemberTrust
@@ -54,7 +54,7 @@ REFUSED: Final = 7
 """Exit code: the cluster refused."""
 UNREACHABLE: Final = 8
 """Exit code: the cluster did not respond."""
-Dial = Callable[[str, Mint | None], Remote]
+Dial = Callable[[str, TokenFactory | None], Remote]
 _redeemed: Final[dict[tuple[str, str], tuple[str, str | None]]] = {}
 """Redeemed codes, by address and code. A code works only once, but startup may be repeated, for
 example after a merge prompt."""
@@ -87,7 +87,7 @@ class JoinResult:
     left: tuple[int, ...] = ()  # members of a cluster that this one has left
 
 
-def dial(address: str, mint: Mint | None) -> Remote:
+def dial(address: str, mint: TokenFactory | None) -> Remote:
     """Return a `Remote` for an address; nothing is connected yet."""
     return Remote(Connection(address, mint, is_node=True))
 
@@ -98,7 +98,7 @@ def dialer(trust: Callable[[], SSLContext | MemberTrust]) -> Dial:
     ``trust`` is called for ``https`` addresses only.
     """
 
-    def dial(address: str, mint: Mint | None) -> Remote:
+    def dial(address: str, mint: TokenFactory | None) -> Remote:
         decides = trust() if address.startswith("https:") else None
         return Remote(Connection(address, mint, trust=decides, is_node=True))
 
@@ -274,7 +274,7 @@ async def require_consent(
     names: Sequence[str],
     target: str,
     secret: str,
-    ours: Mint | None,
+    ours: TokenFactory | None,
     dial: Dial,
 ) -> None:
     """Raise `MergeError` if joining the node at ``target`` would merge two clusters.
@@ -295,7 +295,7 @@ async def require_consent(
 
 
 async def _fetch_cluster_identity(
-    address: str, secret: str, ours: Mint | None, dial: Dial
+    address: str, secret: str, ours: TokenFactory | None, dial: Dial
 ) -> _Cluster:
     """Request the name of a node's cluster, without changing anything."""
     token = await token_for(address, secret, dial)

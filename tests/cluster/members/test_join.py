@@ -7,7 +7,7 @@ import pytest
 from aeorsync.cluster.members.join import REFUSED, UNREACHABLE, JoiningNode, join
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError
-from aeorsync.remote.connection import Connection, Mint
+from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.peer import Remote
 from aeorsync.wire.peers import JoinReply
 from tests.support.loops import run
@@ -26,7 +26,7 @@ class Cluster:
         self.replies = replies
         self.requests: list[httpx.Request] = []
 
-    def dial(self, address: str, mint: Mint | None) -> Remote:
+    def dial(self, address: str, mint: TokenFactory | None) -> Remote:
         return Remote(Connection(address, mint, httpx.MockTransport(self._answer)))
 
     def _answer(self, request: httpx.Request) -> httpx.Response:

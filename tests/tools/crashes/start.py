@@ -18,7 +18,7 @@ from aeorsync.config.profiles import Profile, Profiles
 from aeorsync.config.settings import AuthMode, Settings
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.folder.ledger.registry import FolderRecord, Note
-from aeorsync.remote.connection import Connection, Mint
+from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.peer import Remote
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.server import open_data as opening
@@ -51,7 +51,7 @@ class Told:
     is_joined: bool
 
 
-def _dial(address: str, mint: Mint | None) -> Remote:
+def _dial(address: str, mint: TokenFactory | None) -> Remote:
     def reply(request: httpx.Request) -> httpx.Response:
         if request.url.path.endswith("clock"):
             raise httpx.ConnectError("gone")

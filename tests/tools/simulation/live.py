@@ -19,7 +19,7 @@ from aeorsync.core.auth.tokens import ROOT, SigningKey
 from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import AeorError
-from aeorsync.remote.connection import Connection, Mint
+from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.peer import Remote
 from aeorsync.runtime import randomness
 from aeorsync.runtime.concurrency.bus import Bus
@@ -120,7 +120,7 @@ class Live:
         now = self.node.clock.now_ms() // 1000
         return tokens.mint(KEY, subject=ROOT, issued=now, expires=now + TOKEN_S, scope=tokens.SYNC)
 
-    def _dial(self, at: str, mint: Mint | None) -> Remote:
+    def _dial(self, at: str, mint: TokenFactory | None) -> Remote:
         return Remote(Connection(at, mint, Way(self._network, at)))
 
 
