@@ -49,7 +49,7 @@ _CONNECTIONS: Final = 8
 
 TokenFactory = Callable[[], str]
 """Creates a bearer token. This is cheap but not free."""
-Pace = Callable[[int], Awaitable[None]]
+Pacer = Callable[[int], Awaitable[None]]
 """Sleeps for as long as the given number of bytes takes at the permitted rate."""
 
 
@@ -159,7 +159,7 @@ class Connection:
         headers: dict[str, str],
         *,
         idle_s: float = IDLE_S,
-        pace: Pace | None = None,
+        pace: Pacer | None = None,
     ) -> AsyncIterator[AsyncIterator[bytes]]:
         """Send a request and yield the body of a successful response. See `exchange`."""
         request = Request(method, path, body, headers, idle_s=idle_s)
@@ -167,7 +167,7 @@ class Connection:
             yield response.pieces
 
     def exchange(
-        self, asked: Request, pace: Pace | None = None
+        self, asked: Request, pace: Pacer | None = None
     ) -> AbstractAsyncContextManager[Answer]:
         """Send a request and yield its response, whose body is streamed.
 
@@ -181,7 +181,7 @@ class Connection:
 
     @asynccontextmanager
     async def _exchange(
-        self, asked: Request, headers: dict[str, str], pace: Pace | None = None
+        self, asked: Request, headers: dict[str, str], pace: Pacer | None = None
     ) -> AsyncIterator[Answer]:
         with self._translate_errors():
             response = await self._send(asked, headers)
@@ -311,7 +311,7 @@ def _default_trust(address: str) -> ssl.SSLContext:
     return system_trust()
 
 
-async def _paced(pieces: AsyncIterator[bytes], pace: Pace | None) -> AsyncIterator[bytes]:
+async def _paced(pieces: AsyncIterator[bytes], pace: Pacer | None) -> AsyncIterator[bytes]:
     async for piece in pieces:
         if pace is not None:
             await pace(len(piece))

@@ -7,7 +7,7 @@ from typing import Final, Literal
 import msgspec
 
 from aeorsync.errors import UNREADABLE, AeorError, BadRequestError, UnavailableError
-from aeorsync.remote.connection import Connection, Pace
+from aeorsync.remote.connection import Connection, Pacer
 from aeorsync.remote.messages import Request
 from aeorsync.runtime.redact import redact
 from aeorsync.wire.compression import Encoding, accept
@@ -21,7 +21,7 @@ NO_BASES: Final[Bases] = {}
 
 
 async def frames(
-    connection: Connection, request: Request, pace: Pace | None = None
+    connection: Connection, request: Request, pace: Pacer | None = None
 ) -> AsyncGenerator[list[Frame], None]:
     """Send a request and yield the frames of its response as they arrive.
 
@@ -47,7 +47,7 @@ async def chunks(  # chunk IDs and transfer options
     *,
     manner: Manner | None = None,
     encoding: Encoding = Encoding.ZSTD,
-    pace: Pace | None = None,
+    pace: Pacer | None = None,
 ) -> AsyncGenerator[list[Chunk | Delta], None]:
     """Fetch chunks and yield each once as it arrives. Close the iterator to stop.
 
