@@ -43,7 +43,7 @@ from aeorsync.wire.headers import (
 from aeorsync.wire.limits import MAX_ERROR_BODY, MAX_JSON
 
 _KEEP_ALIVE_S: Final = 300.0
-TOKEN_S: Final = 120.0
+TOKEN_REUSE_S: Final = 120.0
 # One event stream, four batches of chunks, and room for a page, a probe and a wake-up call.
 _CONNECTIONS: Final = 8
 
@@ -244,7 +244,7 @@ class Connection:
         now = asyncio.get_running_loop().time()
         if now >= self._token_until:
             self._token = mint()
-            self._token_until = now + TOKEN_S
+            self._token_until = now + TOKEN_REUSE_S
         return self._token
 
     async def _error_from_response(self, response: httpx.Response) -> AeorError:

@@ -94,7 +94,7 @@ async def test_a_link_stays_up_while_its_event_stream_is_replaced(
 
 
 def test_an_event_stream_is_replaced_before_the_token_that_opened_it_ends() -> None:
-    assert session.EVENTS_S + connection.TOKEN_S < PEER_TOKEN_SECONDS
+    assert session.EVENTS_S + connection.TOKEN_REUSE_S < PEER_TOKEN_SECONDS
 
 
 # Clocks
