@@ -188,7 +188,7 @@ class Connection:
             try:
                 if response.status_code // 100 != HTTPStatus.OK // 100:
                     raise await self._error_from_response(response)
-                pieces = _unpacked(response, _paced(response.aiter_raw(), pace))
+                pieces = _decompressed(response, _paced(response.aiter_raw(), pace))
                 yield Answer(response.status_code, response.headers, self._translate_stream_errors(pieces))
             finally:
                 await response.aclose()
@@ -318,7 +318,7 @@ async def _paced(pieces: AsyncIterator[bytes], pace: Pacer | None) -> AsyncItera
         yield piece
 
 
-async def _unpacked(
+async def _decompressed(
     response: httpx.Response, pieces: AsyncIterator[bytes]
 ) -> AsyncIterator[bytes]:
     encoding = response.headers.get("Content-Encoding", "identity").lower()
