@@ -17,7 +17,7 @@ from aeorsync.remote.pool import ConnectionPool
 from aeorsync.remote.trust import MemberTrust, system_trust
 from aeorsync.runtime.log import get_logger
 
-_SIZE: Final = 1 << 16
+_POOL_SIZE: Final = 1 << 16
 """Maximum concurrent requests. It is effectively unlimited, as the other process has limits."""
 _KEEP_S: Final = 60.0
 _IDLE_S: Final = 600.0
@@ -89,7 +89,7 @@ class Forwarder:
             trust = self._trust() if address.startswith("https:") else _NO_TLS
             self._address = address
             self._client = httpx.AsyncClient(
-                transport=ConnectionPool(trust, _SIZE, _KEEP_S, _TIMES), trust_env=False
+                transport=ConnectionPool(trust, _POOL_SIZE, _KEEP_S, _TIMES), trust_env=False
             )
         return self._client
 
