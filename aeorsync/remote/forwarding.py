@@ -23,7 +23,7 @@ _KEEP_ALIVE_S: Final = 60.0
 _IDLE_S: Final = 600.0
 _TIMES: Final = Times(reused_s=_IDLE_S, first_s=_IDLE_S)
 """Disables liveness checks, because a process that has exited is soon replaced."""
-_OF_LINE: Final = frozenset(
+_UNFORWARDED_HEADERS: Final = frozenset(
     {b"connection", b"keep-alive", b"transfer-encoding", b"expect", b"upgrade", b"date", b"server"}
 )
 """Hop-by-hop headers, and headers that each server adds itself."""
@@ -102,7 +102,7 @@ def _exactly(path: bytes) -> bytes:
 
 
 def _passed_on(fields: Fields) -> Fields:
-    return [(name, value) for name, value in fields if name.lower() not in _OF_LINE]
+    return [(name, value) for name, value in fields if name.lower() not in _UNFORWARDED_HEADERS]
 
 
 def _has_body(fields: Fields) -> bool:
