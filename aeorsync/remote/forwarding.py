@@ -59,7 +59,7 @@ class Forwarder:
         """
         request = httpx.Request(
             method,
-            httpx.URL(address).copy_with(raw_path=_exactly(path)),
+            httpx.URL(address).copy_with(raw_path=_escape_path(path)),
             headers=_passed_on(fields),
             content=body if _has_body(fields) else None,
             extensions={"timeout": httpx.Timeout(_IDLE_S, connect=CONNECT_S).as_dict()},
@@ -94,7 +94,7 @@ class Forwarder:
         return self._client
 
 
-def _exactly(path: bytes) -> bytes:
+def _escape_path(path: bytes) -> bytes:
     """Return a path and query, escaped so that httpx does not modify them."""
     text = quote(path, safe=punctuation)
     route, mark, query = text.partition("?")
