@@ -60,7 +60,7 @@ class Forwarder:
         request = httpx.Request(
             method,
             httpx.URL(address).copy_with(raw_path=_escape_path(path)),
-            headers=_passed_on(fields),
+            headers=_forwardable_headers(fields),
             content=body if _has_body(fields) else None,
             extensions={"timeout": httpx.Timeout(_IDLE_S, connect=CONNECT_S).as_dict()},
         )
@@ -77,7 +77,7 @@ class Forwarder:
         self._is_unreachable = False
         try:
             raw = cast("Fields", response.headers.raw)
-            yield response.status_code, _passed_on(raw), response.aiter_raw()
+            yield response.status_code, _forwardable_headers(raw), response.aiter_raw()
         except httpx.TransportError as error:
             raise UnavailableError("the leader process of this node has exited") from error
         finally:
@@ -101,7 +101,7 @@ def _escape_path(path: bytes) -> bytes:
     return (_DOTS.sub(lambda dots: "%2E" * len(dots[0]), route) + mark + query).encode()
 
 
-def _passed_on(fields: Fields) -> Fields:
+def _forwardable_headers(fields: Fields) -> Fields:
     return [(name, value) for name, value in fields if name.lower() not in _UNFORWARDED_HEADERS]
 
 
