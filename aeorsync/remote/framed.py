@@ -15,7 +15,7 @@ from aeorsync.wire.deltas import WANTS_TYPE, Bases, Delta, encode_wants, parse_d
 from aeorsync.wire.framing import Chunk, Decoder, Frame, Kind, parse_chunk
 from aeorsync.wire.sync import CHUNKS_HEADER, FRAMES_TYPE, IDS_TYPE
 
-Manner = Literal["checked", "held", "own"]
+ChunkFetchMode = Literal["checked", "held", "own"]
 """See `wire.sync.CHUNKS_HEADER`."""
 NO_BASES: Final[Bases] = {}
 
@@ -45,7 +45,7 @@ async def chunks(  # chunk IDs and transfer options
     ids: Sequence[bytes],
     bases: Bases = NO_BASES,
     *,
-    manner: Manner | None = None,
+    manner: ChunkFetchMode | None = None,
     encoding: Encoding = Encoding.ZSTD,
     pace: Pacer | None = None,
 ) -> AsyncGenerator[list[Chunk | Delta], None]:

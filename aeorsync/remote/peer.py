@@ -220,7 +220,7 @@ class Remote:
         self,
         ids: Sequence[bytes],
         receive: Take,
-        manner: framed.Manner | None = None,
+        manner: framed.ChunkFetchMode | None = None,
         bases: Bases = framed.NO_BASES,
     ) -> set[bytes]:
         """Fetch chunks and pass them to ``receive`` as they arrive, a few MiB at a time.
