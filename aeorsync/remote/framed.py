@@ -34,7 +34,7 @@ async def frames(
             found = decoder.feed(piece)
             if found and found[-1].kind is Kind.ERROR:
                 yield found[:-1]
-                raise told_error(connection.address, found[-1].payload)
+                raise error_from_frame(connection.address, found[-1].payload)
             if found:
                 yield found
     decoder.finish()
@@ -83,7 +83,7 @@ def read_chunk(frame: Frame) -> Chunk | Delta | None:
     return parse_chunk(frame.payload) if frame.kind is Kind.CHUNK else None
 
 
-def told_error(address: str, payload: bytes) -> AeorError:
+def error_from_frame(address: str, payload: bytes) -> AeorError:
     """Return the error for an ERROR frame."""
     try:
         text = msgspec.msgpack.decode(payload, type=_Failure).error

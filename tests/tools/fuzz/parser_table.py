@@ -78,7 +78,7 @@ from aeorsync.folder.plan.git_checkouts import parse_index
 from aeorsync.folder.scan import ignore, patterns
 from aeorsync.remote import messages as remote_asking
 from aeorsync.remote import peer, sse
-from aeorsync.remote.framed import told_error
+from aeorsync.remote.framed import error_from_frame
 from aeorsync.remote.peer import read_nodes, read_page, read_same
 from aeorsync.runtime import redact
 from aeorsync.runtime.compression import apply_delta, compress, decompress, make_delta
@@ -402,7 +402,7 @@ ANSWERS: Final[tuple[type, ...]] = (
 def answers(data: bytes) -> object:
     """An answer of a peer, as every shape that it may have."""
     remote_asking._read_body(data)
-    told_error(REMOTE.address, data)
+    error_from_frame(REMOTE.address, data)
     found = 0
     for shape in ANSWERS:
         try:
