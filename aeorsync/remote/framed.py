@@ -86,13 +86,13 @@ def read_chunk(frame: Frame) -> Chunk | Delta | None:
 def error_from_frame(address: str, payload: bytes) -> AeorError:
     """Return the error for an ERROR frame."""
     try:
-        text = msgspec.msgpack.decode(payload, type=_Failure).error
+        text = msgspec.msgpack.decode(payload, type=_ErrorPayload).error
     except UNREADABLE:
         text = ""
     return UnavailableError(f"{address} aborted the response: {redact(text) or 'no reason'}")
 
 
-class _Failure(msgspec.Struct, frozen=True):
+class _ErrorPayload(msgspec.Struct, frozen=True):
     """Payload of an ERROR frame."""
 
     error: str = ""
