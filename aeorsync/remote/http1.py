@@ -22,7 +22,7 @@ from aeorsync.remote.proxies import Proxy
 from aeorsync.runtime.long_body import GATHER_S, GATHERED, LongBody
 from aeorsync.wire.limits import KIB, MAX_HEAD, MIB
 
-WAITING: Final = MIB
+MAX_BUFFERED: Final = MIB
 _COST: Final = 64
 """Bytes of memory that a piece takes in addition to its data."""
 _FEW: Final = 16
@@ -238,7 +238,7 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     def _pause(self) -> None:
         is_open = not self._transport.is_closing()
-        if self._waiting > WAITING and is_open and not self._is_paused:
+        if self._waiting > MAX_BUFFERED and is_open and not self._is_paused:
             self._is_paused = True
             self._transport.pause_reading()
 

@@ -98,7 +98,7 @@ async def test_who_reads_slowly_is_not_sent_more_than_fits_and_gets_large_pieces
         while sum(sizes) < before + 8 * MIB:
             sizes.append(len(await anext(answer.pieces)))
     assert sum(sizes) / len(sizes) > 40 * KIB
-    assert max(sizes) <= http1.WAITING + MIB
+    assert max(sizes) <= http1.MAX_BUFFERED + MIB
 
 
 async def test_of_a_question_for_the_head_no_body_is_awaited() -> None:
