@@ -23,7 +23,7 @@ from aeorsync.runtime.long_body import GATHER_S, GATHERED, LongBody
 from aeorsync.wire.limits import KIB, MAX_HEAD, MIB
 
 MAX_BUFFERED: Final = MIB
-_COST: Final = 64
+_PIECE_OVERHEAD: Final = 64
 """Bytes of memory that a piece takes in addition to its data."""
 _FEW: Final = 16
 """Up to this many buffered pieces are yielded separately. More than that are joined."""
@@ -304,7 +304,7 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     def _add(self, body: bytes) -> None:
         self._pieces.append(body)
-        self._waiting += len(body) + _COST
+        self._waiting += len(body) + _PIECE_OVERHEAD
 
     def on_message_complete(self) -> None:
         """End the response. An interim (1xx) response is followed by the final response."""
