@@ -25,7 +25,7 @@ from aeorsync.wire.limits import KIB, MAX_HEAD, MIB
 MAX_BUFFERED: Final = MIB
 _PIECE_OVERHEAD: Final = 64
 """Bytes of memory that a piece takes in addition to its data."""
-_FEW: Final = 16
+_MAX_SEPARATE_PIECES: Final = 16
 """Up to this many buffered pieces are yielded separately. More than that are joined."""
 _JOINED: Final = 64 * KIB
 """A body below this size is sent together with its head; a longer one is written by itself."""
@@ -118,7 +118,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         """Yield the pieces of the response body as they arrive."""
         while True:
             while self._pieces:
-                if len(self._pieces) > _FEW:
+                if len(self._pieces) > _MAX_SEPARATE_PIECES:
                     piece = b"".join(self._pieces)
                     self._pieces.clear()
                 else:
