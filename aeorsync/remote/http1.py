@@ -27,7 +27,7 @@ _PIECE_OVERHEAD: Final = 64
 """Bytes of memory that a piece takes in addition to its data."""
 _MAX_SEPARATE_PIECES: Final = 16
 """Up to this many buffered pieces are yielded separately. More than that are joined."""
-_JOINED: Final = 64 * KIB
+_INLINE_BODY_SIZE: Final = 64 * KIB
 """A body below this size is sent together with its head; a longer one is written by itself."""
 _WRITE_AHEAD: Final = 256 * KIB
 _INFORMATIONAL: Final = 200
@@ -148,7 +148,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         head = _head(request, self.proxy)
         if isinstance(request.stream, httpx.ByteStream):
             content = request.content
-            if len(content) < _JOINED:
+            if len(content) < _INLINE_BODY_SIZE:
                 self._write(head + content)
             else:
                 self._write(head)
