@@ -31,7 +31,7 @@ _INLINE_BODY_SIZE: Final = 64 * KIB
 """A body below this size is sent together with its head; a longer one is written by itself."""
 _WRITE_AHEAD: Final = 256 * KIB
 _INFORMATIONAL: Final = 200
-_REFUSED: Final = 400
+_FIRST_ERROR_STATUS: Final = 400
 _NO_BODY: Final = (204, 304)
 
 
@@ -160,7 +160,7 @@ class Http1Connection(asyncio.BufferedProtocol):
                 if part:
                     self._write(b"%x\r\n%b\r\n" % (len(part), part) if is_chunked else part)
                 await self._drained(send_s)
-                if self.status >= _REFUSED:
+                if self.status >= _FIRST_ERROR_STATUS:
                     return
             if is_chunked:
                 self._write(b"0\r\n\r\n")
@@ -177,7 +177,7 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     async def _drained(self, send_s: float | None) -> None:
         """Wait until the peer accepts more data or rejects the request early."""
-        while self._is_blocked and self.status < _REFUSED:
+        while self._is_blocked and self.status < _FIRST_ERROR_STATUS:
             await self._wait(send_s, httpx.WriteTimeout)
 
     # Receiving; called by the event loop
