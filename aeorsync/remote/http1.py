@@ -340,7 +340,7 @@ class Http1Connection(asyncio.BufferedProtocol):
                 self._transport.resume_reading()
 
 
-_BREAKING: Final = (b"\r", b"\n", b"\0")
+_FORBIDDEN_BYTES: Final = (b"\r", b"\n", b"\0")
 
 
 def _head(request: httpx.Request, proxy: Proxy | None) -> bytes:
@@ -353,10 +353,10 @@ def _head(request: httpx.Request, proxy: Proxy | None) -> bytes:
     if proxy is not None:
         parts.append(proxy.fields)
     for name, value in request.headers.raw:
-        if any(sign in name or sign in value for sign in _BREAKING):
+        if any(sign in name or sign in value for sign in _FORBIDDEN_BYTES):
             raise httpx.LocalProtocolError("a field of the request breaks its line")
         parts += (name, b": ", value, b"\r\n")
-    if any(sign in request.url.raw_path or b" " in request.url.raw_path for sign in _BREAKING):
+    if any(sign in request.url.raw_path or b" " in request.url.raw_path for sign in _FORBIDDEN_BYTES):
         raise httpx.LocalProtocolError("the path of the request breaks its line")
     parts.append(b"\r\n")
     return b"".join(parts)
