@@ -145,7 +145,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._resume_reading()  # the previous response may be unread
 
     async def _send(self, request: httpx.Request, send_s: float | None) -> None:
-        head = _head(request, self.proxy)
+        head = _encode_head(request, self.proxy)
         if isinstance(request.stream, httpx.ByteStream):
             content = request.content
             if len(content) < _INLINE_BODY_SIZE:
@@ -343,7 +343,7 @@ class Http1Connection(asyncio.BufferedProtocol):
 _FORBIDDEN_BYTES: Final = (b"\r", b"\n", b"\0")
 
 
-def _head(request: httpx.Request, proxy: Proxy | None) -> bytes:
+def _encode_head(request: httpx.Request, proxy: Proxy | None) -> bytes:
     """Return the request line and headers. An HTTP proxy receives the full URL.
 
     Line breaks in the path or a header are rejected, because they would inject extra lines.
