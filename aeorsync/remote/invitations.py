@@ -53,9 +53,9 @@ async def take(address: str, code: Code, guest: Guest) -> Welcome:
     connection = Connection(address, trust=any_certificate())
     try:
         try:
-            return await _take(connection, code, guest)
+            return await _redeem(connection, code, guest)
         except StaleError:  # many other exchanges started meanwhile
-            return await _take(connection, code, guest)
+            return await _redeem(connection, code, guest)
     except (UnauthorizedError, NotFoundError) as error:
         if is_too_old(error):
             text = f"{address} is of an older version, which knows no codes"
@@ -76,7 +76,7 @@ def _refusal(address: str, tries: int) -> str:
     return f"The code is wrong, or somebody stands between you and {host}. {left}."
 
 
-async def _take(connection: Connection, code: Code, guest: Guest) -> Welcome:
+async def _redeem(connection: Connection, code: Code, guest: Guest) -> Welcome:
     def begun() -> Exchange:
         return Exchange(code, is_host=False, random=randomness.token_bytes)
 
