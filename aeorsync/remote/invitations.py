@@ -62,13 +62,13 @@ async def take(address: str, code: Code, guest: Guest) -> Welcome:
             raise UnauthorizedError(text) from error
         tries = error.details.get("tries_left")
         raise UnauthorizedError(
-            _refusal(address, tries if isinstance(tries, int) else 0)
+            _rejection_message(address, tries if isinstance(tries, int) else 0)
         ) from error
     finally:
         await connection.close()
 
 
-def _refusal(address: str, tries: int) -> str:
+def _rejection_message(address: str, tries: int) -> str:
     if not tries:
         return "This code has ended. On the first machine: aeorsync invite PATH"
     host = urlsplit(address).hostname
