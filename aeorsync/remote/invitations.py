@@ -85,13 +85,13 @@ async def _redeem(connection: Connection, code: Code, guest: Guest) -> Welcome:
     hello = await _post(connection, f"{prefix}/hello", HelloRequest(ours.message), HelloReply)
     secret: Secret = await bridge.run(ours.agree, hello.message)
     request = TakeRequest(hello.exchange, secret.seal(msgspec.json.encode(guest)))
-    plaintext = secret.open((await _patiently(connection, f"{prefix}/take", request)).sealed)
+    plaintext = secret.open((await _post_with_retries(connection, f"{prefix}/take", request)).sealed)
     if plaintext is None:
         raise UntrustedError(f"{connection.address} does not know this code; nothing was stored")
     return _read(connection, plaintext, Welcome)
 
 
-async def _patiently(connection: Connection, path: str, request: TakeRequest) -> TakeReply:
+async def _post_with_retries(connection: Connection, path: str, request: TakeRequest) -> TakeReply:
     """Retry until there is a response, because the first request may have used up the code."""
     for _ in range(_TRIES - 1):
         try:
