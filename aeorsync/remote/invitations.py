@@ -35,7 +35,7 @@ from aeorsync.wire.invitations import (
 
 T = TypeVar("T")
 
-_TRIES: Final = 5
+_MAX_ATTEMPTS: Final = 5
 _PAUSE_S: Final = 2.0
 _DEADLINE_S: Final = 15.0
 
@@ -93,7 +93,7 @@ async def _redeem(connection: Connection, code: Code, guest: Guest) -> Welcome:
 
 async def _post_with_retries(connection: Connection, path: str, request: TakeRequest) -> TakeReply:
     """Retry until there is a response, because the first request may have used up the code."""
-    for _ in range(_TRIES - 1):
+    for _ in range(_MAX_ATTEMPTS - 1):
         try:
             return await _post(connection, path, request, TakeReply)
         except AeorError as error:
