@@ -33,7 +33,7 @@ from aeorsync.runtime import sockets
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.wire.headers import PULSE, read_pulse
 
-_LOOK_S: Final = 2.0
+_CHECK_INTERVAL_S: Final = 2.0
 """Maximum seconds between checks of the connections in use."""
 _JUMP_S: Final = 3.0
 """If the wall clock moves by so many seconds against the monotonic one, the machine slept or the
@@ -129,7 +129,7 @@ class LivenessCheck:
         exchange = self._exchanges[line] = _Case(line, request, self._times, now)
         if self.is_unresponsive:
             exchange.limit_s = self._times.reused_s
-        self._arm(now + (exchange.limit_s or _LOOK_S))
+        self._arm(now + (exchange.limit_s or _CHECK_INTERVAL_S))
 
     def check_response(self, line: Http1Connection) -> None:
         """Check the status of a response.
@@ -178,7 +178,7 @@ class LivenessCheck:
         self._timer = None
         self.notice_sleep()
         now = asyncio.get_running_loop().time()
-        suspects, next_at = [], now + _LOOK_S
+        suspects, next_at = [], now + _CHECK_INTERVAL_S
         for exchange in list(self._exchanges.values()):
             flow = exchange.look(now)
             if flow.is_vain and flow.silent_s >= self._times.lost_s:
