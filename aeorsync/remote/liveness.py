@@ -40,7 +40,7 @@ _JUMP_S: Final = 3.0
 clock was set."""
 
 
-_ALONE_S: Final = 5.0
+_UNRESPONSIVE_S: Final = 5.0
 """Seconds after a failed probe during which requests use a shorter timeout."""
 _QUIET_S: Final = 4.0
 """Minimum idle timeout of a stream, regardless of its heartbeat interval."""
@@ -203,7 +203,7 @@ class LivenessCheck:
             exchange.look(clock())
         if isinstance(error, httpx.ReadTimeout) and self._has_moved(began):
             return  # the network works, but is slow
-        self._unresponsive_until = 0.0 if error is None else clock() + _ALONE_S
+        self._unresponsive_until = 0.0 if error is None else clock() + _UNRESPONSIVE_S
         silent = [exchange for exchange in suspects if self._is_silent(exchange, began)]
         lost = [exchange for exchange in silent if error is not None or self._is_heartbeat_due(exchange)]
         if lost or fresh is None:
