@@ -42,7 +42,7 @@ clock was set."""
 
 _UNRESPONSIVE_S: Final = 5.0
 """Seconds after a failed probe during which requests use a shorter timeout."""
-_QUIET_S: Final = 4.0
+_MIN_STREAM_IDLE_S: Final = 4.0
 """Minimum idle timeout of a stream, regardless of its heartbeat interval."""
 _PULSE: Final = PULSE.lower().encode()
 
@@ -82,7 +82,7 @@ class _Case:
             self.since = self.moved_at = self.line.last_received_at
             pulse_s = _pulse(self.line)
             self.is_owed = pulse_s > 0
-            self.limit_s = max(2.0 * pulse_s, _QUIET_S) if self.is_owed else None
+            self.limit_s = max(2.0 * pulse_s, _MIN_STREAM_IDLE_S) if self.is_owed else None
         elif self.line.is_paused or (flow.is_sending and flow.taken != self.taken):
             self.since = self.moved_at = now
         self.taken = flow.taken

@@ -159,7 +159,7 @@ async def test_a_stream_that_is_late_with_its_pulse_ends(monkeypatch: pytest.Mon
             writer.write(b":\n\n")
         await reader.read()
 
-    monkeypatch.setattr(liveness, "_QUIET_S", 0)
+    monkeypatch.setattr(liveness, "_MIN_STREAM_IDLE_S", 0)
     began = time.monotonic()
     async with watched(stream) as way, way.exchange(Request("GET", "/", idle_s=600)) as answer:
         with pytest.raises(UnavailableError):
@@ -180,7 +180,7 @@ async def test_requests_that_only_begin_do_not_keep_a_dead_stream_open(
             with suppress(UnavailableError):
                 await way.call("POST", "/", b"{}", deadline_s=0.1)
 
-    monkeypatch.setattr(liveness, "_QUIET_S", 0)
+    monkeypatch.setattr(liveness, "_MIN_STREAM_IDLE_S", 0)
     is_over = asyncio.Event()
     async with (
         watched(answer_once, Times(probe_s=1.0)) as way,
