@@ -11,7 +11,7 @@ from urllib.parse import quote
 import httpx
 
 from aeorsync.errors import UnavailableError
-from aeorsync.remote.liveness import Times
+from aeorsync.remote.liveness import LivenessTimeouts
 from aeorsync.remote.messages import CONNECT_S
 from aeorsync.remote.pool import ConnectionPool
 from aeorsync.remote.trust import MemberTrust, system_trust
@@ -21,7 +21,7 @@ _POOL_SIZE: Final = 1 << 16
 """Maximum concurrent requests. It is effectively unlimited, as the other process has limits."""
 _KEEP_ALIVE_S: Final = 60.0
 _IDLE_S: Final = 600.0
-_TIMES: Final = Times(reused_s=_IDLE_S, first_s=_IDLE_S)
+_TIMES: Final = LivenessTimeouts(reused_s=_IDLE_S, first_s=_IDLE_S)
 """Disables liveness checks, because a process that has exited is soon replaced."""
 _UNFORWARDED_HEADERS: Final = frozenset(
     {b"connection", b"keep-alive", b"transfer-encoding", b"expect", b"upgrade", b"date", b"server"}

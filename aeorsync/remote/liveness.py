@@ -5,9 +5,9 @@ and the request must not be sent twice. The rules are:
 
     this machine slept, or its clock was set      all connections are dropped
     the other machine has not acknowledged        the connection is dropped
-    sent data for `Times.lost_s`
+    sent data for `LivenessTimeouts.lost_s`
     the connection is silent for longer than      a probe is sent over a new connection
-    normal (`Times`)
+    normal (`LivenessTimeouts`)
 
         the probe gets no response, and no data   the server is gone, and silent connections are
         moves on any connection                   dropped
@@ -47,7 +47,7 @@ _MIN_STREAM_IDLE_S: Final = 4.0
 _PULSE: Final = PULSE.lower().encode()
 
 
-class Times(NamedTuple):
+class LivenessTimeouts(NamedTuple):
     """The durations of silence that count as normal, in seconds."""
 
     reused_s: float = 1.5  # until the first data on a reused connection
@@ -63,7 +63,7 @@ class _Case:
     __slots__ = ("has_body", "is_owed", "limit_s", "line", "moved_at", "since", "taken", "url")
 
     def __init__(
-        self, line: Http1Connection, request: httpx.Request, times: Times, now: float
+        self, line: Http1Connection, request: httpx.Request, times: LivenessTimeouts, now: float
     ) -> None:
         self.line = line
         self.url = request.url
@@ -96,7 +96,7 @@ class LivenessCheck:
         self,
         probe: Callable[[httpx.URL], Awaitable[Http1Connection]],
         renew: Callable[[Http1Connection | None], None],
-        times: Times,
+        times: LivenessTimeouts,
         clock: WallClock | None = None,
     ) -> None:
         """Start with no connections to check.

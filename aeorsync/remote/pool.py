@@ -23,7 +23,7 @@ from urllib.parse import unquote
 import httpx
 
 from aeorsync.remote.http1 import Http1Connection
-from aeorsync.remote.liveness import LivenessCheck, Times
+from aeorsync.remote.liveness import LivenessCheck, LivenessTimeouts
 from aeorsync.remote.proxies import Proxy
 from aeorsync.remote.trust import UNKNOWN, MemberTrust
 from aeorsync.runtime import sockets
@@ -69,7 +69,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         trust: ssl.SSLContext | MemberTrust,
         size: int,
         keep_s: float,
-        times: Times = Times(),  # noqa: B008  # never changes
+        times: LivenessTimeouts = LivenessTimeouts(),  # noqa: B008  # never changes
         clock: WallClock | None = None,
         proxy: Proxy | None = None,
     ) -> None:

@@ -10,7 +10,7 @@ import pytest
 from aeorsync.errors import SilentError, UnavailableError
 from aeorsync.remote import liveness
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.liveness import Times
+from aeorsync.remote.liveness import LivenessTimeouts
 from aeorsync.remote.messages import Request
 from aeorsync.remote.pool import ConnectionPool
 from aeorsync.remote.trust import system_trust
@@ -18,7 +18,7 @@ from aeorsync.runtime.clock import SystemClock
 from tests.remote.servers import OK, Serve, Server, serving
 from tests.support.peer import each
 
-TIMES = Times(reused_s=0.1, first_s=0.2, probe_s=0.3, lost_s=1.0)
+TIMES = LivenessTimeouts(reused_s=0.1, first_s=0.2, probe_s=0.3, lost_s=1.0)
 GO_ON = b"HTTP/1.1 100 Continue\r\n\r\n"
 STREAM = b"HTTP/1.1 200 OK\r\n%b\r\n: hello\n\n"
 KIB = 1 << 10
@@ -68,7 +68,7 @@ class Clock(SystemClock):
 
 
 def watched(
-    serve: Serve, times: Times = TIMES, clock: Clock | None = None
+    serve: Serve, times: LivenessTimeouts = TIMES, clock: Clock | None = None
 ) -> AbstractAsyncContextManager[Connection]:
     return serving(serve, transport=ConnectionPool(system_trust(), 8, 300.0, times, clock))
 
@@ -103,7 +103,7 @@ async def test_a_server_that_thinks_for_long_is_asked_once() -> None:
 
 async def test_a_proxy_that_refuses_to_give_signs_is_asked_without() -> None:
     async with watched(
-        server := Server(b"HTTP/1.1 417 No\r\nContent-Length: 0\r\n\r\n", OK), Times()
+        server := Server(b"HTTP/1.1 417 No\r\nContent-Length: 0\r\n\r\n", OK), LivenessTimeouts()
     ) as way:
         for _ in range(2):
             assert await way.call("POST", "/", b"{}") == b"{}"
@@ -130,14 +130,14 @@ async def test_a_slow_upload_that_flows_is_never_cut_off() -> None:
     pieces, fields = [bytes(KIB)] * (SIZE // KIB), {"Content-Length": str(SIZE)}
     asked = Request("PUT", "/", lambda: each(pieces), fields, may_repeat=False, idle_s=600)
     async with (
-        watched(sip, Times(first_s=0.5, probe_s=0.7)) as way,
+        watched(sip, LivenessTimeouts(first_s=0.5, probe_s=0.7)) as way,
         way.exchange(asked) as answer,
     ):
         assert answer.status == 200
 
 
 async def test_no_connection_outlives_a_sleep_of_the_machine() -> None:
-    async with watched(server := Signing(get=STREAM % b""), Times(), clock := Clock()) as way:
+    async with watched(server := Signing(get=STREAM % b""), LivenessTimeouts(), clock := Clock()) as way:
         await way.call("POST", "/", b"{}")
         async with way.exchange(Request("GET", "/", idle_s=600)) as answer:
             assert await anext(answer.pieces)
@@ -183,7 +183,7 @@ async def test_requests_that_only_begin_do_not_keep_a_dead_stream_open(
     monkeypatch.setattr(liveness, "_MIN_STREAM_IDLE_S", 0)
     is_over = asyncio.Event()
     async with (
-        watched(answer_once, Times(probe_s=1.0)) as way,
+        watched(answer_once, LivenessTimeouts(probe_s=1.0)) as way,
         way.exchange(Request("GET", "/stream", idle_s=600)) as answer,
     ):
         retrying = asyncio.create_task(keep_retrying(way))
