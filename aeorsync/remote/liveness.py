@@ -80,7 +80,7 @@ class _Exchange:
         flow = sockets.flow(self.line.wire)
         if self.line.last_received_at > self.since:
             self.since = self.moved_at = self.line.last_received_at
-            pulse_s = _pulse(self.line)
+            pulse_s = _heartbeat_interval(self.line)
             self.is_owed = pulse_s > 0
             self.limit_s = max(2.0 * pulse_s, _MIN_STREAM_IDLE_S) if self.is_owed else None
         elif self.line.is_paused or (flow.is_sending and flow.taken != self.taken):
@@ -238,7 +238,7 @@ class LivenessCheck:
         return exchange.is_owed and (self.sends_continue or not exchange.has_body)
 
 
-def _pulse(line: Http1Connection) -> int:
+def _heartbeat_interval(line: Http1Connection) -> int:
     """Return the heartbeat interval that a stream announces in seconds, or 0 if none."""
     for name, value in line.fields:
         if name.lower() == _PULSE:
