@@ -40,7 +40,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.messages import CALL_S, Request, again, broken, new_id
+from aeorsync.remote.messages import CALL_TIMEOUT_S, Request, again, broken, new_id
 from aeorsync.remote.trust import load_trust
 from aeorsync.runtime import randomness
 from aeorsync.wire.headers import CONSISTENCY, READ
@@ -90,7 +90,7 @@ class Call(msgspec.Struct, frozen=True, kw_only=True):
     body: object = None
     headers: Mapping[str, str] | None = None
     may_repeat: bool | None = None
-    deadline_s: float = CALL_S
+    deadline_s: float = CALL_TIMEOUT_S
 
     @property
     def is_repeatable(self) -> bool:
@@ -111,7 +111,7 @@ class Call(msgspec.Struct, frozen=True, kw_only=True):
             body=body,
             headers=fields,
             may_repeat=self.is_repeatable,
-            idle_s=max(CALL_S, self.deadline_s),
+            idle_s=max(CALL_TIMEOUT_S, self.deadline_s),
         )
 
 
@@ -205,7 +205,7 @@ class Caller:
         *,
         query: Query | None = None,
         headers: Mapping[str, str] | None = None,
-        deadline_s: float = CALL_S,
+        deadline_s: float = CALL_TIMEOUT_S,
     ) -> Any:  # noqa: ANN401  # any JSON
         """Send an arbitrary API request and return the decoded JSON response.
 

@@ -7,7 +7,7 @@ import msgspec
 
 from aeorsync.errors import UNREADABLE, BadRequestError
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.messages import CALL_S, new_id
+from aeorsync.remote.messages import CALL_TIMEOUT_S, new_id
 from aeorsync.remote.trust import load_trust
 
 
@@ -19,7 +19,7 @@ async def request_json(  # the parts of a request
     body: object = None,
     *,
     authorities: Path | None = None,
-    deadline_s: float = CALL_S,
+    deadline_s: float = CALL_TIMEOUT_S,
 ) -> dict[str, Any]:
     """Send one request and return its JSON response. A list is returned under ``items``.
 

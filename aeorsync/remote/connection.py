@@ -25,7 +25,7 @@ from aeorsync.errors import (
     SilentError,
     UnavailableError,
 )
-from aeorsync.remote.messages import CALL_S, CONNECT_S, FIELDS, IDLE_S, Answer, Request, refusal
+from aeorsync.remote.messages import CALL_TIMEOUT_S, CONNECT_S, FIELDS, IDLE_S, Answer, Request, refusal
 from aeorsync.remote.pool import STREAM, ConnectionPool
 from aeorsync.remote.proxies import Proxy, proxy_for
 from aeorsync.remote.trust import MemberTrust, distrust, system_trust
@@ -127,7 +127,7 @@ class Connection:
         body: bytes = b"",
         *,
         content_type: str = "application/json",
-        deadline_s: float = CALL_S,
+        deadline_s: float = CALL_TIMEOUT_S,
         fields: Mapping[str, str] | None = None,
     ) -> bytes:
         """Send a request, by default with a JSON body, and return its small response body."""

@@ -48,7 +48,7 @@ from aeorsync.wire.headers import ID_HEADER, REPEAT_HEADER
 CONNECT_S: Final = 10.0
 IDLE_S: Final = 30.0
 """Idle timeout in seconds while receiving a response."""
-CALL_S: Final = 30.0
+CALL_TIMEOUT_S: Final = 30.0
 """Timeout in seconds for a call with a small response."""
 FIELDS: Final = {"Accept-Encoding": "identity", "User-Agent": "aeorsync"}
 """The default headers of every request."""

@@ -18,7 +18,7 @@ from aeorsync.core.replication.knowledge import is_vector
 from aeorsync.errors import UNREADABLE, BadRequestError, UnavailableError
 from aeorsync.remote import framed
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.messages import CALL_S, Request
+from aeorsync.remote.messages import CALL_TIMEOUT_S, Request
 from aeorsync.remote.sse import LISTENS, EventDecoder
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.wire import framing
@@ -329,7 +329,7 @@ class Remote:
         return found, size
 
     async def _post(
-        self, path: str, body: object, shape: type[T], deadline_s: float = CALL_S
+        self, path: str, body: object, shape: type[T], deadline_s: float = CALL_TIMEOUT_S
     ) -> T:
         sent = msgspec.json.encode(body)
         return self._parse(

@@ -36,7 +36,7 @@ from aeorsync.client.flow import Flow
 from aeorsync.core.hashing import parse_hash, parse_ids
 from aeorsync.errors import BadRequestError, InvalidFieldError, NotFoundError
 from aeorsync.remote import framed
-from aeorsync.remote.messages import CALL_S, Request, Stream
+from aeorsync.remote.messages import CALL_TIMEOUT_S, Request, Stream
 from aeorsync.runtime import randomness
 from aeorsync.wire import blobs, framing
 from aeorsync.wire.deleted import MAX_PATHS, TrashReply, TrashRequest
@@ -218,7 +218,7 @@ class SyncCalls(Caller):
         if len(names) >= PACKED_FROM and (await self._cached_config()).packed:
             fields = {"Content-Type": IDS_TYPE, "Accept": IDS_TYPE}
             request = Request("POST", "/blobs/check", b"".join(names), fields, may_repeat=True)
-            return parse_ids(await self._send(request, CALL_S))
+            return parse_ids(await self._send(request, CALL_TIMEOUT_S))
         asked = blobs.CheckRequest([name.hex() for name in names])
         call = Call(method="POST", path="/blobs/check", body=asked, may_repeat=True)
         return [
@@ -369,7 +369,7 @@ class SyncCalls(Caller):
             if is_sent:
                 # Only the server knows whether it carried out the last attempt.
                 with suppress(NotFoundError):
-                    return await self._read_body(_commit_result_request(request.op), CALL_S)
+                    return await self._read_body(_commit_result_request(request.op), CALL_TIMEOUT_S)
             is_sent = True
             return await self._read_body(asked, LONG_TIMEOUT_S if along is None else _DAY_S)
 
@@ -388,7 +388,7 @@ class SyncCalls(Caller):
                 too old.
         """
         return self._decode(
-            await self._send(_commit_result_request(op), CALL_S), blobs.CommitReply
+            await self._send(_commit_result_request(op), CALL_TIMEOUT_S), blobs.CommitReply
         )
 
     def chunks(
