@@ -25,7 +25,7 @@ from aeorsync.errors import (
     SilentError,
     UnavailableError,
 )
-from aeorsync.remote.messages import CALL_TIMEOUT_S, CONNECT_S, FIELDS, IDLE_S, Answer, Request, refusal
+from aeorsync.remote.messages import CALL_TIMEOUT_S, CONNECT_S, FIELDS, IDLE_TIMEOUT_S, Answer, Request, refusal
 from aeorsync.remote.pool import STREAM, ConnectionPool
 from aeorsync.remote.proxies import Proxy, proxy_for
 from aeorsync.remote.trust import MemberTrust, distrust, system_trust
@@ -84,7 +84,7 @@ class Connection:
             self._client = httpx.AsyncClient(
                 base_url=address,
                 headers=FIELDS,
-                timeout=httpx.Timeout(IDLE_S, connect=CONNECT_S),
+                timeout=httpx.Timeout(IDLE_TIMEOUT_S, connect=CONNECT_S),
                 trust_env=False,
                 follow_redirects=False,
                 transport=transport or ConnectionPool(trust, size, _KEEP_ALIVE_S, proxy=proxy),
@@ -133,7 +133,7 @@ class Connection:
         """Send a request, by default with a JSON body, and return its small response body."""
         headers = {"Content-Type": content_type, "Accept": "application/json", **(fields or {})}
         # The node may send nothing until it has computed the whole response.
-        asked = Request(method, path, body, headers, idle_s=max(IDLE_S, deadline_s))
+        asked = Request(method, path, body, headers, idle_s=max(IDLE_TIMEOUT_S, deadline_s))
         async with self.deadline(deadline_s), self.exchange(asked) as response:
             return await self._read_small_body(path, response.pieces)
 
@@ -158,7 +158,7 @@ class Connection:
         body: bytes,
         headers: dict[str, str],
         *,
-        idle_s: float = IDLE_S,
+        idle_s: float = IDLE_TIMEOUT_S,
         pace: Pacer | None = None,
     ) -> AsyncIterator[AsyncIterator[bytes]]:
         """Send a request and yield the body of a successful response. See `exchange`."""

@@ -46,7 +46,7 @@ from aeorsync.runtime.redact import redact
 from aeorsync.wire.headers import ID_HEADER, REPEAT_HEADER
 
 CONNECT_S: Final = 10.0
-IDLE_S: Final = 30.0
+IDLE_TIMEOUT_S: Final = 30.0
 """Idle timeout in seconds while receiving a response."""
 CALL_TIMEOUT_S: Final = 30.0
 """Timeout in seconds for a call with a small response."""
@@ -104,7 +104,7 @@ class Request(msgspec.Struct, frozen=True):
     # Whether to send the request once more if the connection broke and it is unknown whether the
     # node received it.
     may_repeat: bool = True
-    idle_s: float = IDLE_S  # idle timeout during the exchange
+    idle_s: float = IDLE_TIMEOUT_S  # idle timeout during the exchange
     # Whether the response is long-lived, like an event stream. It then does not block other calls.
     is_stream: bool = False
 
