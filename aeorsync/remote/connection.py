@@ -25,7 +25,7 @@ from aeorsync.errors import (
     SilentError,
     UnavailableError,
 )
-from aeorsync.remote.messages import CALL_TIMEOUT_S, CONNECT_S, FIELDS, IDLE_TIMEOUT_S, Answer, Request, refusal
+from aeorsync.remote.messages import CALL_TIMEOUT_S, CONNECT_TIMEOUT_S, FIELDS, IDLE_TIMEOUT_S, Answer, Request, refusal
 from aeorsync.remote.pool import STREAM, ConnectionPool
 from aeorsync.remote.proxies import Proxy, proxy_for
 from aeorsync.remote.trust import MemberTrust, distrust, system_trust
@@ -84,7 +84,7 @@ class Connection:
             self._client = httpx.AsyncClient(
                 base_url=address,
                 headers=FIELDS,
-                timeout=httpx.Timeout(IDLE_TIMEOUT_S, connect=CONNECT_S),
+                timeout=httpx.Timeout(IDLE_TIMEOUT_S, connect=CONNECT_TIMEOUT_S),
                 trust_env=False,
                 follow_redirects=False,
                 transport=transport or ConnectionPool(trust, size, _KEEP_ALIVE_S, proxy=proxy),
@@ -203,7 +203,7 @@ class Connection:
             asked.path,
             content=cast("bytes | AsyncIterator[bytes] | None", body),
             headers=headers,
-            timeout=httpx.Timeout(asked.idle_s, connect=CONNECT_S),
+            timeout=httpx.Timeout(asked.idle_s, connect=CONNECT_TIMEOUT_S),
             extensions={STREAM: asked.is_stream},
         )
         # httpx also accepts a full URL as the path, which would send the key to another host.

@@ -12,7 +12,7 @@ import httpx
 
 from aeorsync.errors import UnavailableError
 from aeorsync.remote.liveness import LivenessTimeouts
-from aeorsync.remote.messages import CONNECT_S
+from aeorsync.remote.messages import CONNECT_TIMEOUT_S
 from aeorsync.remote.pool import ConnectionPool
 from aeorsync.remote.trust import MemberTrust, system_trust
 from aeorsync.runtime.log import get_logger
@@ -62,7 +62,7 @@ class Forwarder:
             httpx.URL(address).copy_with(raw_path=_escape_path(path)),
             headers=_forwardable_headers(fields),
             content=body if _has_body(fields) else None,
-            extensions={"timeout": httpx.Timeout(_IDLE_S, connect=CONNECT_S).as_dict()},
+            extensions={"timeout": httpx.Timeout(_IDLE_S, connect=CONNECT_TIMEOUT_S).as_dict()},
         )
         try:
             response = await (await self._connected(address)).send(request, stream=True)

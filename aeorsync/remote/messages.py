@@ -45,7 +45,7 @@ from aeorsync.runtime import randomness
 from aeorsync.runtime.redact import redact
 from aeorsync.wire.headers import ID_HEADER, REPEAT_HEADER
 
-CONNECT_S: Final = 10.0
+CONNECT_TIMEOUT_S: Final = 10.0
 IDLE_TIMEOUT_S: Final = 30.0
 """Idle timeout in seconds while receiving a response."""
 CALL_TIMEOUT_S: Final = 30.0
