@@ -25,7 +25,7 @@ from aeorsync.errors import (
     SilentError,
     UnavailableError,
 )
-from aeorsync.remote.messages import CALL_TIMEOUT_S, CONNECT_TIMEOUT_S, FIELDS, IDLE_TIMEOUT_S, Answer, Request, refusal
+from aeorsync.remote.messages import CALL_TIMEOUT_S, CONNECT_TIMEOUT_S, DEFAULT_HEADERS, IDLE_TIMEOUT_S, Answer, Request, refusal
 from aeorsync.remote.pool import STREAM, ConnectionPool
 from aeorsync.remote.proxies import Proxy, proxy_for
 from aeorsync.remote.trust import MemberTrust, distrust, system_trust
@@ -83,7 +83,7 @@ class Connection:
             self._via_proxy = "" if proxy is None else f" through {proxy}"
             self._client = httpx.AsyncClient(
                 base_url=address,
-                headers=FIELDS,
+                headers=DEFAULT_HEADERS,
                 timeout=httpx.Timeout(IDLE_TIMEOUT_S, connect=CONNECT_TIMEOUT_S),
                 trust_env=False,
                 follow_redirects=False,

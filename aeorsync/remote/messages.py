@@ -50,7 +50,7 @@ IDLE_TIMEOUT_S: Final = 30.0
 """Idle timeout in seconds while receiving a response."""
 CALL_TIMEOUT_S: Final = 30.0
 """Timeout in seconds for a call with a small response."""
-FIELDS: Final = {"Accept-Encoding": "identity", "User-Agent": "aeorsync"}
+DEFAULT_HEADERS: Final = {"Accept-Encoding": "identity", "User-Agent": "aeorsync"}
 """The default headers of every request."""
 _ERROR_TEXT: Final = 500
 _LINES: Final = 20
