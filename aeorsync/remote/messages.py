@@ -54,7 +54,7 @@ DEFAULT_HEADERS: Final = {"Accept-Encoding": "identity", "User-Agent": "aeorsync
 """The default headers of every request."""
 _ERROR_TEXT: Final = 500
 _LINES: Final = 20
-_PLACE: Final = re.compile(r"https?://[^\s/?#]{1,255}", re.IGNORECASE)
+_ORIGIN_PATTERN: Final = re.compile(r"https?://[^\s/?#]{1,255}", re.IGNORECASE)
 STRANGER: Final = "that is a proxy before the node, or no node at all"
 _KNOWN: Final = frozenset(HTTPStatus)
 
@@ -212,7 +212,7 @@ def _read_body(body: bytes) -> _Told:
 
 def _reason(status: int, body: bytes, location: str) -> str:
     """Return the reason to show for an error response that has none or is a web page."""
-    place = _PLACE.match(location)
+    place = _ORIGIN_PATTERN.match(location)
     if place:
         return f"it redirects to {redact(place[0])}; use that address"
     if not _is_page(body):
