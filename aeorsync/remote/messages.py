@@ -55,7 +55,7 @@ DEFAULT_HEADERS: Final = {"Accept-Encoding": "identity", "User-Agent": "aeorsync
 _ERROR_TEXT: Final = 500
 _LINES: Final = 20
 _ORIGIN_PATTERN: Final = re.compile(r"https?://[^\s/?#]{1,255}", re.IGNORECASE)
-STRANGER: Final = "that is a proxy before the node, or no node at all"
+NOT_A_NODE_HINT: Final = "that is a proxy before the node, or no node at all"
 _KNOWN: Final = frozenset(HTTPStatus)
 
 _REFUSALS: Final[dict[int, type[AeorError]]] = {
@@ -175,7 +175,7 @@ def _kind(status: int) -> type[AeorError]:
 def broken(address: str, body: bytes, error: Exception) -> AeorError:
     """Return the exception for a successful response whose body cannot be decoded."""
     if _is_page(body):
-        return FailedError(f"{address} answered with a web page: {STRANGER}")
+        return FailedError(f"{address} answered with a web page: {NOT_A_NODE_HINT}")
     return BadRequestError(f"{address} sent a broken answer: {error}")
 
 
@@ -218,7 +218,7 @@ def _reason(status: int, body: bytes, location: str) -> str:
     if not _is_page(body):
         return "no reason given"
     phrase = HTTPStatus(status).phrase if status in _KNOWN else "no reason given"
-    return f"{phrase}, says a web page: {STRANGER}"
+    return f"{phrase}, says a web page: {NOT_A_NODE_HINT}"
 
 
 def _is_page(body: bytes) -> bool:

@@ -19,7 +19,7 @@ from aeorsync.errors import (
     UnavailableError,
     UntrustedError,
 )
-from aeorsync.remote.messages import STRANGER, Request
+from aeorsync.remote.messages import NOT_A_NODE_HINT, Request
 from aeorsync.remote.sse import LISTENS, EventDecoder
 
 CONNECTED: Final = "connected"
@@ -121,7 +121,7 @@ class EventCalls(Caller):
         request = replace(request, headers=fields, idle_s=IDLE_TIMEOUT_S, is_stream=True)
         async with self._connection.exchange(request) as response:
             if "text/event-stream" not in response.headers.get("content-type", ""):
-                raise UnavailableError(f"{self.address} sent no event stream: {STRANGER}")
+                raise UnavailableError(f"{self.address} sent no event stream: {NOT_A_NODE_HINT}")
             self._has_responded, is_new = True, True
             async for piece in response.pieces:
                 found = decoder.feed(piece)

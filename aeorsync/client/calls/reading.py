@@ -38,7 +38,7 @@ from aeorsync.errors import (
     UnauthorizedError,
     UnavailableError,
 )
-from aeorsync.remote.messages import STRANGER, Answer, Request
+from aeorsync.remote.messages import NOT_A_NODE_HINT, Answer, Request
 from aeorsync.wire.headers import MODE, MTIME, NS_PER_MS, parse_mode, parse_mtime
 
 _TYPES: Final = {"file": FILE, "directory": DIRECTORY, "symlink": SYMLINK}
@@ -354,7 +354,7 @@ def entry_from_headers(path: str, headers: Mapping[str, str]) -> Entry:
         FailedError: The response did not come from a node.
     """
     if "x-aeordb-type" not in headers and "json" not in headers.get("content-type", ""):
-        raise FailedError(f"{path} was answered with a web page: {STRANGER}")
+        raise FailedError(f"{path} was answered with a web page: {NOT_A_NODE_HINT}")
     path = "/" + path.strip("/")
     kind = _TYPES.get(headers.get("x-aeordb-type", "directory"), FILE)
     mode = headers.get(MODE.lower())
