@@ -58,7 +58,7 @@ _ORIGIN_PATTERN: Final = re.compile(r"https?://[^\s/?#]{1,255}", re.IGNORECASE)
 NOT_A_NODE_HINT: Final = "that is a proxy before the node, or no node at all"
 _KNOWN: Final = frozenset(HTTPStatus)
 
-_REFUSALS: Final[dict[int, type[AeorError]]] = {
+_ERRORS_BY_STATUS: Final[dict[int, type[AeorError]]] = {
     HTTPStatus.BAD_REQUEST: BadRequestError,
     HTTPStatus.UNAUTHORIZED: UnauthorizedError,
     HTTPStatus.FORBIDDEN: DeniedError,
@@ -169,7 +169,7 @@ def _kind(status: int) -> type[AeorError]:
     if status in _PASSING:
         return UnavailableError
     is_ours = HTTPStatus.BAD_REQUEST <= status < HTTPStatus.INTERNAL_SERVER_ERROR
-    return _REFUSALS.get(status, BadRequestError if is_ours else FailedError)
+    return _ERRORS_BY_STATUS.get(status, BadRequestError if is_ours else FailedError)
 
 
 def broken(address: str, body: bytes, error: Exception) -> AeorError:
