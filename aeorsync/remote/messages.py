@@ -70,7 +70,7 @@ _ERRORS_BY_STATUS: Final[dict[int, type[AeorError]]] = {
     HTTPStatus.UNPROCESSABLE_ENTITY: InvalidFieldError,
     HTTPStatus.INSUFFICIENT_STORAGE: FullError,
 }
-_PASSING: Final = {
+_TRANSIENT_STATUSES: Final = {
     # The server waited for the rest of a request, and closed the connection.
     HTTPStatus.REQUEST_TIMEOUT,
     HTTPStatus.BAD_GATEWAY,
@@ -166,7 +166,7 @@ def refusal(address: str, status: int, wait: str, body: bytes, location: str = "
 
 
 def _kind(status: int) -> type[AeorError]:
-    if status in _PASSING:
+    if status in _TRANSIENT_STATUSES:
         return UnavailableError
     is_ours = HTTPStatus.BAD_REQUEST <= status < HTTPStatus.INTERNAL_SERVER_ERROR
     return _ERRORS_BY_STATUS.get(status, BadRequestError if is_ours else FailedError)
