@@ -77,7 +77,7 @@ _TRANSIENT_STATUSES: Final = {
     HTTPStatus.SERVICE_UNAVAILABLE,
     HTTPStatus.GATEWAY_TIMEOUT,
 }
-_TOLD: Final[dict[tuple[int, str], type[AeorError]]] = {
+_ERRORS_BY_CODE: Final[dict[tuple[int, str], type[AeorError]]] = {
     (HTTPStatus.FORBIDDEN, RemovedError.code): RemovedError,
     (HTTPStatus.FORBIDDEN, RevokedError.code): RevokedError,
     (HTTPStatus.FORBIDDEN, TwinError.code): TwinError,
@@ -144,7 +144,7 @@ def refusal(address: str, status: int, wait: str, body: bytes, location: str = "
     if status == HTTPStatus.TOO_MANY_REQUESTS:
         error = RateLimitedError(text, (60 if wait else 1) if pause is None else pause)
     else:
-        error = (_TOLD.get((status, decoded.code)) or _kind(status))(text)
+        error = (_ERRORS_BY_CODE.get((status, decoded.code)) or _kind(status))(text)
         error.retry_after = pause
     error.told = decoded.error
     if decoded.path is not None:
