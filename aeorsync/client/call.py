@@ -40,7 +40,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.messages import CALL_TIMEOUT_S, Request, again, broken, new_id
+from aeorsync.remote.messages import CALL_TIMEOUT_S, Request, again, broken, request_id_header
 from aeorsync.remote.trust import load_trust
 from aeorsync.runtime import randomness
 from aeorsync.wire.headers import CONSISTENCY, READ
@@ -100,7 +100,7 @@ class Call(msgspec.Struct, frozen=True, kw_only=True):
     def request(self, consistency: Consistency | None = None) -> Request:
         """Return the HTTP request of this call."""
         body = b"" if self.body is None else msgspec.json.encode(self.body)
-        own = {} if self.method in _READING else new_id()
+        own = {} if self.method in _READING else request_id_header()
         own |= call_consistency_headers(consistency)
         fields = {"Accept": "application/json", **own, **(self.headers or {})}
         if body:

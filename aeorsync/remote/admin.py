@@ -7,7 +7,7 @@ import msgspec
 
 from aeorsync.errors import UNREADABLE, BadRequestError
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.messages import CALL_TIMEOUT_S, new_id
+from aeorsync.remote.messages import CALL_TIMEOUT_S, request_id_header
 from aeorsync.remote.trust import load_trust
 
 
@@ -30,7 +30,7 @@ async def request_json(  # the parts of a request
     connection = Connection(url, None if bearer is None else lambda: bearer, trust=trust)
     sent = b"" if body is None else msgspec.json.encode(body)
     try:
-        response = await connection.call(method, path, sent, deadline_s=deadline_s, fields=new_id())
+        response = await connection.call(method, path, sent, deadline_s=deadline_s, fields=request_id_header())
     finally:
         await connection.close()
     try:

@@ -109,7 +109,7 @@ class Request(msgspec.Struct, frozen=True):
     is_stream: bool = False
 
 
-def new_id() -> dict[str, str]:
+def request_id_header() -> dict[str, str]:
     """Return a header with a new request ID, which makes a write safe to retry."""
     return {ID_HEADER: f'"{randomness.token_hex(16)}"'}
 

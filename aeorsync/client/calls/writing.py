@@ -33,7 +33,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.modes import closed_by
 from aeorsync.core.versions import nearest_time
 from aeorsync.errors import BadRequestError, NotFoundError, PreconditionError
-from aeorsync.remote.messages import Request, new_id
+from aeorsync.remote.messages import Request, request_id_header
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire import blobs
@@ -183,7 +183,7 @@ class WriteCalls(SyncCalls):
             options = replace(options, mtime_ns=SystemClock().now_ns())
         url = url_path("/files", path) + format_query({"fork": options.fork})
         request = Request(
-            "PUT", url, body, {**options.headers(), **new_id()}, idle_s=LONG_TIMEOUT_S
+            "PUT", url, body, {**options.headers(), **request_id_header()}, idle_s=LONG_TIMEOUT_S
         )
         try:
             return self._decode(await self._send(request, LONG_TIMEOUT_S), Written)
