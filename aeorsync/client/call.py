@@ -40,7 +40,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.messages import CALL_TIMEOUT_S, Request, again, broken, request_id_header
+from aeorsync.remote.messages import CALL_TIMEOUT_S, Request, mark_as_retry, broken, request_id_header
 from aeorsync.remote.trust import load_trust
 from aeorsync.runtime import randomness
 from aeorsync.wire.headers import CONSISTENCY, READ
@@ -248,7 +248,7 @@ class Caller:
 
         async def attempt() -> bytes:
             nonlocal is_sent
-            call = again(request) if is_sent else request
+            call = mark_as_retry(request) if is_sent else request
             is_sent = True
             return await self._read_body(call, deadline_s)
 

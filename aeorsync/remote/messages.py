@@ -114,7 +114,7 @@ def request_id_header() -> dict[str, str]:
     return {ID_HEADER: f'"{randomness.token_hex(16)}"'}
 
 
-def again(request: Request) -> Request:
+def mark_as_retry(request: Request) -> Request:
     """Return the request marked as a retry, if it has a request ID."""
     if ID_HEADER not in request.headers:
         return request
