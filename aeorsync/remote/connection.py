@@ -25,7 +25,7 @@ from aeorsync.errors import (
     SilentError,
     UnavailableError,
 )
-from aeorsync.remote.messages import CALL_TIMEOUT_S, CONNECT_TIMEOUT_S, DEFAULT_HEADERS, IDLE_TIMEOUT_S, Answer, Request, refusal
+from aeorsync.remote.messages import CALL_TIMEOUT_S, CONNECT_TIMEOUT_S, DEFAULT_HEADERS, IDLE_TIMEOUT_S, Answer, Request, error_from_response
 from aeorsync.remote.pool import STREAM, ConnectionPool
 from aeorsync.remote.proxies import Proxy, proxy_for
 from aeorsync.remote.trust import MemberTrust, distrust, system_trust
@@ -262,7 +262,7 @@ class Connection:
         location = response.headers.get("Location", "")
         # A body that is not JSON comes from a proxy or another server, not from a node.
         by = "" if body.startswith(b"{") else self._via_proxy
-        error = refusal(self.address + by, status, wait, bytes(body), location)
+        error = error_from_response(self.address + by, status, wait, bytes(body), location)
         error.is_doubtful = REPEAT_HEADER in response.request.headers
         return error
 

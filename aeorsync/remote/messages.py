@@ -130,7 +130,7 @@ class Answer(msgspec.Struct, frozen=True):
     pieces: AsyncIterator[bytes]
 
 
-def refusal(address: str, status: int, wait: str, body: bytes, location: str = "") -> AeorError:
+def error_from_response(address: str, status: int, wait: str, body: bytes, location: str = "") -> AeorError:
     """Return the exception for an error response.
 
     ``wait`` and ``location`` are the ``Retry-After`` and ``Location`` headers, or empty. ``body``

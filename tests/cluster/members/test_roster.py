@@ -10,7 +10,7 @@ from aeorsync.core.auth.certificates import Authority
 from aeorsync.core.auth.serials import Serial
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import AeorError, RemovedError, RevokedError, TwinError, UnavailableError
-from aeorsync.remote.messages import refusal
+from aeorsync.remote.messages import error_from_response
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.revocations import Revocations
 from aeorsync.storage.repository import Repository
@@ -126,7 +126,7 @@ async def test_a_new_key_gets_in_though_the_old_one_was_revoked_under_a_clock_th
     with pytest.raises(RevokedError) as refused:
         revoked.refuse(1, int(authority.issue(b"a" * 32, 1, ["nas"], now).serial))
     told = problems.error_response(refused.value)
-    await after(ours, refusal("http://8", told.status_code, "", bytes(told.body)))
+    await after(ours, error_from_response("http://8", told.status_code, "", bytes(told.body)))
     fresh = authority.issue(b"b" * 32, 1, ["nas"], now, Revocations(ours).until(1))
     revoked.refuse(1, int(fresh.serial))
     assert revoked.revoked_at(1) is None
