@@ -40,7 +40,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.messages import CALL_TIMEOUT_S, Request, mark_as_retry, broken, request_id_header
+from aeorsync.remote.messages import CALL_TIMEOUT_S, Request, mark_as_retry, undecodable_response_error, request_id_header
 from aeorsync.remote.trust import load_trust
 from aeorsync.runtime import randomness
 from aeorsync.wire.headers import CONSISTENCY, READ
@@ -237,7 +237,7 @@ class Caller:
         try:
             return msgspec.json.decode(response, type=shape)
         except UNREADABLE as error:
-            raise broken(self.address, response, error) from error
+            raise undecodable_response_error(self.address, response, error) from error
 
     async def _request_bytes(self, call: Call, consistency: Consistency | None = None) -> bytes:
         return await self._send(call.request(consistency), call.deadline_s)

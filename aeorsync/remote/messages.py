@@ -172,7 +172,7 @@ def _kind(status: int) -> type[AeorError]:
     return _ERRORS_BY_STATUS.get(status, BadRequestError if is_ours else FailedError)
 
 
-def broken(address: str, body: bytes, error: Exception) -> AeorError:
+def undecodable_response_error(address: str, body: bytes, error: Exception) -> AeorError:
     """Return the exception for a successful response whose body cannot be decoded."""
     if _is_page(body):
         return FailedError(f"{address} answered with a web page: {NOT_A_NODE_HINT}")
