@@ -144,7 +144,7 @@ def error_from_response(address: str, status: int, wait: str, body: bytes, locat
     if status == HTTPStatus.TOO_MANY_REQUESTS:
         error = RateLimitedError(text, (60 if wait else 1) if pause is None else pause)
     else:
-        error = (_ERRORS_BY_CODE.get((status, decoded.code)) or _kind(status))(text)
+        error = (_ERRORS_BY_CODE.get((status, decoded.code)) or _error_class(status))(text)
         error.retry_after = pause
     error.told = decoded.error
     if decoded.path is not None:
@@ -165,7 +165,7 @@ def error_from_response(address: str, status: int, wait: str, body: bytes, locat
     return error
 
 
-def _kind(status: int) -> type[AeorError]:
+def _error_class(status: int) -> type[AeorError]:
     if status in _TRANSIENT_STATUSES:
         return UnavailableError
     is_ours = HTTPStatus.BAD_REQUEST <= status < HTTPStatus.INTERNAL_SERVER_ERROR
