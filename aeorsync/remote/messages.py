@@ -179,7 +179,7 @@ def undecodable_response_error(address: str, body: bytes, error: Exception) -> A
     return BadRequestError(f"{address} sent a broken answer: {error}")
 
 
-class _Told(msgspec.Struct, frozen=True):
+class _ErrorBody(msgspec.Struct, frozen=True):
     """The body of an error response."""
 
     error: str = ""
@@ -196,12 +196,12 @@ class _Told(msgspec.Struct, frozen=True):
     missing_nodes: tuple[int, ...] = ()  # IDs of the nodes that did not acknowledge it
 
 
-def _read_body(body: bytes) -> _Told:
+def _read_body(body: bytes) -> _ErrorBody:
     """Decode the body of an error response, and make its strings safe to display."""
     try:
-        decoded = msgspec.json.decode(body, type=_Told)
+        decoded = msgspec.json.decode(body, type=_ErrorBody)
     except UNREADABLE:
-        decoded = _Told("" if _is_page(body) else body[:_ERROR_TEXT].decode("utf-8", "replace"))
+        decoded = _ErrorBody("" if _is_page(body) else body[:_ERROR_TEXT].decode("utf-8", "replace"))
     error, message = (redact(text[:_ERROR_TEXT]) for text in (decoded.error, decoded.message))
     lines = tuple(redact(line[:_ERROR_TEXT]) for line in decoded.lines[:_LINES])
     found = redact(decoded.fingerprint[:_ERROR_TEXT])
