@@ -174,7 +174,7 @@ def _error_class(status: int) -> type[AeorError]:
 
 def undecodable_response_error(address: str, body: bytes, error: Exception) -> AeorError:
     """Return the exception for a successful response whose body cannot be decoded."""
-    if _is_page(body):
+    if _is_html(body):
         return FailedError(f"{address} answered with a web page: {NOT_A_NODE_HINT}")
     return BadRequestError(f"{address} sent a broken answer: {error}")
 
@@ -201,7 +201,7 @@ def _read_body(body: bytes) -> _ErrorBody:
     try:
         decoded = msgspec.json.decode(body, type=_ErrorBody)
     except UNREADABLE:
-        decoded = _ErrorBody("" if _is_page(body) else body[:_ERROR_TEXT].decode("utf-8", "replace"))
+        decoded = _ErrorBody("" if _is_html(body) else body[:_ERROR_TEXT].decode("utf-8", "replace"))
     error, message = (redact(text[:_ERROR_TEXT]) for text in (decoded.error, decoded.message))
     lines = tuple(redact(line[:_ERROR_TEXT]) for line in decoded.lines[:_LINES])
     found = redact(decoded.fingerprint[:_ERROR_TEXT])
@@ -215,11 +215,11 @@ def _reason(status: int, body: bytes, location: str) -> str:
     place = _ORIGIN_PATTERN.match(location)
     if place:
         return f"it redirects to {redact(place[0])}; use that address"
-    if not _is_page(body):
+    if not _is_html(body):
         return "no reason given"
     phrase = HTTPStatus(status).phrase if status in _KNOWN else "no reason given"
     return f"{phrase}, says a web page: {NOT_A_NODE_HINT}"
 
 
-def _is_page(body: bytes) -> bool:
+def _is_html(body: bytes) -> bool:
     return body.lstrip()[:1] == b"<"
