@@ -62,7 +62,7 @@ from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.write_rights import EVERYTHING
 from aeorsync.errors import AeorError, ConflictError, NotFoundError
 from aeorsync.remote.connection import TokenFactory
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge, randomness
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
@@ -383,22 +383,22 @@ class Member:
         """Compare trees with every active peer, or with one, now, and wait for the results."""
         return await repair_all(self.links.select(node_id))
 
-    def dial_restricted_peers(self) -> list[Remote]:
-        """Return a new `Remote` for each active peer with restricted write access."""
+    def dial_restricted_peers(self) -> list[PeerClient]:
+        """Return a new `PeerClient` for each active peer with restricted write access."""
         links = active_nodes(self.links.all.values())
         limited = [
             link for link in links if self.rights.writable_paths(link.record.peer_id) != EVERYTHING
         ]
         return [self._context.dial(link.record.address) for link in limited]
 
-    def dial_active_peers(self) -> list[Remote]:
-        """Return a new `Remote` for each active aeorsync peer; the caller closes them."""
+    def dial_active_peers(self) -> list[PeerClient]:
+        """Return a new `PeerClient` for each active aeorsync peer; the caller closes them."""
         return [
             self._context.dial(link.record.address)
             for link in active_nodes(self.links.all.values())
         ]
 
-    def connections(self, *, is_whole: bool = False) -> list[Remote]:
+    def connections(self, *, is_whole: bool = False) -> list[PeerClient]:
         """Return the existing connections to active aeorsync peers, nearest first.
 
         With ``is_whole``, links that have a filter are excluded.

@@ -21,7 +21,7 @@ from aeorsync.core.tree.diff import Descent
 from aeorsync.core.tree.nodes import EMPTY
 from aeorsync.core.versions import Content, parse_entry
 from aeorsync.errors import AeorError, BadRequestError, CorruptError, UnavailableError
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.tree_retention import COMPLETE, LOST
@@ -144,7 +144,7 @@ class SnapshotTrees:
             )
 
     async def _fetch_from(
-        self, remote: Remote, descent: Descent, missing: set[bytes]
+        self, remote: PeerClient, descent: Descent, missing: set[bytes]
     ) -> set[bytes]:
         """Fetch tree nodes from one peer; return those that it does not have."""
         while missing:

@@ -34,7 +34,7 @@ from typing import Any, Final, Literal
 from aeorsync.cluster.pull.fetch import fetch_contents, is_missing
 from aeorsync.core.versions import Content
 from aeorsync.errors import AeorError, CorruptError
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.repository import Repository
@@ -67,13 +67,13 @@ _log = get_logger(__name__)
 class ContentFetcher:
     """Fetches chunks and files from peers. Belongs to one event loop."""
 
-    def __init__(self, repository: Repository, peers: Callable[[], Sequence[Remote]]) -> None:
+    def __init__(self, repository: Repository, peers: Callable[[], Sequence[PeerClient]]) -> None:
         """``peers`` returns the connections to the peers to query, nearest first."""
         self.peers = peers
         self._repository = repository
         self._in_flight: _Waiting = {}
         self._tasks: set[asyncio.Task[None]] = set()
-        self._last: Remote | None = None
+        self._last: PeerClient | None = None
 
     async def run(self) -> None:
         """Periodically fetch damaged or lost chunks again; runs until cancelled."""
@@ -236,7 +236,7 @@ class ContentFetcher:
             self._arrived([*waiting], waiting, came=False)  # they may be requested again
 
     async def _fetch_from(
-        self, remote: Remote, waiting: _Waiting, kept: Collection[bytes]
+        self, remote: PeerClient, waiting: _Waiting, kept: Collection[bytes]
     ) -> None:
         """Request all outstanding chunks from one node."""
         borrowed = self._repository.borrowed
@@ -275,7 +275,7 @@ class ContentFetcher:
 
 
 async def _request(
-    remote: Remote,
+    remote: PeerClient,
     names: list[bytes],
     take: Callable[[list[StoredChunk]], Awaitable[None]],
     manner: Literal["held", "own"],

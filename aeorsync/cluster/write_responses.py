@@ -17,7 +17,7 @@ from urllib.parse import quote
 from aeorsync.core.kept_answers import Answer
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.remote.messages import Request
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.wire.headers import SAID_HEADER
 from aeorsync.wire.limits import MAX_BLOBS_JSON
 
@@ -26,7 +26,7 @@ _COPIED_HEADERS: Final = ("content-type", "etag", "cache-control")
 
 
 async def query_peers_for_response(
-    remotes: Sequence[Remote], owner: bytes, name: str
+    remotes: Sequence[PeerClient], owner: bytes, name: str
 ) -> tuple[Answer | None, str | None]:
     """Return the original response to a write, and the address of the peer that has it.
 
@@ -39,7 +39,7 @@ async def query_peers_for_response(
     return next((one for one in found if one[0] is not None), (None, None))
 
 
-async def _ask(remote: Remote, path: str) -> Answer | None:
+async def _ask(remote: PeerClient, path: str) -> Answer | None:
     try:
         return await _read_response(remote, Request("GET", path))
     except AeorError:  # the peer has no response, lacks this route, or is unreachable
@@ -48,7 +48,7 @@ async def _ask(remote: Remote, path: str) -> Answer | None:
         await remote.close()
 
 
-async def _read_response(remote: Remote, request: Request) -> Answer:
+async def _read_response(remote: PeerClient, request: Request) -> Answer:
     body = bytearray()
     connection = remote.connection
     async with connection.deadline(_DEADLINE_S), connection.exchange(request) as answer:

@@ -116,7 +116,7 @@ class NodesAnswer:
     size: int  # bytes of the request and the response
 
 
-class Remote:
+class PeerClient:
     """A client for one peer.
 
     Methods raise the errors of `remote.connection`, and BadRequestError for a response that
@@ -134,7 +134,7 @@ class Remote:
 
     def introduce(
         self, node_id: int, run: int, at: str | None = None, certificate: int | None = None
-    ) -> "Remote":
+    ) -> "PeerClient":
         """Identify this node in all further calls (see `Connection`), and return ``self``."""
         self.connection.introduce(node_id, run, at, certificate)
         return self

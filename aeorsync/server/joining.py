@@ -53,7 +53,7 @@ from aeorsync.errors import (
     UnavailableError,
     WouldMergeError,
 )
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.remote.trust import any_certificate
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
@@ -161,7 +161,7 @@ class Joiner:
             await remote.close()
 
     async def _enter(
-        self, wish: Settings, dial: Dial, remote: Remote, request: JoiningRequest
+        self, wish: Settings, dial: Dial, remote: PeerClient, request: JoiningRequest
     ) -> JoiningReply:
         """Join the cluster of the other node."""
         if wish.identity_file is not None:
@@ -192,7 +192,7 @@ class Joiner:
         return JoiningReply(address, granted.node_id, name, is_restarting=True)
 
     async def _invite(
-        self, remote: Remote, request: JoiningRequest, *, is_host: bool
+        self, remote: PeerClient, request: JoiningRequest, *, is_host: bool
     ) -> JoiningReply:
         """Tell the other node, which is alone, to join this cluster.
 
@@ -256,7 +256,7 @@ def _terms(request: JoiningRequest) -> PeerTerms:
     return PeerTerms(**{name: getattr(request, name) for name in PeerTerms.__struct_fields__})
 
 
-async def _until_ready(remote: Remote) -> None:
+async def _until_ready(remote: PeerClient) -> None:
     """Wait until a node that restarts answers again, but not for ever: it is a member already."""
     with suppress(TimeoutError):
         async with asyncio.timeout(_RESTART_S):
@@ -267,7 +267,7 @@ async def _until_ready(remote: Remote) -> None:
                 await asyncio.sleep(_PAUSE_S)
 
 
-async def _is_alone(remote: Remote) -> bool:
+async def _is_alone(remote: PeerClient) -> bool:
     """Return whether a node has no companions. An AeorDB node lists none, and joins nobody."""
     try:
         answer = await remote.connection.call("GET", "/sync/members")

@@ -50,7 +50,7 @@ from aeorsync.core.auth.tokens import ROOT, SYNC, SigningKey
 from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Content
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.server.endpoints import ENDPOINTS
@@ -156,10 +156,10 @@ class NoMember:
     def peers(self) -> list[object]:
         return []
 
-    def ways(self) -> list[Remote]:
+    def ways(self) -> list[PeerClient]:
         return []
 
-    def silenced(self) -> list[Remote]:
+    def silenced(self) -> list[PeerClient]:
         return []
 
     @property

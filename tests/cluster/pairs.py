@@ -24,7 +24,7 @@ from aeorsync.core.paths import parse
 from aeorsync.core.versions import Content
 from aeorsync.errors import ConflictError
 from aeorsync.remote.connection import Connection, TokenFactory
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.changes.operations import FileState, put_file
@@ -123,10 +123,10 @@ class Network:
         finally:
             await member.stop()
 
-    def _dial(self, address: str, mint: TokenFactory | None) -> Remote:
+    def _dial(self, address: str, mint: TokenFactory | None) -> PeerClient:
         self.dialed.append(address)
         peer = self.peers.get(address) or FakePeer(self.ours, down=True)
-        return Remote(Connection(address, mint, peer))
+        return PeerClient(Connection(address, mint, peer))
 
 
 async def add(member: Member, address: str, **terms: Any) -> None:

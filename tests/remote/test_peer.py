@@ -15,7 +15,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import BadRequestError, UnauthorizedError, UnavailableError
 from aeorsync.remote import peer as calls
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.peer import DiffPage, Remote
+from aeorsync.remote.peer import DiffPage, PeerClient
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.wire import limits
 from aeorsync.wire.compression import Encoding
@@ -41,7 +41,7 @@ class Peer:
             fields = {"Content-Encoding": encoding} if encoding else {}
             return httpx.Response(status, headers=fields, stream=Body(each(pieces)))
 
-        self.remote = Remote(Connection("http://peer", lambda: "t", httpx.MockTransport(answer)))
+        self.remote = PeerClient(Connection("http://peer", lambda: "t", httpx.MockTransport(answer)))
 
     @property
     def heard(self) -> object:
@@ -183,7 +183,7 @@ async def test_events_are_told_one_by_one_and_unknown_ones_skipped() -> None:
 )
 @pytest.mark.parametrize("answer", [b"", b"[]", b'{"t0":"x"}', b"\xff", b"[" * 5000])
 def test_an_answer_of_another_shape_is_refused(
-    ask: Callable[[Remote], object], answer: bytes
+    ask: Callable[[PeerClient], object], answer: bytes
 ) -> None:
     with pytest.raises(BadRequestError):
         run(ask(Peer(answer).remote))  # type: ignore[arg-type]
@@ -204,7 +204,7 @@ def test_an_answer_of_another_shape_is_refused(
     ids=["token", "wake", "leave"],
 )
 def test_a_small_call_says_who_asks_and_returns_the_answer_or_the_refusal(
-    ask: Callable[[Remote], Any], question: object, answer: object, result: object
+    ask: Callable[[PeerClient], Any], question: object, answer: object, result: object
 ) -> None:
     peer = Peer(msgspec.json.encode(answer))
     assert (run(ask(peer.remote)), peer.heard) == (result, question)

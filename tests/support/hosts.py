@@ -17,7 +17,7 @@ from aeorsync import AsyncClient
 from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.cluster.pull.cycle import PeerContext, run_cycle
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.storage.repository import Repository
 from tests.api.conftest import Running, running
@@ -117,7 +117,7 @@ async def pull(asker: Host, server: Host) -> None:
     """Bring to one host what another has, by a whole cycle."""
     context = PeerContext(
         asker.repository,
-        cast("Remote", cluster.Wire(server.repository)),
+        cast("PeerClient", cluster.Wire(server.repository)),
         LinkRecord(id=server.number, address="http://peer", node_id=server.number),
         None,
         server.repository.database_id,

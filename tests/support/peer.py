@@ -12,7 +12,7 @@ from aeorsync.cluster.push import PushPolicy, PushReceiver, read_offer
 from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.errors import AeorError
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.transfer.deltas import Maker
@@ -111,9 +111,9 @@ class FakePeer(httpx.AsyncBaseTransport):
     def __post_init__(self) -> None:
         self.node_id = self.node_id or self.repository.head.node
 
-    def remote(self, address: str = ADDRESS) -> Remote:
+    def remote(self, address: str = ADDRESS) -> PeerClient:
         """The way to this peer."""
-        return Remote(Connection(address, lambda: "token", self))
+        return PeerClient(Connection(address, lambda: "token", self))
 
     def asked(self, path: str) -> list[Request]:
         """What was asked at a path."""

@@ -63,7 +63,7 @@ from aeorsync.core.replication.cursors import Cursor, parse_hex
 from aeorsync.core.replication.peer_state import LinkEvent
 from aeorsync.core.versions import Entry, Kind, covers
 from aeorsync.errors import AeorError
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
@@ -148,7 +148,7 @@ class AeordbPeers:
         self._secret = secret
         self._wall = wall
 
-    async def connect(self, link: Link, remote: Remote) -> AeordbSession:
+    async def connect(self, link: Link, remote: PeerClient) -> AeordbSession:
         """Find out which AeorDB node answers at the address of a link, and begin a session.
 
         Raises:

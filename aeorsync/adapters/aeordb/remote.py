@@ -22,7 +22,7 @@ from aeorsync.core.hlc import MAX_AHEAD_MS
 from aeorsync.core.replication.peer_state import ClockEstimate
 from aeorsync.errors import UNREADABLE, BadRequestError, TooLargeError, UnavailableError
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import WallClock
 from aeorsync.wire.limits import MIB
 
@@ -122,7 +122,7 @@ class Look:
 
 
 class AeordbRemote:
-    """The calls to one AeorDB node; they raise the same errors as `remote.peer.Remote`."""
+    """The calls to one AeorDB node; they raise the same errors as `remote.peer.PeerClient`."""
 
     def __init__(self, connection: Connection) -> None:
         """Send all calls over ``connection``, which the caller closes."""
@@ -202,7 +202,7 @@ class AeordbPeer:
         return f"its clock is {abs(offset) / 1000:.0f} s {relation} ours; check NTP on both"
 
 
-async def greet(remote: Remote) -> AeordbPeer:
+async def greet(remote: PeerClient) -> AeordbPeer:
     """Identify the AeorDB node at the address of a peer that knows no clock probe."""
     calls = AeordbRemote(remote.connection)
     try:

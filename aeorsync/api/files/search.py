@@ -42,7 +42,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.search.finder import LOOKS, Looks
 from aeorsync.search.search import Search
@@ -228,7 +228,7 @@ def _unanswered(peer: PeerState, reason: str, access: rules.Access) -> Unanswere
     return Unanswered(peer.node_id, None, "it did not answer")
 
 
-async def _search_peer(remote: Remote, body: NodeSearch) -> SearchReply | str:
+async def _search_peer(remote: PeerClient, body: NodeSearch) -> SearchReply | str:
     """Return the results of another node, or the reason why it returned none."""
     try:
         found = await remote.connection.call(

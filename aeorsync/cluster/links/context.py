@@ -13,7 +13,7 @@ from aeorsync.cluster.peers.records import LinkDefaults, LinkRecord
 from aeorsync.cluster.peers.scope import WRITES_ALL, WriteRights
 from aeorsync.cluster.peers.sync_stats import SyncStats
 from aeorsync.cluster.pull.cycle import Report
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed
@@ -28,7 +28,7 @@ class LinkContext:
     repository: Repository
     node_id: int
     wall: WallClock
-    dial: Callable[[str], Remote]  # makes a `Remote` for an address, without connecting
+    dial: Callable[[str], PeerClient]  # makes a `PeerClient` for an address, without connecting
     sync_interval_s: float  # seconds between pulls from a peer that reports no changes
     jitter: Callable[[], float]  # returns a random number from 0 to 1
     stats: SyncStats = field(default_factory=SyncStats)

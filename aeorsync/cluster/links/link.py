@@ -28,7 +28,7 @@ from aeorsync.core.globs import Filter
 from aeorsync.core.replication.peer_state import LinkEvent, LinkState
 from aeorsync.core.write_rights import Filters
 from aeorsync.errors import AeorError, ConflictError, CorruptError, PlainError
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.runtime.log import get_logger
@@ -71,7 +71,7 @@ class Link:
         # The adapter's state for a connected versionless peer (`cluster.links.versionless`); None
         # for all other peers.
         self.versionless: object | None = None
-        self.remote: Remote | None = None  # None while there is no connection
+        self.remote: PeerClient | None = None  # None while there is no connection
         self.failures = 0  # connections lost in a row since the last successful cycle
         self.is_forced = False
         self.may_be_https = False  # whether the peer seems to speak HTTPS at its ``http`` address

@@ -45,7 +45,7 @@ from aeorsync.cluster.peers.scope import PeerScope, scope_of_links
 from aeorsync.core.addresses import encrypted, is_weaker, parse_address, seen_as
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.errors import UNREADABLE, AeorError, ConflictError, NotFoundError
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.supervisor import Supervisor
@@ -79,10 +79,10 @@ class LinkRegistry:
         self,
         context: LinkContext,
         roster: Roster,
-        helpers: Callable[[], list[Remote]],
+        helpers: Callable[[], list[PeerClient]],
         versionless: VersionlessPeers,
     ) -> None:
-        """``helpers`` returns a new `Remote` for each active peer; the caller closes them."""
+        """``helpers`` returns a new `PeerClient` for each active peer; the caller closes them."""
         self.all: dict[int, Link] = {}  # by the id of their record, oldest first
         self.discovery = PeerDiscovery(context, helpers)
         self._context = context
@@ -397,7 +397,7 @@ class PeerDiscovery:
     addresses could then eavesdrop.
     """
 
-    def __init__(self, context: LinkContext, helpers: Callable[[], list[Remote]]) -> None:
+    def __init__(self, context: LinkContext, helpers: Callable[[], list[PeerClient]]) -> None:
         self._context = context
         self._helpers = helpers
         self._heard: dict[int, str] = {}
@@ -463,7 +463,7 @@ class PeerDiscovery:
         return [address for address in found if address is not None]
 
 
-async def _ask(helper: Remote, node_id: int) -> str | None:
+async def _ask(helper: PeerClient, node_id: int) -> str | None:
     """Return the address at which a peer reaches a node, as seen from this machine; or None."""
     try:
         answer = await helper.connection.call(
@@ -506,7 +506,7 @@ def reverse_direction(direction: str) -> str:
     return _BACK.get(direction, direction)
 
 
-async def set_remote_direction(remote: Remote, node_id: int, direction: str) -> None:
+async def set_remote_direction(remote: PeerClient, node_id: int, direction: str) -> None:
     """Set the matching direction on a peer's link to this node, if it has such a link.
 
     ``node_id`` and ``direction`` are those of this node.

@@ -50,7 +50,7 @@ from aeorsync.errors import (
     UnauthorizedError,
     UnavailableError,
 )
-from aeorsync.remote.peer import PROBE_S, Remote
+from aeorsync.remote.peer import PROBE_S, PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.supervisor import backoff
@@ -147,7 +147,7 @@ async def _connect(link: Link, versionless: VersionlessPeers) -> None:
 class NodeSession:
     """One connection to an aeorsync node. Belongs to one event loop."""
 
-    def __init__(self, link: Link, remote: Remote) -> None:
+    def __init__(self, link: Link, remote: PeerClient) -> None:
         """Begin; ``remote`` leads to the address of ``link``, and the caller closes it."""
         self._context = context = link.context
         self._link = link
@@ -418,7 +418,7 @@ class PeerClock:
         is_expected = abs(ahead_ms - self.estimate.offset_ms) < _TOLERANCE_MS
         return is_expected and self._beats < HEARTBEATS_PER_PROBE
 
-    async def probe(self, remote: Remote) -> ClockReply:
+    async def probe(self, remote: PeerClient) -> ClockReply:
         """Compare the clocks once; return the response, which includes the peer's node id."""
         self._beats = HEARTBEATS_PER_PROBE  # until it is answered
         began, sent = self._wall.monotonic(), self._wall.now_ns() / 1e6
@@ -472,7 +472,7 @@ class CycleReporter:
             if is_awaited:
                 self._is_urgent.set()
 
-    async def run(self, remote: Remote) -> None:
+    async def run(self, remote: PeerClient) -> None:
         """Send the queued reports; return if the peer does not support them."""
         while True:
             await self._has_some.wait()

@@ -12,7 +12,7 @@ from typing import Protocol
 from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.cluster.links.link import Link
 from aeorsync.cluster.peers.scope import WriteRights
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.wire.sync import DiffReply
 
 
@@ -39,7 +39,7 @@ class StatesRequest:
 class VersionlessPeers(Protocol):
     """Exchanges files with versionless peers. Belongs to one event loop."""
 
-    async def connect(self, link: Link, remote: Remote) -> Session:
+    async def connect(self, link: Link, remote: PeerClient) -> Session:
         """Identify the node at the address of a link, and start a session.
 
         Sets `Link.versionless` until the connection ends. Raises AeorError if no compatible node

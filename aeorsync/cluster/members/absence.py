@@ -63,7 +63,7 @@ from aeorsync.core.replication.knowledge import Knowledge, is_within, joined_vec
 from aeorsync.core.tree.diff import Descent, Difference
 from aeorsync.core.versions import Dot, Entry, Vector, decode_entry
 from aeorsync.errors import AeorError, AwayError, ConflictError, NotFoundError, UnavailableError
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
@@ -223,7 +223,7 @@ class Absence:
         if for_node:
             await self.record_peer_contact()
 
-    async def check_with_peer(self, node_id: int, dial: Callable[[], Remote]) -> None:
+    async def check_with_peer(self, node_id: int, dial: Callable[[], PeerClient]) -> None:
         """If this node was offline, check a peer for missed deletions before syncing with it.
 
         Raises AwayError if a user must decide first, or if another node must respond.
@@ -441,7 +441,7 @@ class _TreeChangedError(Exception):
 
 
 async def find_deleted(
-    repository: Repository, remote: Remote, *, apart: bool = False
+    repository: Repository, remote: PeerClient, *, apart: bool = False
 ) -> MissedDeletions:
     """Compare this node with a peer.
 
@@ -468,7 +468,7 @@ async def find_deleted(
     raise UnavailableError(f"{remote.address} changes faster than this node can read it")
 
 
-async def _compare_once(repository: Repository, remote: Remote, *, apart: bool) -> MissedDeletions:
+async def _compare_once(repository: Repository, remote: PeerClient, *, apart: bool) -> MissedDeletions:
     header = (await remote.nodes([])).header
     head = repository.head
     if (head.root, head.graves) == _roots(header):
@@ -489,7 +489,7 @@ async def _compare_once(repository: Repository, remote: Remote, *, apart: bool) 
     return found
 
 
-async def _knowledge(remote: Remote, roots: tuple[bytes, bytes]) -> Knowledge | None:
+async def _knowledge(remote: PeerClient, roots: tuple[bytes, bytes]) -> Knowledge | None:
     """Return the peer's knowledge vector; None if it is too long to be sent."""
     # The peer sends no entries to a node that claims to have the same trees.
     page = await remote.diff(None, None, None, knowledge=True, held=roots)
@@ -551,7 +551,7 @@ def _dots(entry: Entry) -> tuple[Dot, ...]:
 
 async def _descend(
     repository: Repository,
-    remote: Remote,
+    remote: PeerClient,
     root: bytes,
     take: Callable[[View, Iterable[Difference]], None],
     *,
@@ -576,7 +576,7 @@ async def _descend(
         await bridge.run(compare, bodies)
 
 
-async def _nodes(remote: Remote, descent: Descent) -> AsyncIterator[dict[bytes, bytes]]:
+async def _nodes(remote: PeerClient, descent: Descent) -> AsyncIterator[dict[bytes, bytes]]:
     while names := descent.wanted(_NODES):
         response = await remote.nodes(names)
         if response.missing:

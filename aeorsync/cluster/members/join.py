@@ -38,7 +38,7 @@ from aeorsync.errors import (
 from aeorsync.remote.authorities import is_signed_by
 from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.invitations import take
-from aeorsync.remote.peer import PROBE_S, Remote
+from aeorsync.remote.peer import PROBE_S, PeerClient
 from aeorsync.remote.trust import TLS, MemberTrust
 from aeorsync.runtime import bridge
 from aeorsync.storage.records.accounts import Accounts
@@ -54,7 +54,7 @@ REFUSED: Final = 7
 """Exit code: the cluster refused."""
 UNREACHABLE: Final = 8
 """Exit code: the cluster did not respond."""
-Dial = Callable[[str, TokenFactory | None], Remote]
+Dial = Callable[[str, TokenFactory | None], PeerClient]
 _redeemed: Final[dict[tuple[str, str], tuple[str, str | None]]] = {}
 """Redeemed codes, by address and code. A code works only once, but startup may be repeated, for
 example after a merge prompt."""
@@ -87,9 +87,9 @@ class JoinResult:
     left: tuple[int, ...] = ()  # members of a cluster that this one has left
 
 
-def dial(address: str, mint: TokenFactory | None) -> Remote:
-    """Return a `Remote` for an address; nothing is connected yet."""
-    return Remote(Connection(address, mint, is_node=True))
+def dial(address: str, mint: TokenFactory | None) -> PeerClient:
+    """Return a `PeerClient` for an address; nothing is connected yet."""
+    return PeerClient(Connection(address, mint, is_node=True))
 
 
 def dialer(trust: Callable[[], SSLContext | MemberTrust]) -> Dial:
@@ -98,9 +98,9 @@ def dialer(trust: Callable[[], SSLContext | MemberTrust]) -> Dial:
     ``trust`` is called for ``https`` addresses only.
     """
 
-    def dial(address: str, mint: TokenFactory | None) -> Remote:
+    def dial(address: str, mint: TokenFactory | None) -> PeerClient:
         decides = trust() if address.startswith("https:") else None
-        return Remote(Connection(address, mint, trust=decides, is_node=True))
+        return PeerClient(Connection(address, mint, trust=decides, is_node=True))
 
     return dial
 
@@ -180,7 +180,7 @@ async def _request_join(
         await remote.close()
 
 
-async def _is_versionless(remote: Remote) -> bool:
+async def _is_versionless(remote: PeerClient) -> bool:
     """Return whether a node is versionless, which shows in its lack of clock probes."""
     try:
         await remote.clock(0)

@@ -25,7 +25,7 @@ from aeorsync.errors import (
     RevokedError,
     TwinError,
 )
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.intent import OURS, Intent
@@ -84,7 +84,7 @@ class Roster:
         repository.follow(self._count, MEMBERS)
         repository.follow(self._notice, MEMBERS, NODES, REVOCATIONS, ROLES)
 
-    def introduce(self, remote: Remote, at: str | None) -> Remote:
+    def introduce(self, remote: PeerClient, at: str | None) -> PeerClient:
         """Make all requests of ``remote`` identify this node, and return ``remote``.
 
         For ``at``, see `wire.headers.AT_HEADER`.

@@ -34,7 +34,7 @@ from aeorsync.cluster.pull.plan import (
 from aeorsync.core.globs import Filter
 from aeorsync.core.write_rights import Filters
 from aeorsync.errors import BadRequestError, UnavailableError
-from aeorsync.remote.peer import DiffPage, Remote
+from aeorsync.remote.peer import DiffPage, PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.task_group import prepared
 from aeorsync.storage.repository import Applied, Repository
@@ -126,7 +126,7 @@ class PeerContext(msgspec.Struct, frozen=True):
     """The context of one pull, push or repair with a peer."""
 
     repository: Repository
-    remote: Remote
+    remote: PeerClient
     link: LinkRecord  # its node id is known
     # This node's id, to omit changes that the sender got from the receiver; None to include them.
     asker: int | None

@@ -30,7 +30,7 @@ from aeorsync.core.chunks.delta_bases import Reference, find_replaced
 from aeorsync.core.chunks.manifest import check_references
 from aeorsync.core.versions import Content
 from aeorsync.errors import CorruptError, FullError
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.storage.content.files import is_content_of
@@ -77,7 +77,7 @@ class FetchResult(msgspec.Struct, frozen=True):
 
 async def fetch_contents(  # the files to fetch, and hints about them
     repository: Repository,
-    remote: Remote,
+    remote: PeerClient,
     contents: Collection[Content],
     pasts: Mapping[Content, Content] = _NO_PAST,
     held: Collection[Content] = (),
@@ -110,7 +110,7 @@ async def fetch_contents(  # the files to fetch, and hints about them
 
 
 async def fetch_manifests(
-    repository: Repository, remote: Remote, contents: Collection[Content]
+    repository: Repository, remote: PeerClient, contents: Collection[Content]
 ) -> None:
     """Fetch the manifests of files whose content belongs on other nodes.
 
@@ -186,7 +186,7 @@ class _GroupDownload:
     """The download of one group of files. Used only by one task and its child tasks."""
 
     repository: Repository
-    remote: Remote
+    remote: PeerClient
     contents: list[Content]  # the files that have not failed so far
     space: SpaceCheck
     verified: set[Content]

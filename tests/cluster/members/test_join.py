@@ -8,7 +8,7 @@ from aeorsync.cluster.members.join import REFUSED, UNREACHABLE, JoiningNode, joi
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError
 from aeorsync.remote.connection import Connection, TokenFactory
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.wire.peers import JoinReply
 from tests.support.loops import run
 from tests.support.peer import answer
@@ -26,8 +26,8 @@ class Cluster:
         self.replies = replies
         self.requests: list[httpx.Request] = []
 
-    def dial(self, address: str, mint: TokenFactory | None) -> Remote:
-        return Remote(Connection(address, mint, httpx.MockTransport(self._answer)))
+    def dial(self, address: str, mint: TokenFactory | None) -> PeerClient:
+        return PeerClient(Connection(address, mint, httpx.MockTransport(self._answer)))
 
     def _answer(self, request: httpx.Request) -> httpx.Response:
         self.requests.append(request)

@@ -19,7 +19,7 @@ from aeorsync.config.settings import AuthMode, Settings
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.folder.ledger.registry import FolderRecord, Note
 from aeorsync.remote.connection import Connection, TokenFactory
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.server import open_data as opening
 from aeorsync.server.open_data import Data, fingerprint
@@ -51,13 +51,13 @@ class Told:
     is_joined: bool
 
 
-def _dial(address: str, mint: TokenFactory | None) -> Remote:
+def _dial(address: str, mint: TokenFactory | None) -> PeerClient:
     def reply(request: httpx.Request) -> httpx.Response:
         if request.url.path.endswith("clock"):
             raise httpx.ConnectError("gone")
         return answer(200, msgspec.json.encode(JoinReply(_CLUSTER.to_text(), 5, 7)))
 
-    return Remote(Connection(address, mint, httpx.MockTransport(reply)))
+    return PeerClient(Connection(address, mint, httpx.MockTransport(reply)))
 
 
 @dataclass(frozen=True)

@@ -301,7 +301,7 @@ def squeeze_seed(plain: bytes) -> bytes:
 
 # Bodies
 
-REMOTE: Final = peer.Remote.__new__(peer.Remote)
+REMOTE: Final = peer.PeerClient.__new__(peer.PeerClient)
 REMOTE.address = "http://peer"
 FOREIGN: Final = remote_foreign.AeordbRemote.__new__(remote_foreign.AeordbRemote)
 FOREIGN.address = "http://peer"

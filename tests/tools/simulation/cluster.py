@@ -20,7 +20,7 @@ from aeorsync.core.merge import join, visible_versions
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.replication.cursors import parse_cursor
 from aeorsync.core.versions import Dot, Entry, Version, covers, decode_entry
-from aeorsync.remote.peer import DiffPage, Remote, Take
+from aeorsync.remote.peer import DiffPage, PeerClient, Take
 from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.identities import first_head
 from aeorsync.storage.records.members import ACKS, MEMBERS, Members
@@ -42,7 +42,7 @@ PARTS = (*PATHS, ACKS, MEMBERS)
 
 
 class Wire:
-    """What one node may ask of another, without a network; stands in for `Remote`."""
+    """What one node may ask of another, without a network; stands in for `PeerClient`."""
 
     def __init__(self, server: Repository) -> None:
         self.address = "http://peer"
@@ -219,7 +219,7 @@ class Cluster:
     def _context(self, asker: Sim, server: Sim) -> PeerContext:
         return PeerContext(
             asker.repository,
-            cast("Remote", Wire(server.repository)),
+            cast("PeerClient", Wire(server.repository)),
             _link(asker, server),
             asker.id if server.id in asker.fresh else None,
             server.repository.database_id,

@@ -20,7 +20,7 @@ from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import AeorError
 from aeorsync.remote.connection import Connection, TokenFactory
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import randomness
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.server.endpoints import ENDPOINTS
@@ -120,8 +120,8 @@ class Live:
         now = self.node.clock.now_ms() // 1000
         return tokens.mint(KEY, subject=ROOT, issued=now, expires=now + TOKEN_S, scope=tokens.SYNC)
 
-    def _dial(self, at: str, mint: TokenFactory | None) -> Remote:
-        return Remote(Connection(at, mint, Way(self._network, at)))
+    def _dial(self, at: str, mint: TokenFactory | None) -> PeerClient:
+        return PeerClient(Connection(at, mint, Way(self._network, at)))
 
 
 def address(node_id: int) -> str:

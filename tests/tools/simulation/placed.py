@@ -39,7 +39,7 @@ from aeorsync.core.replication.topology import Topology
 from aeorsync.core.tree import merkle
 from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry, references
 from aeorsync.errors import AeorError, CorruptError, ReadOnlyError, UnavailableError
-from aeorsync.remote.peer import Remote, Take
+from aeorsync.remote.peer import PeerClient, Take
 from aeorsync.runtime.progress import quiet
 from aeorsync.storage.changes.operations import last_of, restore
 from aeorsync.storage.commit.draft import Draft
@@ -111,7 +111,7 @@ class PlacedNode(Node):
         """The links to the other nodes, as they are now."""
         return {} if self.cluster is None else self.cluster.links(self)
 
-    def ways(self) -> list[Remote]:
+    def ways(self) -> list[PeerClient]:
         """The ways to the nodes that this one reaches."""
         return [link.remote for link in self.links().values() if link.remote is not None]
 

@@ -21,7 +21,7 @@ from aeorsync.cluster.pull.cycle import PeerContext, run_cycle
 from aeorsync.cluster.push import PushPolicy, run_push
 from aeorsync.core.versions import Content, Vector, Version
 from aeorsync.errors import AeorError
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import randomness
 from aeorsync.runtime.concurrency import threads
 from tests.tools.simulation.checking import check
@@ -215,7 +215,7 @@ class Small:
         )
         return PeerContext(
             asker.repository,
-            cast("Remote", wire),
+            cast("PeerClient", wire),
             record,
             None if tells_echo else asker.id,
             server.repository.database_id,

@@ -23,7 +23,7 @@ from aeorsync.core.paths import parse
 from aeorsync.core.versions import Kind, Version, decode_entry
 from aeorsync.core.write_rights import EVERYTHING
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.peer import Remote
+from aeorsync.remote.peer import PeerClient
 from aeorsync.storage.repository import Repository
 from tests.support.clock import PassingClock
 from tests.support.hosts import Host, Wire
@@ -103,14 +103,14 @@ class Member(Link):
         if 2 - self.node_id not in self._servers.closed:
             await super().trigger()
 
-    def silenced(self) -> list[Remote]:
+    def silenced(self) -> list[PeerClient]:
         """The other node, if it may not write everywhere."""
         rights = self.rights
         hosts = [
             one for one in self._servers.hosts if rights.writable_paths(one.number) != EVERYTHING
         ]
         return [
-            Remote(Connection("http://peer", lambda: here.mint(scope=SYNC), Wire(host)))
+            PeerClient(Connection("http://peer", lambda: here.mint(scope=SYNC), Wire(host)))
             for host in hosts
             if host.number != self.node_id and (here := host.here)
         ]
