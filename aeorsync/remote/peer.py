@@ -57,7 +57,7 @@ from aeorsync.wire.sync import (
 from aeorsync.wire.tree_nodes import NodesHeader
 
 T = TypeVar("T")
-PROBE_S: Final = 5.0
+PROBE_TIMEOUT_S: Final = 5.0
 """Timeout for a clock probe or a wake-up call."""
 STATUS_S: Final = 10.0
 """Timeout for requesting a node's ID."""
@@ -151,7 +151,7 @@ class PeerClient:
         """Ask to become a member of the peer's cluster."""
         return await self._post(f"/sync/join{query}", request, JoinReply)
 
-    async def clock(self, now_ms: int, deadline_s: float = PROBE_S) -> ClockReply:
+    async def clock(self, now_ms: int, deadline_s: float = PROBE_TIMEOUT_S) -> ClockReply:
         """Ask for the peer's time and node id."""
         return await self._post("/sync/clock", ClockRequest(now_ms), ClockReply, deadline_s)
 
@@ -162,7 +162,7 @@ class PeerClient:
 
     async def wake(self, node_id: int, *, repair: bool = False) -> WakeReply:
         """Notify the peer of new changes. With ``repair``, ask it to compare its trees."""
-        return await self._post("/sync/wake", WakeRequest(node_id, repair), WakeReply, PROBE_S)
+        return await self._post("/sync/wake", WakeRequest(node_id, repair), WakeReply, PROBE_TIMEOUT_S)
 
     async def seen(self, versions: dict[str, Held]) -> SeenReply:
         """Ask the peer which of some versions it has, or has had."""

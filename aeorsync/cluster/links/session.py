@@ -50,7 +50,7 @@ from aeorsync.errors import (
     UnauthorizedError,
     UnavailableError,
 )
-from aeorsync.remote.peer import PROBE_S, PeerClient
+from aeorsync.remote.peer import PROBE_TIMEOUT_S, PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.supervisor import backoff
@@ -486,7 +486,7 @@ class CycleReporter:
             self._is_urgent.clear()
             try:
                 await remote.connection.call(
-                    "POST", "/sync/cycles", msgspec.json.encode(body), deadline_s=PROBE_S
+                    "POST", "/sync/cycles", msgspec.json.encode(body), deadline_s=PROBE_TIMEOUT_S
                 )
             except NotFoundError:
                 return

@@ -38,7 +38,7 @@ from aeorsync.errors import (
 from aeorsync.remote.authorities import is_signed_by
 from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.invitations import take
-from aeorsync.remote.peer import PROBE_S, PeerClient
+from aeorsync.remote.peer import PROBE_TIMEOUT_S, PeerClient
 from aeorsync.remote.trust import TLS, MemberTrust
 from aeorsync.runtime import bridge
 from aeorsync.storage.records.accounts import Accounts
@@ -301,7 +301,7 @@ async def _fetch_cluster_identity(
     token = await token_for(address, secret, dial)
     remote = dial(address, lambda: token)
     try:
-        response = await remote.connection.call("GET", "/blobs/config", deadline_s=PROBE_S)
+        response = await remote.connection.call("GET", "/blobs/config", deadline_s=PROBE_TIMEOUT_S)
         config = msgspec.json.decode(response, type=ConfigReply)
     except (NotFoundError, *UNREADABLE):
         config = ConfigReply("", 0, "")
