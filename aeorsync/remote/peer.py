@@ -59,7 +59,7 @@ from aeorsync.wire.tree_nodes import NodesHeader
 T = TypeVar("T")
 PROBE_TIMEOUT_S: Final = 5.0
 """Timeout for a clock probe or a wake-up call."""
-STATUS_S: Final = 10.0
+STATUS_TIMEOUT_S: Final = 10.0
 """Timeout for requesting a node's ID."""
 STREAM_S: Final = 600.0
 """Timeout for one page or one batch of chunks. A slower peer counts as down."""
@@ -157,7 +157,7 @@ class PeerClient:
 
     async def node_id(self) -> int | None:
         """Request the node's ID in a way that all nodes support. Returns None if it has none."""
-        response = await self.connection.call("GET", "/sync/status", deadline_s=STATUS_S)
+        response = await self.connection.call("GET", "/sync/status", deadline_s=STATUS_TIMEOUT_S)
         return self._parse(response, _StatusReply).node_id
 
     async def wake(self, node_id: int, *, repair: bool = False) -> WakeReply:
