@@ -61,7 +61,7 @@ PROBE_TIMEOUT_S: Final = 5.0
 """Timeout for a clock probe or a wake-up call."""
 STATUS_TIMEOUT_S: Final = 10.0
 """Timeout for requesting a node's ID."""
-STREAM_S: Final = 600.0
+STREAM_TIMEOUT_S: Final = 600.0
 """Timeout for one page or one batch of chunks. A slower peer counts as down."""
 BEAT_S: Final = 15.0
 """Seconds between two heartbeat events, which every node sends."""
@@ -231,7 +231,7 @@ class PeerClient:
         missing = set(ids)
         waiting: list[Chunk | Delta] = []
         size = 0
-        async with self.connection.deadline(STREAM_S) as timer:
+        async with self.connection.deadline(STREAM_TIMEOUT_S) as timer:
             coming = framed.chunks(
                 self.connection,
                 ids,
@@ -272,7 +272,7 @@ class PeerClient:
         body = b"".join((first, *frames, last))
         await self.throttle.pay(len(body))
         response = await self.connection.call(
-            "POST", path, body, content_type=FRAMES_TYPE, deadline_s=STREAM_S
+            "POST", path, body, content_type=FRAMES_TYPE, deadline_s=STREAM_TIMEOUT_S
         )
         return self._parse(response, shape)
 
@@ -316,7 +316,7 @@ class PeerClient:
         found: list[Frame] = []
         size = 0
         request = Request("POST", path, body, {"Accept": FRAMES_TYPE, **headers})
-        async with self.connection.deadline(STREAM_S) as timer:
+        async with self.connection.deadline(STREAM_TIMEOUT_S) as timer:
             pace = partial(self.throttle.pay, timer=timer)
             async with aclosing(framed.frames(self.connection, request, pace)) as batches:
                 async for batch in batches:

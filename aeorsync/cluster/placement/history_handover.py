@@ -20,7 +20,7 @@ from aeorsync.core.hashing import parse_hash
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.versions import Content
 from aeorsync.errors import DeniedError, NotFoundError, UnavailableError
-from aeorsync.remote.peer import STREAM_S
+from aeorsync.remote.peer import STREAM_TIMEOUT_S
 from aeorsync.runtime import bridge
 from aeorsync.storage.maintenance.thinning import thin
 from aeorsync.storage.repository import Repository
@@ -95,7 +95,7 @@ class HistoryHandover:
         body = msgspec.json.encode(FetchPastRequest(named))
         try:
             reply = await link.remote.connection.call(
-                "POST", "/sync/fetch-past", body, deadline_s=STREAM_S
+                "POST", "/sync/fetch-past", body, deadline_s=STREAM_TIMEOUT_S
             )
         except (NotFoundError, DeniedError):
             return "it needs an upgrade to take them"

@@ -37,7 +37,7 @@ from aeorsync.core.tree.merkle import get_all
 from aeorsync.core.tree.nodes import EMPTY_NODE, Node
 from aeorsync.core.versions import Content, Entry, decode_entry
 from aeorsync.errors import AeorError, CorruptError
-from aeorsync.remote.peer import STREAM_S
+from aeorsync.remote.peer import STREAM_TIMEOUT_S
 from aeorsync.runtime import bridge, randomness
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
@@ -208,7 +208,7 @@ class Holdings:
             return None
         try:
             response = await link.remote.connection.call(
-                "POST", "/sync/holding", msgspec.json.encode(request), deadline_s=STREAM_S
+                "POST", "/sync/holding", msgspec.json.encode(request), deadline_s=STREAM_TIMEOUT_S
             )
             return msgspec.json.decode(response, type=HoldingReply)
         except (AeorError, msgspec.MsgspecError) as error:
