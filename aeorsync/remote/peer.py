@@ -63,7 +63,7 @@ STATUS_TIMEOUT_S: Final = 10.0
 """Timeout for requesting a node's ID."""
 STREAM_TIMEOUT_S: Final = 600.0
 """Timeout for one page or one batch of chunks. A slower peer counts as down."""
-BEAT_S: Final = 15.0
+HEARTBEAT_INTERVAL_S: Final = 15.0
 """Seconds between two heartbeat events, which every node sends."""
 SILENCE_S: Final = 20.0
 """Idle timeout of an event stream: the heartbeat interval plus a margin."""
@@ -300,7 +300,7 @@ class PeerClient:
         path = f"/sync/events?node_id={node_id}"
         request = Request("GET", path, headers=headers, idle_s=SILENCE_S)
         async with self.connection.exchange(request) as response:
-            due_s = float(read_pulse(response.headers.get(PULSE, "")) or BEAT_S)
+            due_s = float(read_pulse(response.headers.get(PULSE, "")) or HEARTBEAT_INTERVAL_S)
             async for piece in response.pieces:
                 on_heartbeat(due_s)
                 for name, data in decoder.feed(piece):
