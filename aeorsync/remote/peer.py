@@ -65,7 +65,7 @@ STREAM_TIMEOUT_S: Final = 600.0
 """Timeout for one page or one batch of chunks. A slower peer counts as down."""
 HEARTBEAT_INTERVAL_S: Final = 15.0
 """Seconds between two heartbeat events, which every node sends."""
-SILENCE_S: Final = 20.0
+EVENT_IDLE_TIMEOUT_S: Final = 20.0
 """Idle timeout of an event stream: the heartbeat interval plus a margin."""
 TAKE_BYTES: Final = 2 * MIB
 """Minimum bytes of chunks passed to the receiver at a time, except for the last batch."""
@@ -298,7 +298,7 @@ class PeerClient:
         decoder = EventDecoder()
         headers = {**LISTENS, PULSE: str(heartbeat_s), NODE_HEADER: str(node_id)}
         path = f"/sync/events?node_id={node_id}"
-        request = Request("GET", path, headers=headers, idle_s=SILENCE_S)
+        request = Request("GET", path, headers=headers, idle_s=EVENT_IDLE_TIMEOUT_S)
         async with self.connection.exchange(request) as response:
             due_s = float(read_pulse(response.headers.get(PULSE, "")) or HEARTBEAT_INTERVAL_S)
             async for piece in response.pieces:
