@@ -67,7 +67,7 @@ HEARTBEAT_INTERVAL_S: Final = 15.0
 """Seconds between two heartbeat events, which every node sends."""
 EVENT_IDLE_TIMEOUT_S: Final = 20.0
 """Idle timeout of an event stream: the heartbeat interval plus a margin."""
-TAKE_BYTES: Final = 2 * MIB
+MIN_BATCH_BYTES: Final = 2 * MIB
 """Minimum bytes of chunks passed to the receiver at a time, except for the last batch."""
 Event = Hello | RootMoved | Heartbeat
 Take = Callable[[list[Chunk | Delta]], Awaitable[None]]
@@ -245,7 +245,7 @@ class PeerClient:
                     missing.difference_update(chunk.id for chunk in chunks)
                     waiting += chunks
                     size += sum(map(_weigh, chunks))
-                    if size >= TAKE_BYTES:
+                    if size >= MIN_BATCH_BYTES:
                         ready, waiting, size = waiting, [], 0
                         await receive(ready)
             if waiting:

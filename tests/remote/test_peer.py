@@ -126,7 +126,7 @@ def fetch(peer: Peer, *ids: bytes) -> tuple[list[list[Chunk | Delta]], set[bytes
 
 
 def test_chunks_are_handed_over_a_few_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(calls, "TAKE_BYTES", 100)
+    monkeypatch.setattr(calls, "MIN_BATCH_BYTES", 100)
     bodies = [bytes([i]) * 60 for i in range(5)]
     peer = Peer(EMPTY_HEADER, *map(chunk_frame, bodies), EMPTY_END)
     taken, missing = fetch(peer, *map(chunk_id, bodies))
