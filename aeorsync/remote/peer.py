@@ -70,7 +70,7 @@ EVENT_IDLE_TIMEOUT_S: Final = 20.0
 MIN_BATCH_BYTES: Final = 2 * MIB
 """Minimum bytes of chunks passed to the receiver at a time, except for the last batch."""
 Event = Hello | RootMoved | Heartbeat
-Take = Callable[[list[Chunk | Delta]], Awaitable[None]]
+ChunkReceiver = Callable[[list[Chunk | Delta]], Awaitable[None]]
 """Receives chunks as they arrive, before they are verified against their IDs."""
 _EVENTS: Final[dict[str, type[Event]]] = {
     "hello": Hello,
@@ -219,7 +219,7 @@ class PeerClient:
     async def chunks(
         self,
         ids: Sequence[bytes],
-        receive: Take,
+        receive: ChunkReceiver,
         manner: framed.ChunkFetchMode | None = None,
         bases: Bases = framed.NO_BASES,
     ) -> set[bytes]:
