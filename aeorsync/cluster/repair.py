@@ -40,7 +40,7 @@ from aeorsync.core.hashing import parse_hash
 from aeorsync.core.tree.diff import Descent, Difference, Ours
 from aeorsync.core.tree.nodes import Node, Reader
 from aeorsync.errors import AeorError, BadRequestError, CorruptError, NotFoundError
-from aeorsync.remote.peer import NodesAnswer
+from aeorsync.remote.peer import TreeNodesResponse
 from aeorsync.runtime import bridge
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
@@ -180,7 +180,7 @@ class _Repair:
         # A correct peer never has the same tree node in both trees. If it does, request it once.
         return list(dict.fromkeys([*names, *self.graves.wanted(BATCH - len(names))]))
 
-    async def _request_nodes(self, names: list[bytes]) -> NodesAnswer:
+    async def _request_nodes(self, names: list[bytes]) -> TreeNodesResponse:
         response = await self.context.remote.nodes(names)
         self.context.check_peer(response.header.node_id, response.header.database)
         self.report.round_trips += 1
@@ -201,7 +201,7 @@ class _Repair:
             for descent, tree in self._pairs(view):
                 self._filter_differences(descent.begin(tree))
 
-    def _compare(self, response: NodesAnswer) -> list[Item]:
+    def _compare(self, response: TreeNodesResponse) -> list[Item]:
         """Process the tree nodes of a response; return the peer's entries that differ."""
         found: list[Item] = []
         with self.context.repository.view() as view:

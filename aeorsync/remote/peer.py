@@ -107,7 +107,7 @@ class DiffPage(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
-class NodesAnswer:
+class TreeNodesResponse:
     """Tree nodes of a peer."""
 
     header: NodesHeader
@@ -276,7 +276,7 @@ class PeerClient:
         )
         return self._parse(response, shape)
 
-    async def nodes(self, names: Sequence[bytes]) -> NodesAnswer:
+    async def nodes(self, names: Sequence[bytes]) -> TreeNodesResponse:
         """Fetch tree nodes by ID. Without IDs, only the roots are sent.
 
         Tree nodes that are neither returned nor reported as missing must be requested again.
@@ -376,7 +376,7 @@ def read_page(address: str, frames: Sequence[Frame]) -> DiffPage:
 
 def read_nodes(
     address: str, frames: Sequence[Frame], requested: AbstractSet[bytes], size: int
-) -> NodesAnswer:
+) -> TreeNodesResponse:
     """Return the tree nodes in frames of ``size`` bytes, rejecting unrequested ones."""
     if len(frames) < 2 or frames[0].kind is not Kind.HEADER:  # noqa: PLR2004
         raise BadRequestError(f"{address} sent tree nodes without a header")
@@ -401,4 +401,4 @@ def read_nodes(
         raise BadRequestError(f"{address} sent a tree node nobody asked for")
     if requested and not (bodies or missing):
         raise BadRequestError(f"{address} sent none of the tree nodes it was asked for")
-    return NodesAnswer(header, bodies, missing, size + len(requested) * HASH_SIZE)
+    return TreeNodesResponse(header, bodies, missing, size + len(requested) * HASH_SIZE)

@@ -22,7 +22,7 @@ from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import Buffer
 from aeorsync.core.replication.cursors import parse_cursor
 from aeorsync.errors import NotFoundError, UnavailableError
-from aeorsync.remote.peer import DiffPage, NodesAnswer, ChunkReceiver, read_nodes
+from aeorsync.remote.peer import DiffPage, TreeNodesResponse, ChunkReceiver, read_nodes
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.transfer.deltas import Maker
@@ -156,7 +156,7 @@ class Wire:
         await take(held)
         return set(ids) - {chunk.id for chunk in held}
 
-    async def nodes(self, names: Sequence[bytes]) -> NodesAnswer:
+    async def nodes(self, names: Sequence[bytes]) -> TreeNodesResponse:
         if not self._given.is_everything:
             raise NotFoundError("a part has no tree")
 
