@@ -244,7 +244,7 @@ class PeerClient:
                 async for chunks in coming:
                     missing.difference_update(chunk.id for chunk in chunks)
                     waiting += chunks
-                    size += sum(map(_weigh, chunks))
+                    size += sum(map(_memory_size, chunks))
                     if size >= MIN_BATCH_BYTES:
                         ready, waiting, size = waiting, [], 0
                         await receive(ready)
@@ -343,7 +343,7 @@ class PeerClient:
             raise BadRequestError(f"{self.address} sent a broken answer: {error}") from error
 
 
-def _weigh(chunk: Chunk | Delta) -> int:
+def _memory_size(chunk: Chunk | Delta) -> int:
     """Return the bytes of memory that a chunk takes until it is stored."""
     return len(chunk.stored) if isinstance(chunk, Chunk) else chunk.size
 
