@@ -34,7 +34,7 @@ BUFFER: Final = MIB
 """Maximum bytes read from a connection at a time."""
 _HEAD_START_S: Final = 0.25
 """Delay before the next address of a host is tried in parallel."""
-_AGAIN_S: Final = 2.0
+_RETRY_ADDRESSES_S: Final = 2.0
 """Time after which all addresses are tried again, in addition to attempts that still run."""
 STREAM: Final = "aeorsync stream"
 """The request extension that makes a response count toward `MAX_STREAMS`."""
@@ -210,7 +210,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
                     trying.add(asyncio.create_task(self._open(origin, waiting.pop(0), proxy)))
                 done, trying = await asyncio.wait(
                     trying,
-                    timeout=_HEAD_START_S if waiting else _AGAIN_S,
+                    timeout=_HEAD_START_S if waiting else _RETRY_ADDRESSES_S,
                     return_when=asyncio.FIRST_COMPLETED,
                 )
                 if not (waiting or done):
