@@ -38,7 +38,7 @@ _RETRY_ADDRESSES_S: Final = 2.0
 """Time after which all addresses are tried again, in addition to attempts that still run."""
 STREAM: Final = "aeorsync stream"
 """The request extension that makes a response count toward `MAX_STREAMS`."""
-STREAMS: Final = 256
+MAX_STREAMS: Final = 256
 """Maximum concurrent long-lived responses, such as event streams, separate from `size`."""
 _DIRECT_S: Final = 3.0
 """Timeout for a direct connection before a proxy is tried."""
@@ -85,7 +85,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             self._trusts.append(trust)
         self._proxy = proxy
         self._free = asyncio.Semaphore(size)
-        self._free_streams = asyncio.Semaphore(STREAMS)
+        self._free_streams = asyncio.Semaphore(MAX_STREAMS)
         self._idle: list[Http1Connection] = []
         self._busy: set[Http1Connection] = set()
         self._times = times
