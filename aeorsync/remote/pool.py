@@ -42,7 +42,7 @@ MAX_STREAMS: Final = 256
 """Maximum concurrent long-lived responses, such as event streams, separate from `size`."""
 _DIRECT_S: Final = 3.0
 """Timeout for a direct connection before a proxy is tried."""
-_NOBODY_THERE: Final = 500
+_PROXY_ERROR_STATUS: Final = 500
 """The lowest status with which a proxy reports an unreachable server."""
 _PORTS: Final = {"http": 80, "https": 443}
 
@@ -170,7 +170,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             await line.ask(httpx.Request("OPTIONS", url.copy_with(raw_path=b"/")), None, None)
             async for _ in line.body(None):
                 pass
-            if line.proxy is not None and line.status >= _NOBODY_THERE:
+            if line.proxy is not None and line.status >= _PROXY_ERROR_STATUS:
                 raise httpx.ReadError(f"{line.proxy} does not reach the server")  # noqa: TRY301
         except BaseException:
             line.abort()
