@@ -46,7 +46,7 @@ _PROXY_ERROR_STATUS: Final = 500
 """The lowest status with which a proxy reports an unreachable server."""
 _PORTS: Final = {"http": 80, "https": 443}
 
-Place = tuple[str, int] | tuple[str, int, int, int] | tuple[int, bytes]
+SocketAddress = tuple[str, int] | tuple[str, int, int, int] | tuple[int, bytes]
 """A socket address as used by the `socket` module."""
 _LINK_LOCAL: Final = "fe80:"
 
@@ -233,7 +233,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
     async def _open(
         self,
         origin: tuple[str, str, int],
-        address: tuple[socket.AddressFamily, Place],
+        address: tuple[socket.AddressFamily, SocketAddress],
         proxy: Proxy | None,
     ) -> Http1Connection:
         """Connect to one address. For TLS, use the first context that trusts the server."""
@@ -258,7 +258,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         self,
         trust: ssl.SSLContext | None,
         origin: tuple[str, str, int],
-        address: tuple[socket.AddressFamily, Place],
+        address: tuple[socket.AddressFamily, SocketAddress],
         proxy: Proxy | None,
     ) -> Http1Connection:
         _, host, port = origin
@@ -332,7 +332,7 @@ def _drop(task: "asyncio.Task[Http1Connection]") -> None:
         task.result().abort()
 
 
-async def look_up(host: str, port: int) -> list[tuple[socket.AddressFamily, Place]]:
+async def look_up(host: str, port: int) -> list[tuple[socket.AddressFamily, SocketAddress]]:
     """Return the addresses of a host, best first; OSError if it has none."""
     loop = asyncio.get_running_loop()
     found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
@@ -342,11 +342,11 @@ async def look_up(host: str, port: int) -> list[tuple[socket.AddressFamily, Plac
     return [(family, socket_address) for family, _, _, _, socket_address in found]
 
 
-def _has_lost_scope(socket_address: Place) -> bool:
+def _has_lost_scope(socket_address: SocketAddress) -> bool:
     return str(socket_address[0]).startswith(_LINK_LOCAL) and not socket_address[-1]
 
 
-async def connect(sock: socket.socket, socket_address: Place) -> None:
+async def connect(sock: socket.socket, socket_address: SocketAddress) -> None:
     """Connect a non-blocking socket."""
     result = sock.connect_ex(socket_address)
     if result == errno.EINPROGRESS:
