@@ -51,14 +51,14 @@ SocketAddress = tuple[str, int] | tuple[str, int, int, int] | tuple[int, bytes]
 _LINK_LOCAL: Final = "fe80:"
 
 
-class _Room(threading.local):
+class _ThreadBuffer(threading.local):
     """The read buffer that all connections of a thread share."""
 
     def __init__(self) -> None:
         self.buffer = memoryview(bytearray(BUFFER))
 
 
-_room: Final = _Room()
+_room: Final = _ThreadBuffer()
 
 
 class ConnectionPool(httpx.AsyncBaseTransport):
