@@ -58,7 +58,7 @@ class _ThreadBuffer(threading.local):
         self.buffer = memoryview(bytearray(BUFFER))
 
 
-_room: Final = _ThreadBuffer()
+_thread_buffer: Final = _ThreadBuffer()
 
 
 class ConnectionPool(httpx.AsyncBaseTransport):
@@ -264,7 +264,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         _, host, port = origin
         if trust is not None:
             trust.set_alpn_protocols(["http/1.1"])
-        buffer, loop = _room.buffer, asyncio.get_running_loop()
+        buffer, loop = _thread_buffer.buffer, asyncio.get_running_loop()
         family, socket_address = address
         sock = socket.socket(family, socket.SOCK_STREAM)
         try:
