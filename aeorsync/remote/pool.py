@@ -200,7 +200,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
     async def _connect_fastest(self, origin: tuple[str, str, int], proxy: Proxy | None) -> Http1Connection:
         """Connect to whichever address of a host or proxy responds first."""
         host, port = origin[1:] if proxy is None else (proxy.host, proxy.port)
-        addresses = await look_up(host, port)
+        addresses = await resolve_host(host, port)
         waiting = addresses[:]
         trying: set[asyncio.Task[Http1Connection]] = set()
         failure: BaseException = OSError(f"{host} has no address")
@@ -332,7 +332,7 @@ def _drop(task: "asyncio.Task[Http1Connection]") -> None:
         task.result().abort()
 
 
-async def look_up(host: str, port: int) -> list[tuple[socket.AddressFamily, SocketAddress]]:
+async def resolve_host(host: str, port: int) -> list[tuple[socket.AddressFamily, SocketAddress]]:
     """Return the addresses of a host, best first; OSError if it has none."""
     loop = asyncio.get_running_loop()
     found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)

@@ -91,7 +91,7 @@ async def test_of_two_addresses_that_answer_at_once_one_connection_is_closed(
         return lines[address]
 
     ways = pool.ConnectionPool(Mock(), 1, 1)
-    monkeypatch.setattr(pool, "look_up", AsyncMock(return_value=[0, 1]))
+    monkeypatch.setattr(pool, "resolve_host", AsyncMock(return_value=[0, 1]))
     monkeypatch.setattr(ways, "_open", opens)
     taken = await ways._connect_fastest(("http", "some.host", 1), None)
     await asyncio.sleep(0)
