@@ -28,7 +28,7 @@ from aeorsync.runtime.redact import redact
 from aeorsync.wire.limits import MAX_HEAD
 
 _PORT: Final = 1080
-_OWN: Final = ("localhost", "127.0.0.1", "::1")
+_LOCAL_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 _KINDS: Final = ("http", "socks5", "socks5h")
 _SOCKS: Final = 5
 _REASONS: Final = {
@@ -129,7 +129,7 @@ def proxy_for(address: str, environment: Mapping[str, str] = os.environ) -> Prox
     """
     parts = urlsplit(address)
     scheme, host = parts.scheme.lower(), parts.hostname or ""
-    if host in _OWN:
+    if host in _LOCAL_HOSTS:
         return None
     names = [f"{scheme}_proxy", *([] if scheme == "http" else [f"{scheme}_proxy".upper()])]
     for name in (*names, "all_proxy", "ALL_PROXY"):
