@@ -135,7 +135,7 @@ def proxy_for(address: str, environment: Mapping[str, str] = os.environ) -> Prox
     for name in (*names, "all_proxy", "ALL_PROXY"):
         if environment.get(name):
             no_proxy = environment.get("no_proxy") or environment.get("NO_PROXY") or ""
-            return None if _is_spared(host, no_proxy) else _parse(name, environment[name])
+            return None if _matches_no_proxy(host, no_proxy) else _parse(name, environment[name])
     return None
 
 
@@ -156,7 +156,7 @@ def _parse(variable: str, text: str) -> Proxy:
     return Proxy(parts.scheme, host, port or _PORT, user, password, variable)
 
 
-def _is_spared(host: str, no_proxy: str) -> bool:
+def _matches_no_proxy(host: str, no_proxy: str) -> bool:
     """Return whether ``no_proxy`` matches a host."""
     host = host.lower().rstrip(".")
     try:
