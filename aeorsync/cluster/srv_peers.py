@@ -74,10 +74,10 @@ class SrvPeers:
 
     async def _discover(self, service: Service, before: SrvState) -> SrvState:
         """Read the records, and link to the nodes that have no link yet."""
-        from aeorsync.remote.srv import hosts_of  # noqa: PLC0415  # slow to import
+        from aeorsync.remote.srv import resolve_service  # noqa: PLC0415  # slow to import
 
         try:
-            hosts = await hosts_of(service)
+            hosts = await resolve_service(service)
         except AeorError as error:
             if before.error is None:
                 _log.warning("SRV records not read; all stays as it was", why=error.message)

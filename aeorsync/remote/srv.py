@@ -13,7 +13,7 @@ _MAX_HOSTS: Final = 100
 _DEADLINE_S: Final = 5.0
 
 
-async def hosts_of(service: Service) -> list[tuple[str, int]]:
+async def resolve_service(service: Service) -> list[tuple[str, int]]:
     """Return hosts and ports of a service: lowest priority first, then highest weight.
 
     UnavailableError if no name server answers, or there is no such service.

@@ -4,7 +4,7 @@ import pytest
 
 from aeorsync.core.addresses import Service, parse_service
 from aeorsync.errors import BadRequestError, UnavailableError
-from aeorsync.remote.srv import hosts_of
+from aeorsync.remote.srv import resolve_service
 from tests.support.loops import run
 from tests.support.name_server import NameServer
 
@@ -13,19 +13,19 @@ def test_hosts_come_by_priority_then_weight_and_none_for_a_service_that_is_not_o
     with NameServer("20 0 3 c.example.", "10 5 2 b.example.", "10 9 1 a.example.") as server:
         service = parse_service(server.service)
         hosts = [("a.example", 1), ("b.example", 2), ("c.example", 3)]
-        assert run(hosts_of(service)) == hosts
+        assert run(resolve_service(service)) == hosts
         server.records = ["0 0 0 ."]
-        assert run(hosts_of(service)) == []
+        assert run(resolve_service(service)) == []
 
 
 def test_a_server_that_fails_or_knows_no_such_name_is_an_error_with_a_reason() -> None:
     with NameServer() as server:
         service = parse_service(server.service)
         with pytest.raises(UnavailableError, match="does not exist"):
-            run(hosts_of(service))
+            run(resolve_service(service))
         server.fails = True
         with pytest.raises(UnavailableError, match="SERVFAIL"):
-            run(hosts_of(service))
+            run(resolve_service(service))
 
 
 @pytest.mark.parametrize(
