@@ -40,7 +40,13 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.messages import CALL_TIMEOUT_S, Request, mark_as_retry, undecodable_response_error, request_id_header
+from aeorsync.remote.messages import (
+    CALL_TIMEOUT_S,
+    Request,
+    mark_as_retry,
+    request_id_header,
+    undecodable_response_error,
+)
 from aeorsync.remote.trust import load_trust
 from aeorsync.runtime import randomness
 from aeorsync.wire.headers import CONSISTENCY, READ

@@ -164,7 +164,9 @@ def add(file: Path, folder: SyncFolder) -> SyncFolder:
         _write(file, listed.index(old), _table_values(folder, ("remote", "profile")))
     else:
         _check_new(folder.local, listed, file)
-        _write(file, len(listed), _table_values(folder, ("local", "remote", "profile", "direction")))
+        _write(
+            file, len(listed), _table_values(folder, ("local", "remote", "profile", "direction"))
+        )
     return folder
 
 
@@ -249,7 +251,9 @@ def _update_table(text: str, number: int, words: Mapping[str, str], end: str) ->
     start, stop = head.end(), following.start() if following else len(text)
     table, indent, at = text[start:stop], "", 0
     for key, word in words.items():
-        if found := re.search(rf"(?m)^([ \t]*)({key}[ \t]*=[ \t]*){_TOML_STRING}([^\r\n]*)", table):
+        if found := re.search(
+            rf"(?m)^([ \t]*)({key}[ \t]*=[ \t]*){_TOML_STRING}([^\r\n]*)", table
+        ):
             at, indent = found.start(), found[1]
             line, rest = f"{indent}{found[2]}{_quoted(word)}{found[3]}", table[found.end() :]
         else:

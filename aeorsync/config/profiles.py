@@ -98,7 +98,9 @@ class Profiles:
     def store_ca_certificate(self, fingerprint: str, certificate: str) -> Path:
         """Store a CA certificate for a login that trusts it, and return its path."""
         if self._authorities is None:
-            raise config_error(f"no home folder is known to store the login in; set {HOME_VARIABLE}")
+            raise config_error(
+                f"no home folder is known to store the login in; set {HOME_VARIABLE}"
+            )
         file = self._authorities / f"{fingerprint}.pem"
         try:
             for folder in (file.parent.parent, file.parent):

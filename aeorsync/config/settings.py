@@ -36,12 +36,12 @@ from aeorsync.config.values import (
     SECRETS,
     AuthMode,
     Exit,
-    RawValue,
     LogFormat,
+    RawValue,
+    config_error,
     is_loopback,
     parse_optional_url,
     parse_url,
-    config_error,
     variable,
 )
 from aeorsync.core.addresses import Service
@@ -187,7 +187,9 @@ def load(flags: Mapping[str, str | None], environment: Mapping[str, str] = os.en
     settings = _check_consistency(_with_login(_parse_settings(given | stated), environment))
     if settings.shared is None:
         return settings
-    return msgspec.structs.replace(settings, shared=with_s3_environment(settings.shared, environment))
+    return msgspec.structs.replace(
+        settings, shared=with_s3_environment(settings.shared, environment)
+    )
 
 
 def may_force_color(environment: Mapping[str, str] = os.environ) -> bool:
@@ -368,7 +370,8 @@ def _with_login(settings: Settings, environment: Mapping[str, str]) -> Settings:
     return msgspec.structs.replace(
         settings,
         join_token=settings.join_token or stored_key(settings.join, environment),
-        fingerprint=settings.fingerprint or Profiles.find(environment).ca_fingerprint_of(settings.join),
+        fingerprint=settings.fingerprint
+        or Profiles.find(environment).ca_fingerprint_of(settings.join),
     )
 
 

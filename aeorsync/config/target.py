@@ -136,7 +136,9 @@ def _all_profiles(environment: Mapping[str, str]) -> list[Profile]:
     return Profiles.find(environment).all()
 
 
-def _flag_or_variable(text: str | None, flag: str, name: str, environment: Mapping[str, str]) -> RawValue | None:
+def _flag_or_variable(
+    text: str | None, flag: str, name: str, environment: Mapping[str, str]
+) -> RawValue | None:
     """Return the text of a flag if it was given, else that of a variable unless it is empty."""
     if text is not None:
         return RawValue(text, flag)
@@ -152,7 +154,9 @@ def _checked_key(given: RawValue) -> str | None:
     return secret or None
 
 
-def expected_fingerprint(flag: str | None, environment: Mapping[str, str] = os.environ) -> str | None:
+def expected_fingerprint(
+    flag: str | None, environment: Mapping[str, str] = os.environ
+) -> str | None:
     """Return the expected CA fingerprint from a flag or a variable, or None."""
     given = _flag_or_variable(flag, "--fingerprint", FINGERPRINT_VARIABLE, environment)
     return None if given is None else values.parse_optional_fingerprint(given)

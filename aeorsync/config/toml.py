@@ -18,7 +18,9 @@ def read(path: Path) -> dict[str, object]:
         with path.open("rb") as file:
             body = file.read(FILE_MAX_BYTES + 1)
     except OSError as error:
-        raise config_error(f"cannot read the settings in {str(path)!r}: {error.strerror}") from error
+        raise config_error(
+            f"cannot read the settings in {str(path)!r}: {error.strerror}"
+        ) from error
     if len(body) > FILE_MAX_BYTES:
         raise config_error(f"{path}: larger than {FILE_MAX_BYTES} bytes; is this the right file?")
     try:

@@ -129,7 +129,9 @@ def parse_detector(given: RawValue) -> DetectorSettings:
         name, _, number = map(str.strip, part.partition("="))
         if name not in _DETECTOR_RANGES:
             raise config_error(f"{given.origin}: {no_such('number', name, _DETECTOR_RANGES)}")
-        numbers[name] = parse_int(RawValue(number, f"{given.origin}: {name}"), *_DETECTOR_RANGES[name])
+        numbers[name] = parse_int(
+            RawValue(number, f"{given.origin}: {name}"), *_DETECTOR_RANGES[name]
+        )
     return DetectorSettings(**numbers)
 
 

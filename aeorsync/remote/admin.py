@@ -30,7 +30,9 @@ async def request_json(  # the parts of a request
     connection = Connection(url, None if bearer is None else lambda: bearer, trust=trust)
     sent = b"" if body is None else msgspec.json.encode(body)
     try:
-        response = await connection.call(method, path, sent, deadline_s=deadline_s, fields=request_id_header())
+        response = await connection.call(
+            method, path, sent, deadline_s=deadline_s, fields=request_id_header()
+        )
     finally:
         await connection.close()
     try:

@@ -25,7 +25,15 @@ from aeorsync.errors import (
     SilentError,
     UnavailableError,
 )
-from aeorsync.remote.messages import CALL_TIMEOUT_S, CONNECT_TIMEOUT_S, DEFAULT_HEADERS, IDLE_TIMEOUT_S, Answer, Request, error_from_response
+from aeorsync.remote.messages import (
+    CALL_TIMEOUT_S,
+    CONNECT_TIMEOUT_S,
+    DEFAULT_HEADERS,
+    IDLE_TIMEOUT_S,
+    Answer,
+    Request,
+    error_from_response,
+)
 from aeorsync.remote.pool import STREAM, ConnectionPool
 from aeorsync.remote.proxies import Proxy, proxy_for
 from aeorsync.remote.trust import MemberTrust, distrust, system_trust
@@ -189,7 +197,9 @@ class Connection:
                 if response.status_code // 100 != HTTPStatus.OK // 100:
                     raise await self._error_from_response(response)
                 pieces = _decompressed(response, _paced(response.aiter_raw(), pace))
-                yield Answer(response.status_code, response.headers, self._translate_stream_errors(pieces))
+                yield Answer(
+                    response.status_code, response.headers, self._translate_stream_errors(pieces)
+                )
             finally:
                 await response.aclose()
 

@@ -356,7 +356,9 @@ def _encode_head(request: httpx.Request, proxy: Proxy | None) -> bytes:
         if any(sign in name or sign in value for sign in _FORBIDDEN_BYTES):
             raise httpx.LocalProtocolError("a field of the request breaks its line")
         parts += (name, b": ", value, b"\r\n")
-    if any(sign in request.url.raw_path or b" " in request.url.raw_path for sign in _FORBIDDEN_BYTES):
+    if any(
+        sign in request.url.raw_path or b" " in request.url.raw_path for sign in _FORBIDDEN_BYTES
+    ):
         raise httpx.LocalProtocolError("the path of the request breaks its line")
     parts.append(b"\r\n")
     return b"".join(parts)

@@ -85,7 +85,9 @@ async def _redeem(connection: Connection, code: Code, guest: Guest) -> Welcome:
     hello = await _post(connection, f"{prefix}/hello", HelloRequest(ours.message), HelloReply)
     secret: Secret = await bridge.run(ours.agree, hello.message)
     request = TakeRequest(hello.exchange, secret.seal(msgspec.json.encode(guest)))
-    plaintext = secret.open((await _post_with_retries(connection, f"{prefix}/take", request)).sealed)
+    plaintext = secret.open(
+        (await _post_with_retries(connection, f"{prefix}/take", request)).sealed
+    )
     if plaintext is None:
         raise UntrustedError(f"{connection.address} does not know this code; nothing was stored")
     return _read(connection, plaintext, Welcome)

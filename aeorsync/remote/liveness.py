@@ -123,7 +123,11 @@ class LivenessCheck:
 
     def begin(self, line: Http1Connection, request: httpx.Request) -> None:
         """Check an exchange from now on; ask for ``100 Continue`` if it has a body."""
-        if has_body(request) and self._expects_continue and (line.is_used or not self.sends_continue):
+        if (
+            has_body(request)
+            and self._expects_continue
+            and (line.is_used or not self.sends_continue)
+        ):
             request.headers["Expect"] = "100-continue"
         now = asyncio.get_running_loop().time()
         exchange = self._exchanges[line] = _Exchange(line, request, self._times, now)
@@ -205,7 +209,11 @@ class LivenessCheck:
             return  # the network works, but is slow
         self._unresponsive_until = 0.0 if error is None else clock() + _UNRESPONSIVE_S
         silent = [exchange for exchange in suspects if self._is_silent(exchange, began)]
-        lost = [exchange for exchange in silent if error is not None or self._is_heartbeat_due(exchange)]
+        lost = [
+            exchange
+            for exchange in silent
+            if error is not None or self._is_heartbeat_due(exchange)
+        ]
         if lost or fresh is None:
             self._renew(fresh)
         else:

@@ -130,7 +130,9 @@ class Answer(msgspec.Struct, frozen=True):
     pieces: AsyncIterator[bytes]
 
 
-def error_from_response(address: str, status: int, wait: str, body: bytes, location: str = "") -> AeorError:
+def error_from_response(
+    address: str, status: int, wait: str, body: bytes, location: str = ""
+) -> AeorError:
     """Return the exception for an error response.
 
     ``wait`` and ``location`` are the ``Retry-After`` and ``Location`` headers, or empty. ``body``
@@ -201,7 +203,9 @@ def _read_body(body: bytes) -> _ErrorBody:
     try:
         decoded = msgspec.json.decode(body, type=_ErrorBody)
     except UNREADABLE:
-        decoded = _ErrorBody("" if _is_html(body) else body[:_ERROR_TEXT].decode("utf-8", "replace"))
+        decoded = _ErrorBody(
+            "" if _is_html(body) else body[:_ERROR_TEXT].decode("utf-8", "replace")
+        )
     error, message = (redact(text[:_ERROR_TEXT]) for text in (decoded.error, decoded.message))
     lines = tuple(redact(line[:_ERROR_TEXT]) for line in decoded.lines[:_LINES])
     found = redact(decoded.fingerprint[:_ERROR_TEXT])

@@ -19,7 +19,7 @@ from aeorsync.errors import UNREADABLE, BadRequestError, UnavailableError
 from aeorsync.remote import framed
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import CALL_TIMEOUT_S, Request
-from aeorsync.remote.sse import LISTENS, EventDecoder
+from aeorsync.remote.sse import EVENT_STREAM_HEADERS, EventDecoder
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.wire import framing
 from aeorsync.wire.brief import Mark, Same, diff_query
@@ -162,7 +162,9 @@ class PeerClient:
 
     async def wake(self, node_id: int, *, repair: bool = False) -> WakeReply:
         """Notify the peer of new changes. With ``repair``, ask it to compare its trees."""
-        return await self._post("/sync/wake", WakeRequest(node_id, repair), WakeReply, PROBE_TIMEOUT_S)
+        return await self._post(
+            "/sync/wake", WakeRequest(node_id, repair), WakeReply, PROBE_TIMEOUT_S
+        )
 
     async def seen(self, versions: dict[str, Held]) -> SeenReply:
         """Ask the peer which of some versions it has, or has had."""
@@ -296,7 +298,7 @@ class PeerClient:
         is due. Raises UnavailableError if the stream ends or is idle for `EVENT_IDLE_TIMEOUT_S`.
         """
         decoder = EventDecoder()
-        headers = {**LISTENS, PULSE: str(heartbeat_s), NODE_HEADER: str(node_id)}
+        headers = {**EVENT_STREAM_HEADERS, PULSE: str(heartbeat_s), NODE_HEADER: str(node_id)}
         path = f"/sync/events?node_id={node_id}"
         request = Request("GET", path, headers=headers, idle_s=EVENT_IDLE_TIMEOUT_S)
         async with self.connection.exchange(request) as response:

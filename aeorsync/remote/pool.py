@@ -102,7 +102,9 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             raise httpx.PoolTimeout("all connections are in use") from error
         line: Http1Connection | None = None
         try:
-            connect_s = self._times.reused_s if self._liveness.is_unresponsive else limits.get("connect")
+            connect_s = (
+                self._times.reused_s if self._liveness.is_unresponsive else limits.get("connect")
+            )
             origin = _origin(request.url)
             line = self._acquire_idle(origin) or await self._connect(origin, connect_s)
             self._busy.add(line)
@@ -197,7 +199,9 @@ class ConnectionPool(httpx.AsyncBaseTransport):
                 pass
         return await self._connect_fastest(origin, self._proxy)
 
-    async def _connect_fastest(self, origin: tuple[str, str, int], proxy: Proxy | None) -> Http1Connection:
+    async def _connect_fastest(
+        self, origin: tuple[str, str, int], proxy: Proxy | None
+    ) -> Http1Connection:
         """Connect to whichever address of a host or proxy responds first."""
         host, port = origin[1:] if proxy is None else (proxy.host, proxy.port)
         addresses = await resolve_host(host, port)

@@ -48,7 +48,9 @@ class Proxy(NamedTuple):
     user: str  # empty for no login
     password: str
     variable: str  # the environment variable that names it
-    is_fallback: bool = False  # whether it is only used for servers that cannot be reached directly
+    is_fallback: bool = (
+        False  # whether it is only used for servers that cannot be reached directly
+    )
 
     def __str__(self) -> str:
         return f"the proxy {self.kind}://{self.host}:{self.port} of {self.variable}"

@@ -15,7 +15,7 @@ from aeorsync.errors import BadRequestError
 from aeorsync.wire.headers import PULSE
 from aeorsync.wire.limits import MIB
 
-LISTENS: Final = {"Accept": "text/event-stream", PULSE: "2"}
+EVENT_STREAM_HEADERS: Final = {"Accept": "text/event-stream", PULSE: "2"}
 """Request headers for an event stream. They ask for regular heartbeats."""
 MAX_EVENT = MIB
 _LINE_END = re.compile(rb"\r\n|\n|\r")
@@ -34,7 +34,9 @@ class EventDecoder:
     def __init__(self, limit: int = MAX_EVENT) -> None:
         # For each event of the last `feed`, the event ID from which to resume after it.
         self.event_ids: list[str] = []
-        self.last_event_id = ""  # the last event id, even if it came without an event; empty without one
+        self.last_event_id = (
+            ""  # the last event id, even if it came without an event; empty without one
+        )
         self._next_event_id = ""
         self._limit = limit
         self._rest = bytearray()

@@ -24,7 +24,7 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SYNC
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import parse
-from aeorsync.remote.sse import LISTENS
+from aeorsync.remote.sse import EVENT_STREAM_HEADERS
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.changes import operations
@@ -471,7 +471,7 @@ def opened(
     app: App, token: str, send: Send, path: str = "/events/me", *, asks: bool = True
 ) -> "asyncio.Task[None]":
     """Open a stream whose client stays."""
-    fields = {"Authorization": f"Bearer {token}", **(LISTENS if asks else {})}
+    fields = {"Authorization": f"Bearer {token}", **(EVENT_STREAM_HEADERS if asks else {})}
     headers = [(name.lower().encode(), text.encode()) for name, text in fields.items()]
     scope = {"type": "http", "method": "GET", "path": path, "raw_path": path.encode()}
     scope |= {"query_string": b"", "headers": headers}

@@ -457,5 +457,9 @@ def test_proxies_are_addresses_or_networks() -> None:
 
 
 def test_a_misspelt_variable_is_told_and_those_of_others_are_not() -> None:
-    told = list(misspelled_variable_warnings({"AEORSYNC_DATABASE": "x", "AEORSYNC_PORT": "1", "AEORSYNC_HOME": "y"}))
+    told = list(
+        misspelled_variable_warnings(
+            {"AEORSYNC_DATABASE": "x", "AEORSYNC_PORT": "1", "AEORSYNC_HOME": "y"}
+        )
+    )
     assert told == ["nothing reads the variable AEORSYNC_DATABASE; did you mean AEORSYNC_DATA?"]

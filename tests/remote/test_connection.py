@@ -26,7 +26,9 @@ from tests.support.peer import Body, answer, each
 from tests.support.ports import NOBODY
 
 
-def call(*replies: httpx.Response | Exception, deadline_s: float = messages.CALL_TIMEOUT_S) -> bytes:
+def call(
+    *replies: httpx.Response | Exception, deadline_s: float = messages.CALL_TIMEOUT_S
+) -> bytes:
     """Ask a peer that gives these replies in turn; all of them must be needed."""
     peer = Mock(side_effect=replies)
     try:

@@ -137,7 +137,9 @@ async def test_a_slow_upload_that_flows_is_never_cut_off() -> None:
 
 
 async def test_no_connection_outlives_a_sleep_of_the_machine() -> None:
-    async with watched(server := Signing(get=STREAM % b""), LivenessTimeouts(), clock := Clock()) as way:
+    async with watched(
+        server := Signing(get=STREAM % b""), LivenessTimeouts(), clock := Clock()
+    ) as way:
         await way.call("POST", "/", b"{}")
         async with way.exchange(Request("GET", "/", idle_s=600)) as answer:
             assert await anext(answer.pieces)

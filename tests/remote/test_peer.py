@@ -41,7 +41,9 @@ class Peer:
             fields = {"Content-Encoding": encoding} if encoding else {}
             return httpx.Response(status, headers=fields, stream=Body(each(pieces)))
 
-        self.remote = PeerClient(Connection("http://peer", lambda: "t", httpx.MockTransport(answer)))
+        self.remote = PeerClient(
+            Connection("http://peer", lambda: "t", httpx.MockTransport(answer))
+        )
 
     @property
     def heard(self) -> object:

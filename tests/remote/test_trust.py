@@ -154,7 +154,7 @@ async def test_a_certificate_that_is_not_trusted_is_told_though_another_address_
     async def both(_: str, port: int) -> list[object]:
         return [(socket.AF_INET, ("127.0.0.1", one)) for one in (port, free_port())]
 
-    monkeypatch.setattr("aeorsync.remote.pool.look_up", both)
+    monkeypatch.setattr("aeorsync.remote.pool.resolve_host", both)
     trust = trust_cluster(OURS.certificate)
     async with serving(Server(OK), member(tmp_path, FOREIGN), trust=trust) as way:
         with pytest.raises(UntrustedError):

@@ -32,9 +32,9 @@ from aeorsync.errors import (
 )
 from aeorsync.remote.authorities import (
     fetch_untrusted_ca,
-    trust_prompt,
-    is_trusted,
     is_signed_by,
+    is_trusted,
+    trust_prompt,
 )
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.invitations import take
@@ -126,7 +126,9 @@ def redeem(address: str, code: Code) -> RedeemedCode:
     ``address`` is a URL, or a host, at which HTTPS is tried first.
     """
     schemes = ("https", "http") if "://" not in address else ("",)
-    urls = [values.parse_url(values.RawValue(complete(address, one), "ADDRESS")) for one in schemes]
+    urls = [
+        values.parse_url(values.RawValue(complete(address, one), "ADDRESS")) for one in schemes
+    ]
     return asyncio.run(_redeemed(urls, code))
 
 

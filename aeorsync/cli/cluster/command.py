@@ -328,14 +328,19 @@ push.command("records", help="Push changes to peers now, like aeorsync peers pus
 
 def _url(address: str, node: Target) -> str:
     """Return the URL of another node; ``host:port`` gets the scheme by which ``node`` is asked."""
-    return values.parse_url(values.RawValue(complete(address, node.url.partition(":")[0]), "ADDRESS"))
+    return values.parse_url(
+        values.RawValue(complete(address, node.url.partition(":")[0]), "ADDRESS")
+    )
 
 
 def _draw_joined(reply: Reply, asked: str, other: str) -> list[RenderableType]:
     """Render who joined whom: of two nodes, one that is alone joins the other."""
     joined, host = (asked, other) if reply["is_restarting"] else (other, asked)
     lines: list[RenderableType] = [Text(f"{joined} is in the cluster of {host}")]
-    if Profiles.find().ca_fingerprint_of(joined) not in {None, Profiles.find().ca_fingerprint_of(host)}:
+    if Profiles.find().ca_fingerprint_of(joined) not in {
+        None,
+        Profiles.find().ca_fingerprint_of(host),
+    }:
         text = f"it has a certificate of that cluster; log in again: aeorsync login {joined}"
         lines.append(Text(text, "dim"))
     return lines

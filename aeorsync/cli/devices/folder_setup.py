@@ -238,7 +238,9 @@ def _preserve_signal_handlers() -> Iterator[None]:
             signal.signal(number, handler)
 
 
-def _require_same_place(known: SyncFolder, new: RemoteLocation, cluster: str | None, file: Path) -> None:
+def _require_same_place(
+    known: SyncFolder, new: RemoteLocation, cluster: str | None, file: Path
+) -> None:
     """Refuse another remote for a listed folder, unless only the address of its cluster is new.
 
     Else its files would go to other people, and their old server would silently get no more.

@@ -89,7 +89,9 @@ def _service(url: str) -> Service:
     parts = urlsplit(url)
     tls = ("--tls", "auto") if parts.scheme == "https" else ()
     port = () if parts.port in {None, PORT} else ("--port", str(parts.port))
-    return Service("aeorsync-node", ("start", *tls, "-D", str(app_directory("XDG_DATA_HOME")), *port))
+    return Service(
+        "aeorsync-node", ("start", *tls, "-D", str(app_directory("XDG_DATA_HOME")), *port)
+    )
 
 
 @contextmanager

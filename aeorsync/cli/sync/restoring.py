@@ -151,7 +151,9 @@ class LocalFolder:
 
     def inner_folders(self) -> list[Path]:
         """Return the other synced folders inside the restored path."""
-        known = {Path(note.local) for _, note in FolderRegistry(app_directory("XDG_STATE_HOME")).all()}
+        known = {
+            Path(note.local) for _, note in FolderRegistry(app_directory("XDG_STATE_HOME")).all()
+        }
         return sorted(one for one in known if self.path in one.parents and one.is_dir())
 
     def compare(self) -> Comparison:

@@ -20,7 +20,7 @@ from aeorsync.errors import (
     UntrustedError,
 )
 from aeorsync.remote.messages import NOT_A_NODE_HINT, Request
-from aeorsync.remote.sse import LISTENS, EventDecoder
+from aeorsync.remote.sse import EVENT_STREAM_HEADERS, EventDecoder
 
 CONNECTED: Final = "connected"
 """A client-generated event: no events are missed from this point on."""
@@ -114,7 +114,7 @@ class EventCalls(Caller):
         self, request: Request, last_id: str | None
     ) -> AsyncGenerator[list[Event], None]:
         """Yield event batches from one connection, each ending with a marker of the latest ID."""
-        fields = {**request.headers, **LISTENS}
+        fields = {**request.headers, **EVENT_STREAM_HEADERS}
         if last_id is not None:
             fields["Last-Event-ID"] = last_id
         decoder = EventDecoder()

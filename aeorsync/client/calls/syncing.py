@@ -369,7 +369,9 @@ class SyncCalls(Caller):
             if is_sent:
                 # Only the server knows whether it carried out the last attempt.
                 with suppress(NotFoundError):
-                    return await self._read_body(_commit_result_request(request.op), CALL_TIMEOUT_S)
+                    return await self._read_body(
+                        _commit_result_request(request.op), CALL_TIMEOUT_S
+                    )
             is_sent = True
             return await self._read_body(asked, LONG_TIMEOUT_S if along is None else _DAY_S)
 

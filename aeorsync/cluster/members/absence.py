@@ -468,7 +468,9 @@ async def find_deleted(
     raise UnavailableError(f"{remote.address} changes faster than this node can read it")
 
 
-async def _compare_once(repository: Repository, remote: PeerClient, *, apart: bool) -> MissedDeletions:
+async def _compare_once(
+    repository: Repository, remote: PeerClient, *, apart: bool
+) -> MissedDeletions:
     header = (await remote.nodes([])).header
     head = repository.head
     if (head.root, head.graves) == _roots(header):

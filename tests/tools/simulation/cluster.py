@@ -20,7 +20,7 @@ from aeorsync.core.merge import join, visible_versions
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.replication.cursors import parse_cursor
 from aeorsync.core.versions import Dot, Entry, Version, covers, decode_entry
-from aeorsync.remote.peer import DiffPage, PeerClient, ChunkReceiver
+from aeorsync.remote.peer import ChunkReceiver, DiffPage, PeerClient
 from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.identities import first_head
 from aeorsync.storage.records.members import ACKS, MEMBERS, Members
@@ -76,7 +76,11 @@ class Wire:
         return DiffPage(header, [pack(items)] if items else [], end, chunks)
 
     async def chunks(
-        self, ids: Sequence[bytes], take: ChunkReceiver, manner: None = None, bases: Bases | None = None
+        self,
+        ids: Sequence[bytes],
+        take: ChunkReceiver,
+        manner: None = None,
+        bases: Bases | None = None,
     ) -> set[bytes]:
         del manner, bases
         held = self._server.stored_chunks(list(ids))

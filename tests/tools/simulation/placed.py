@@ -39,7 +39,7 @@ from aeorsync.core.replication.topology import Topology
 from aeorsync.core.tree import merkle
 from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry, references
 from aeorsync.errors import AeorError, CorruptError, ReadOnlyError, UnavailableError
-from aeorsync.remote.peer import PeerClient, ChunkReceiver
+from aeorsync.remote.peer import ChunkReceiver, PeerClient
 from aeorsync.runtime.progress import quiet
 from aeorsync.storage.changes.operations import last_of, restore
 from aeorsync.storage.commit.draft import Draft

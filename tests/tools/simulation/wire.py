@@ -22,7 +22,7 @@ from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import Buffer
 from aeorsync.core.replication.cursors import parse_cursor
 from aeorsync.errors import NotFoundError, UnavailableError
-from aeorsync.remote.peer import DiffPage, TreeNodesResponse, ChunkReceiver, read_nodes
+from aeorsync.remote.peer import ChunkReceiver, DiffPage, TreeNodesResponse, read_nodes
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.transfer.deltas import Maker
