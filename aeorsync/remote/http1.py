@@ -101,7 +101,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         self.abort()
         self._wake()
 
-    async def ask(
+    async def send_request(
         self, request: httpx.Request, read_s: float | None, send_s: float | None
     ) -> None:
         """Send a request and wait for the response headers.

@@ -111,7 +111,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             if self._members is not None and line.serial is not None:
                 self._members.vet(line.serial)
             self._liveness.begin(line, request)
-            await line.ask(request, limits.get("read"), limits.get("write"))
+            await line.send_request(request, limits.get("read"), limits.get("write"))
             self._liveness.check_response(line)
         except BaseException:
             self._release(line, semaphore)
@@ -169,7 +169,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         """Send a probe over a new connection, and return the connection once it responds."""
         line = await self._connect(_origin(url), None)
         try:
-            await line.ask(httpx.Request("OPTIONS", url.copy_with(raw_path=b"/")), None, None)
+            await line.send_request(httpx.Request("OPTIONS", url.copy_with(raw_path=b"/")), None, None)
             async for _ in line.body(None):
                 pass
             if line.proxy is not None and line.status >= _PROXY_ERROR_STATUS:
