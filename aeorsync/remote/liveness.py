@@ -75,7 +75,7 @@ class _Exchange:
         self.moved_at = -inf
         self.taken = sockets.flow(line.wire).taken
 
-    def look(self, now: float) -> sockets.Flow:
+    def update(self, now: float) -> sockets.Flow:
         """Record whether any data moved since the last check."""
         flow = sockets.flow(self.line.wire)
         if self.line.last_received_at > self.since:
@@ -184,7 +184,7 @@ class LivenessCheck:
         now = asyncio.get_running_loop().time()
         suspects, next_at = [], now + _CHECK_INTERVAL_S
         for exchange in list(self._exchanges.values()):
-            flow = exchange.look(now)
+            flow = exchange.update(now)
             if flow.is_vain and flow.silent_s >= self._times.lost_s:
                 exchange.line.fail(httpx.ReadError("the connection is lost"))
             elif exchange.limit_s is None:
@@ -204,7 +204,7 @@ class LivenessCheck:
         began = clock()
         fresh, error = await self._try_probe(suspects[0].url)
         for exchange in self._exchanges.values():
-            exchange.look(clock())
+            exchange.update(clock())
         if isinstance(error, httpx.ReadTimeout) and self._has_moved(began):
             return  # the network works, but is slow
         self._unresponsive_until = 0.0 if error is None else clock() + _UNRESPONSIVE_S

@@ -169,7 +169,9 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         """Send a probe over a new connection, and return the connection once it responds."""
         line = await self._connect(_origin(url), None)
         try:
-            await line.send_request(httpx.Request("OPTIONS", url.copy_with(raw_path=b"/")), None, None)
+            await line.send_request(
+                httpx.Request("OPTIONS", url.copy_with(raw_path=b"/")), None, None
+            )
             async for _ in line.body(None):
                 pass
             if line.proxy is not None and line.status >= _PROXY_ERROR_STATUS:
