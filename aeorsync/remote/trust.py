@@ -1,13 +1,13 @@
-"""Decides which certificates are trusted, and explains why one is not.
+"""Decides which certificates are trusted, and explains verification failures.
 
-A server at an ``https://`` address must have a certificate for the host of that address, signed by
-one of the system's certificate authorities. If a file of authorities is given, only these are
-trusted *instead*: otherwise a certificate of a public authority would be enough to pose as a node
-of a cluster that has its own authority. To trust both, put both into the file.
+A server at an ``https://`` address must have a certificate for that host, signed by one of the
+system's certificate authorities (CAs). If a CA file is given, only its CAs are trusted *instead*.
+Otherwise a certificate from a public CA would be enough to impersonate a node of a cluster that
+has its own CA. To trust both, put both into the file.
 
-With ``--tls auto`` the members of a cluster are its authority (`core.auth.certificates`). For
-certificates of that one, host names are not compared: only members can sign them, and all members
-hold the same keys and files, so it does not matter which of them answers.
+With ``--tls auto``, the members of a cluster act as its CA (`core.auth.certificates`). Host names
+are not checked for certificates from that CA. Only members can sign them, and all members hold the
+same keys and files, so it does not matter which member responds.
 """
 
 import ssl
@@ -20,13 +20,13 @@ from aeorsync.core.auth.fingerprints import ORGANIZATION
 from aeorsync.errors import StartupError, UntrustedError
 
 TLS: Final = 9
-"""Exit code: a certificate, key or file of authorities cannot be used."""
+"""The exit code for an unusable certificate, key or CA file."""
 
 _SELF_SIGNED: Final = (18, 19)
 UNKNOWN: Final = frozenset({2, 18, 19, 20, 21})
-"""What OpenSSL calls a certificate of an authority that is not trusted."""
+"""OpenSSL's verification codes for a certificate from an untrusted CA."""
 _WRONG_NAME: Final = (62, 64)
-# What OpenSSL calls an answer that is no TLS at all.
+# OpenSSL's error reasons for a response that is not TLS.
 _NO_TLS: Final = frozenset(
     {"WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG", "HTTP_REQUEST"}
 )
@@ -34,14 +34,14 @@ _NO_TLS: Final = frozenset(
 
 @cache
 def system_trust() -> ssl.SSLContext:
-    """Return a context that trusts the system's authorities; loaded once, since that is slow."""
+    """Return a context that trusts the system's CAs. It is cached, as loading is slow."""
     return _lenient(ssl.create_default_context())
 
 
 def load_trust(authorities: Path) -> ssl.SSLContext:
-    """Return a context that trusts a file of authorities (PEM) instead of the system's.
+    """Return a context that trusts the CAs in a PEM file instead of the system's.
 
-    StartupError if the file cannot be read, or holds no certificate.
+    Raises StartupError if the file cannot be read or contains no certificate.
     """
     try:
         trust = ssl.create_default_context(cafile=authorities)
@@ -52,15 +52,15 @@ def load_trust(authorities: Path) -> ssl.SSLContext:
         text = f"--cluster-ca {authorities} cannot be read: {error.strerror}"
         raise StartupError(text, TLS) from error
     _lenient(trust)
-    known = trust.get_ca_certs()  # without certificates of servers, which may be in the file, too
+    known = trust.get_ca_certs()  # excludes any server certificates in the file
     trust.check_hostname = not known or not all(map(_is_of_cluster, known))
     return trust
 
 
 def _lenient(trust: ssl.SSLContext) -> ssl.SSLContext:
-    """Let authorities be without a key usage extension, as Python before 3.13 did.
+    """Accept CAs without a key usage extension, as Python did before 3.13.
 
-    Many home-made ones lack it, and somebody chose them, for this node or for this machine.
+    Many private CAs lack it, and someone explicitly chose to trust them on this node or machine.
     """
     trust.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return trust
@@ -68,7 +68,7 @@ def _lenient(trust: ssl.SSLContext) -> ssl.SSLContext:
 
 @cache
 def any_certificate() -> ssl.SSLContext:
-    """Return a context that trusts every server, for requests that a person decides about."""
+    """Return a context that trusts every server, for responses that are verified otherwise."""
     trust = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     trust.check_hostname = False
     trust.verify_mode = ssl.CERT_NONE
@@ -76,9 +76,10 @@ def any_certificate() -> ssl.SSLContext:
 
 
 def trust_cluster(authority: str) -> ssl.SSLContext:
-    """Return a context that trusts the members of one cluster and nobody else.
+    """Return a context that trusts only the members of one cluster.
 
-    ``authority`` is its certificate in PEM form; ``ssl.SSLError`` if it is none.
+    ``authority`` is the cluster's CA certificate in PEM form. Raises ``ssl.SSLError`` if it is
+    invalid.
     """
     trust = ssl.create_default_context(cadata=authority)
     trust.check_hostname = False
@@ -86,11 +87,11 @@ def trust_cluster(authority: str) -> ssl.SSLContext:
 
 
 class MemberTrust:
-    """Trusts the members of this node's cluster, and peers with certificates of others."""
+    """Trusts the members of this node's cluster, and peers with certificates from other CAs."""
 
     def __init__(self, authority: str, others: ssl.SSLContext, vet: Callable[[int], None]) -> None:
-        """Trust the cluster whose authority has this certificate (PEM)."""
-        # For certificates that the cluster's authority signed.
+        """Trust the cluster that has this CA certificate (PEM)."""
+        # For certificates signed by the cluster's CA.
         self.members = trust_cluster(authority)
         self.others = others  # for all others
         # Called with the serial of a member's certificate before each request; raises an error if
@@ -99,9 +100,9 @@ class MemberTrust:
 
 
 def distrust(address: str, error: BaseException) -> UntrustedError | None:
-    """Return the error for a failure of TLS; None if a connection failed for another reason.
+    """Return the error for a TLS failure, or None if a connection failed for another reason.
 
-    The causes of ``error`` are checked, too.
+    The causes of ``error`` are checked too.
     """
     for cause in _causes(error):
         if isinstance(cause, ssl.SSLCertVerificationError):
@@ -141,7 +142,7 @@ def _why_not_tls(error: ssl.SSLError) -> str:
 
 
 def _is_of_cluster(authority: dict[str, Any]) -> bool:
-    """Whether an authority is that of a cluster, and signs only for its members."""
+    """Whether a CA belongs to a cluster and therefore signs only for its members."""
     names = dict(part for parts in authority["subject"] for part in parts)
     return names.get("organizationName") == ORGANIZATION
 
