@@ -154,9 +154,9 @@ def test_peers_may_be_one_comma_text_and_one_named_twice_is_one(tmp_path: Path) 
         ("server = 1\n", ["'server'"]),
         ("[server.port]\nx = 1\n", ["server.port", "must be a whole number"]),
         ("[auth]\nmode = false\n", ["auth.mode", "must be a text"]),
-        ("[cluster]\npeers = [1]\n", ["cluster.peers", "must be a list of texts"]),
-        ("[cluster]\npeers = ['http://a,http://b']\n", ["cluster.peers", "a list of texts"]),
-        ("[cluster]\npeers = 1\n", ["cluster.peers", "must be a list of texts"]),
+        ("[cluster]\npeers = [1]\n", ["cluster.peers", "must be a list of strings"]),
+        ("[cluster]\npeers = ['http://a,http://b']\n", ["cluster.peers", "a list of strings"]),
+        ("[cluster]\npeers = 1\n", ["cluster.peers", "must be a list of strings"]),
         ("[server]\nport = 65536\n", ["server.port", "0 to 65535"]),
         ("[server\n", ["not TOML"]),
         ("x = " + "[" * 5000, ["not TOML"]),
@@ -462,4 +462,4 @@ def test_a_misspelt_variable_is_told_and_those_of_others_are_not() -> None:
             {"AEORSYNC_DATABASE": "x", "AEORSYNC_PORT": "1", "AEORSYNC_HOME": "y"}
         )
     )
-    assert told == ["nothing reads the variable AEORSYNC_DATABASE; did you mean AEORSYNC_DATA?"]
+    assert told == ["unknown variable AEORSYNC_DATABASE; did you mean AEORSYNC_DATA?"]

@@ -240,7 +240,7 @@ def test_what_a_proxy_says_for_itself_is_told_in_words(
         refused = place.run("put", str(tmp_path / "large"), "/large", code=Exit.FAILED)
         assert "413: Request Entity Too Large, says a web page" in " ".join(refused.stderr.split())
         moved = Place(node, f"{url}/old", authority).run("ls", "/", code=Exit.NODE_UNREACHABLE)
-        assert "it sends its callers to https://localhost" in " ".join(moved.stderr.split())
+        assert "it redirects to https://localhost" in " ".join(moved.stderr.split())
         paged = Place(node, f"{url}/page", authority).run("ls", "/", code=Exit.NODE_UNREACHABLE)
         assert "answered with a web page" in " ".join(paged.stderr.split())
         assert "<html" not in refused.stderr + moved.stderr + paged.stderr

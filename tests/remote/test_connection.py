@@ -89,7 +89,7 @@ def test_a_peers_words_are_bounded_and_fit_to_be_shown(body: bytes, shown: str) 
 @pytest.mark.parametrize(
     ("location", "shown"),
     [
-        ("https://files.example/system/health", "it sends its callers to https://files.example;"),
+        ("https://files.example/system/health", "it redirects to https://files.example;"),
         ("/login", "Moved Permanently, says a web page"),
         ("javascript://x", "Moved Permanently, says a web page"),
     ],

@@ -112,7 +112,7 @@ def test_a_page_of_too_many_frames_is_cut_off(
 
 def test_a_peer_may_give_up_half_way_and_say_why() -> None:
     failure = encode(Kind.ERROR, pack({"error": "the disk is gone", "code": "X"}))
-    with pytest.raises(UnavailableError, match="gave up half-way: the disk is gone"):
+    with pytest.raises(UnavailableError, match="aborted the response: the disk is gone"):
         Peer(HEADER, ENTRIES, failure).page()
     with pytest.raises(UnavailableError, match="no reason"):
         Peer(HEADER, encode(Kind.ERROR, b"\xc1")).page()
