@@ -45,7 +45,7 @@ def is_too_old(error: AeorError) -> bool:
     return error.told == "no such endpoint"
 
 
-async def take(address: str, code: Code, guest: Guest) -> Welcome:
+async def redeem_invitation(address: str, code: Code, guest: Guest) -> Welcome:
     """Redeem a code at the node that issued it. ``guest`` describes this machine.
 
     If the code is wrong or has expired, raises UnauthorizedError with a message for the user.

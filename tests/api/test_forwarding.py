@@ -14,7 +14,7 @@ import pytest
 from aeorsync.api.forwarding import _signed
 from aeorsync.api.web.cors import Cors
 from aeorsync.core.auth.codes import Code
-from aeorsync.remote.invitations import take
+from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.wire.invitations import Guest
 from tests.api.conftest import Start, client_of
 from tests.api.streams import NO_TRUST, Served, served
@@ -140,7 +140,7 @@ async def test_only_the_caretaker_answers_what_needs_links_or_a_code(both: Pair)
         assert (sum(requests.values()) > before) is (path in forwarded), path
     made = await both.client.post("/invitations", json={"path": "/notes"})
     code = Code.parse(made.json()["code"])
-    got = await take(both.other.url, code, Guest("laptop"))
+    got = await redeem_invitation(both.other.url, code, Guest("laptop"))
     told = await both.client.get(f"{both.caretaker.url}/invitations/{code.number}")
     assert (got.label, told.json()["state"]) == ("laptop", "used")
 

@@ -41,7 +41,7 @@ def test_a_lost_answer_costs_no_code(tmp_path: Path, monkeypatch: pytest.MonkeyP
         return told
 
     async def conversation(node: Served, text: str) -> None:
-        got = await invitations.take(node.url, Code.parse(text), LAPTOP)
+        got = await invitations.redeem_invitation(node.url, Code.parse(text), LAPTOP)
         assert (got.path, got.label, len(lost)) == ("/notes", "laptop", 2)
         assert labels(node.here) == ["laptop"]
 
@@ -53,7 +53,7 @@ def test_a_lost_answer_costs_no_code(tmp_path: Path, monkeypatch: pytest.MonkeyP
 def test_what_is_wrong_is_said_to_a_person(tmp_path: Path) -> None:
     async def refusal(node: Served, text: str) -> str:
         with pytest.raises(UnauthorizedError) as caught:
-            await invitations.take(node.url, Code.parse(text), LAPTOP)
+            await invitations.redeem_invitation(node.url, Code.parse(text), LAPTOP)
         return caught.value.message
 
     async def conversation(node: Served, text: str) -> None:

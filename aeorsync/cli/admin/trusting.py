@@ -37,7 +37,7 @@ from aeorsync.remote.authorities import (
     trust_prompt,
 )
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.invitations import take
+from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.wire.invitations import Guest, Welcome
 
 UNENCRYPTED: Final = (
@@ -136,7 +136,7 @@ async def _redeemed(urls: list[str], code: Code) -> RedeemedCode:
     guest = Guest(socket.gethostname().partition(".")[0])
     for url in urls:
         try:
-            welcome = await take(url, code, guest)
+            welcome = await redeem_invitation(url, code, guest)
         except UnauthorizedError as error:
             raise CommandError(error.message, Exit.NODE_REFUSED) from error
         except UnavailableError as error:

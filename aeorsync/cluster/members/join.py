@@ -37,7 +37,7 @@ from aeorsync.errors import (
 )
 from aeorsync.remote.authorities import is_signed_by
 from aeorsync.remote.connection import Connection, TokenFactory
-from aeorsync.remote.invitations import take
+from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.remote.peer import PROBE_TIMEOUT_S, PeerClient
 from aeorsync.remote.trust import TLS, MemberTrust
 from aeorsync.runtime import bridge
@@ -143,7 +143,7 @@ async def redeem_code(
         return _redeemed[address, secret]
     with as_startup_errors():
         try:
-            welcome = await take(address, Code.parse(secret), Guest(name, is_node=True))
+            welcome = await redeem_invitation(address, Code.parse(secret), Guest(name, is_node=True))
         except (BadRequestError, UnauthorizedError) as error:
             raise StartupError(f"cannot join: {error.message}", REFUSED) from error
         if address.startswith("https:") and await is_signed_by(address, welcome.authority):
