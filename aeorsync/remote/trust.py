@@ -19,7 +19,7 @@ from typing import Any, Final
 from aeorsync.core.auth.fingerprints import ORGANIZATION
 from aeorsync.errors import StartupError, UntrustedError
 
-TLS: Final = 9
+TLS_EXIT_CODE: Final = 9
 """The exit code for an unusable certificate, key or CA file."""
 
 _SELF_SIGNED: Final = (18, 19)
@@ -47,10 +47,10 @@ def load_trust(authorities: Path) -> ssl.SSLContext:
         trust = ssl.create_default_context(cafile=authorities)
     except ssl.SSLError as error:
         text = f"--cluster-ca {authorities} holds no certificate in PEM form"
-        raise StartupError(text, TLS) from error
+        raise StartupError(text, TLS_EXIT_CODE) from error
     except OSError as error:
         text = f"--cluster-ca {authorities} cannot be read: {error.strerror}"
-        raise StartupError(text, TLS) from error
+        raise StartupError(text, TLS_EXIT_CODE) from error
     _lenient(trust)
     known = trust.get_ca_certs()  # excludes any server certificates in the file
     trust.check_hostname = not known or not all(map(_is_of_cluster, known))

@@ -39,7 +39,7 @@ from aeorsync.remote.authorities import is_signed_by
 from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.remote.peer import PROBE_TIMEOUT_S, PeerClient
-from aeorsync.remote.trust import TLS, MemberTrust
+from aeorsync.remote.trust import TLS_EXIT_CODE, MemberTrust
 from aeorsync.runtime import bridge
 from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.records.members import Members
@@ -158,7 +158,7 @@ def as_startup_errors() -> Iterator[None]:
     try:
         yield
     except UntrustedError as error:
-        raise StartupError(f"cannot join: {error.message}", TLS) from error
+        raise StartupError(f"cannot join: {error.message}", TLS_EXIT_CODE) from error
     except UnavailableError as error:
         raise NotYetError(f"cannot join: {error.message}", UNREACHABLE) from error
     except ConflictError as error:
