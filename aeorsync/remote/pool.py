@@ -25,7 +25,7 @@ import httpx
 from aeorsync.remote.http1 import Http1Connection
 from aeorsync.remote.liveness import LivenessCheck, LivenessTimeouts
 from aeorsync.remote.proxies import Proxy
-from aeorsync.remote.trust import UNKNOWN, MemberTrust
+from aeorsync.remote.trust import UNKNOWN_CA_CODES, MemberTrust
 from aeorsync.runtime import sockets
 from aeorsync.runtime.clock import WallClock
 from aeorsync.wire.limits import MIB
@@ -251,7 +251,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
                 line = await self._open_with_context(trust, origin, address, proxy)
             except ssl.SSLCertVerificationError as error:
                 # An unknown CA in one context says nothing about the other context.
-                if getattr(failure, "verify_code", None) in {None, *UNKNOWN}:
+                if getattr(failure, "verify_code", None) in {None, *UNKNOWN_CA_CODES}:
                     failure = error
             else:
                 # Try the context that worked first next time.

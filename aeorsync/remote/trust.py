@@ -23,7 +23,7 @@ TLS_EXIT_CODE: Final = 9
 """The exit code for an unusable certificate, key or CA file."""
 
 _SELF_SIGNED: Final = (18, 19)
-UNKNOWN: Final = frozenset({2, 18, 19, 20, 21})
+UNKNOWN_CA_CODES: Final = frozenset({2, 18, 19, 20, 21})
 """OpenSSL's verification codes for a certificate from an untrusted CA."""
 _WRONG_NAME: Final = (62, 64)
 # OpenSSL's error reasons for a response that is not TLS.
@@ -107,7 +107,7 @@ def distrust(address: str, error: BaseException) -> UntrustedError | None:
     for cause in _causes(error):
         if isinstance(cause, ssl.SSLCertVerificationError):
             untrusted = UntrustedError(f"{address} {_why(cause)}")
-            untrusted.is_unknown = cause.verify_code in UNKNOWN
+            untrusted.is_unknown = cause.verify_code in UNKNOWN_CA_CODES
             return untrusted
         if isinstance(cause, ssl.SSLError):
             return UntrustedError(f"{address} {_why_not_tls(cause)}")
@@ -120,7 +120,7 @@ def _why(error: ssl.SSLCertVerificationError) -> str:
             return "shows a certificate that is not valid yet; compare the clocks of both machines"
         case 10:
             return "shows a certificate that has expired; renew it there"
-        case code if code in UNKNOWN:
+        case code if code in UNKNOWN_CA_CODES:
             own = "a self-signed certificate" if code in _SELF_SIGNED else "a certificate"
             return (
                 f"shows {own} of an authority that is not trusted here;"
