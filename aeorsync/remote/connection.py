@@ -36,7 +36,7 @@ from aeorsync.remote.messages import (
 )
 from aeorsync.remote.pool import STREAM, ConnectionPool
 from aeorsync.remote.proxies import Proxy, proxy_for
-from aeorsync.remote.trust import MemberTrust, distrust, system_trust
+from aeorsync.remote.trust import MemberTrust, tls_error, system_trust
 from aeorsync.runtime.redact import redact
 from aeorsync.wire.compression import Decompressor
 from aeorsync.wire.headers import (
@@ -289,7 +289,7 @@ class Connection:
         except httpx.TimeoutException as error:
             raise SilentError(f"{self.address} did not answer in time{self._via_proxy}") from error
         except httpx.TransportError as error:
-            untrusted = distrust(self.address + self._via_proxy, error)
+            untrusted = tls_error(self.address + self._via_proxy, error)
             if untrusted is not None:
                 raise untrusted from error
             text = redact(str(error)) or type(error).__name__

@@ -99,7 +99,7 @@ class MemberTrust:
         self.vet = vet
 
 
-def distrust(address: str, error: BaseException) -> UntrustedError | None:
+def tls_error(address: str, error: BaseException) -> UntrustedError | None:
     """Return the error for a TLS failure, or None if a connection failed for another reason.
 
     The causes of ``error`` are checked too.

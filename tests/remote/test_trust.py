@@ -12,7 +12,7 @@ from aeorsync.core.auth.certificates import KEY_SIZE, Authority
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import RevokedError, UnavailableError, UntrustedError
 from aeorsync.remote.authorities import fetch_untrusted_ca
-from aeorsync.remote.trust import MemberTrust, distrust, load_trust, system_trust, trust_cluster
+from aeorsync.remote.trust import MemberTrust, tls_error, load_trust, system_trust, trust_cluster
 from tests.remote.servers import OK, Server, listening, serving
 from tests.support import certificates
 from tests.support.ports import free_port
@@ -182,7 +182,7 @@ def refusal(code: int, words: str = "words of a library") -> ssl.SSLCertVerifica
 def test_each_fault_of_a_certificate_has_its_own_words(code: int, words: str) -> None:
     error = OSError("connection failed")
     error.__cause__ = refusal(code)
-    told = distrust("https://peer", error)
+    told = tls_error("https://peer", error)
     with pytest.raises(UntrustedError, match=f"^https://peer shows .*{words}"):
         raise told
 
@@ -190,6 +190,6 @@ def test_each_fault_of_a_certificate_has_its_own_words(code: int, words: str) ->
 def test_a_failed_handshake_names_what_the_library_says_and_other_errors_are_left_alone() -> None:
     error = ssl.SSLError(1, "[SSL: NO_SHARED_CIPHER] no shared cipher")
     error.reason = "NO_SHARED_CIPHER"
-    told = distrust("https://peer", error)
+    told = tls_error("https://peer", error)
     assert told.message == "https://peer failed in the TLS handshake: NO_SHARED_CIPHER"
-    assert distrust("https://peer", OSError("connection refused")) is None
+    assert tls_error("https://peer", OSError("connection refused")) is None
