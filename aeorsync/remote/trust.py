@@ -106,7 +106,7 @@ def tls_error(address: str, error: BaseException) -> UntrustedError | None:
     """
     for cause in _causes(error):
         if isinstance(cause, ssl.SSLCertVerificationError):
-            untrusted = UntrustedError(f"{address} {_why(cause)}")
+            untrusted = UntrustedError(f"{address} {_explain_verification_error(cause)}")
             untrusted.is_unknown = cause.verify_code in UNKNOWN_CA_CODES
             return untrusted
         if isinstance(cause, ssl.SSLError):
@@ -114,7 +114,7 @@ def tls_error(address: str, error: BaseException) -> UntrustedError | None:
     return None
 
 
-def _why(error: ssl.SSLCertVerificationError) -> str:
+def _explain_verification_error(error: ssl.SSLCertVerificationError) -> str:
     match error.verify_code:
         case 9:
             return "shows a certificate that is not valid yet; compare the clocks of both machines"
