@@ -110,7 +110,7 @@ def tls_error(address: str, error: BaseException) -> UntrustedError | None:
             untrusted.is_unknown = cause.verify_code in UNKNOWN_CA_CODES
             return untrusted
         if isinstance(cause, ssl.SSLError):
-            return UntrustedError(f"{address} {_why_not_tls(cause)}")
+            return UntrustedError(f"{address} {_explain_handshake_error(cause)}")
     return None
 
 
@@ -135,7 +135,7 @@ def _explain_verification_error(error: ssl.SSLCertVerificationError) -> str:
             return f"shows a certificate that cannot be verified: {error.verify_message}"
 
 
-def _why_not_tls(error: ssl.SSLError) -> str:
+def _explain_handshake_error(error: ssl.SSLError) -> str:
     if error.reason in _NO_TLS:
         return "does not speak TLS; if it serves plain HTTP, its address begins with http://"
     return f"failed in the TLS handshake: {error.reason or error}"
