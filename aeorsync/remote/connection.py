@@ -36,7 +36,7 @@ from aeorsync.remote.messages import (
 )
 from aeorsync.remote.pool import STREAM, ConnectionPool
 from aeorsync.remote.proxies import Proxy, proxy_for
-from aeorsync.remote.trust import MemberTrust, tls_error, system_trust
+from aeorsync.remote.trust import MemberTrust, system_trust, tls_error
 from aeorsync.runtime.redact import redact
 from aeorsync.wire.compression import Decompressor
 from aeorsync.wire.headers import (

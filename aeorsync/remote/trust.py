@@ -53,7 +53,7 @@ def load_trust(authorities: Path) -> ssl.SSLContext:
         raise StartupError(text, TLS_EXIT_CODE) from error
     _lenient(trust)
     known = trust.get_ca_certs()  # excludes any server certificates in the file
-    trust.check_hostname = not known or not all(map(_is_of_cluster, known))
+    trust.check_hostname = not known or not all(map(_is_cluster_ca, known))
     return trust
 
 
@@ -141,7 +141,7 @@ def _explain_handshake_error(error: ssl.SSLError) -> str:
     return f"failed in the TLS handshake: {error.reason or error}"
 
 
-def _is_of_cluster(authority: dict[str, Any]) -> bool:
+def _is_cluster_ca(authority: dict[str, Any]) -> bool:
     """Whether a CA belongs to a cluster and therefore signs only for its members."""
     names = dict(part for parts in authority["subject"] for part in parts)
     return names.get("organizationName") == ORGANIZATION

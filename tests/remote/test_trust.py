@@ -12,7 +12,7 @@ from aeorsync.core.auth.certificates import KEY_SIZE, Authority
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import RevokedError, UnavailableError, UntrustedError
 from aeorsync.remote.authorities import fetch_untrusted_ca
-from aeorsync.remote.trust import MemberTrust, tls_error, load_trust, system_trust, trust_cluster
+from aeorsync.remote.trust import MemberTrust, load_trust, system_trust, tls_error, trust_cluster
 from tests.remote.servers import OK, Server, listening, serving
 from tests.support import certificates
 from tests.support.ports import free_port

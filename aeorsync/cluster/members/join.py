@@ -143,7 +143,9 @@ async def redeem_code(
         return _redeemed[address, secret]
     with as_startup_errors():
         try:
-            welcome = await redeem_invitation(address, Code.parse(secret), Guest(name, is_node=True))
+            welcome = await redeem_invitation(
+                address, Code.parse(secret), Guest(name, is_node=True)
+            )
         except (BadRequestError, UnauthorizedError) as error:
             raise StartupError(f"cannot join: {error.message}", REFUSED) from error
         if address.startswith("https:") and await is_signed_by(address, welcome.authority):
