@@ -150,10 +150,10 @@ def test_peers_may_be_one_comma_text_and_one_named_twice_is_one(tmp_path: Path) 
         ("[server]\nport = '6830'\n", ["server.port", "must be a whole number"]),
         ("[server]\nport = true\n", ["server.port", "must be a whole number"]),
         ("[server]\nport = 1.5\n", ["server.port", "must be a whole number"]),
-        ("[server]\nhost = 1\n", ["server.host", "must be a text"]),
+        ("[server]\nhost = 1\n", ["server.host", "must be a string"]),
         ("server = 1\n", ["'server'"]),
         ("[server.port]\nx = 1\n", ["server.port", "must be a whole number"]),
-        ("[auth]\nmode = false\n", ["auth.mode", "must be a text"]),
+        ("[auth]\nmode = false\n", ["auth.mode", "must be a string"]),
         ("[cluster]\npeers = [1]\n", ["cluster.peers", "must be a list of strings"]),
         ("[cluster]\npeers = ['http://a,http://b']\n", ["cluster.peers", "a list of strings"]),
         ("[cluster]\npeers = 1\n", ["cluster.peers", "must be a list of strings"]),
@@ -360,7 +360,7 @@ def test_joining_needs_a_token_which_is_never_shown() -> None:
     ["cluster.token = 4711", "cluster.admin_token = ['4711']", "storage.postgres.pw = 4711"],
 )
 def test_a_secret_of_the_wrong_type_is_not_repeated(tmp_path: Path, text: str) -> None:
-    assert refusal(config=written(tmp_path, text)).endswith("must be a text")
+    assert refusal(config=written(tmp_path, text)).endswith("must be a string")
 
 
 def test_a_secret_may_stand_in_a_file(tmp_path: Path) -> None:

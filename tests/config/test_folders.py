@@ -83,7 +83,7 @@ def test_a_node_and_folders_each_leave_the_others_part_of_a_file_alone(tmp_path:
         ("[[sync]]\nremote = 'http://h'\n", "sync 1: local is missing"),
         (table(locl='"/b"'), "sync 1: there is no setting 'locl'; did you mean 'local'?"),
         (table(direction='"up"'), "sync 1.direction: 'up' is not a direction"),
-        (table(direction="1"), "sync 1.direction: must be a text, not 1"),
+        (table(direction="1"), "sync 1.direction: must be a string, not 1"),
         (table(include='"*.txt"'), "sync 1.include: must be a list of strings"),
         (table(exclude="[1]"), "sync 1.exclude: must be a list of strings"),
         (table(exclude='[""]'), "sync 1.exclude: '' is not a pattern"),

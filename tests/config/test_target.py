@@ -104,7 +104,7 @@ def test_a_file_of_profiles_that_is_none_is_refused_without_repeating_it(tmp_pat
     stored(tmp_path, "default", "http://a:1", "k")
     file = tmp_path / "aeorsync" / "profiles.json"
     file.write_text('{"profiles": {"default": {"url": 7, "key": "secret"')
-    with pytest.raises(StartupError, match=r"line 1 .*; mend it") as refusal:
+    with pytest.raises(StartupError, match=r"line 1 .*; fix it") as refusal:
         target(None, None, home(tmp_path))
     assert "secret" not in str(refusal.value)
 

@@ -100,9 +100,9 @@ class Waiting(io.RawIOBase):
     [
         (io.StringIO("text"), "binary mode"),
         (["text"], "yields text"),
-        ([1, 2], "gives int, not bytes"),
-        ([b"a", None, b"b"], "gives NoneType, not bytes"),
-        (Waiting(), "gives NoneType, not bytes"),
+        ([1, 2], "yields int, not bytes"),
+        ([b"a", None, b"b"], "yields NoneType, not bytes"),
+        (Waiting(), "yields NoneType, not bytes"),
         ({"a": 1}, "yields text"),
         (5, "not int"),
         (None, "not NoneType"),
