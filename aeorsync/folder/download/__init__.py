@@ -1,1 +1,1 @@
-"""Writes what the server has into the folder."""
+"""Applies remote changes to the local folder."""

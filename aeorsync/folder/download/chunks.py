@@ -1,13 +1,13 @@
-"""Finds the chunks of files to download: on the disk where it has them, else on the server.
+"""Obtains the chunks of files to download, from the disk if possible, else from the server.
 
-The ledger knows where on the disk chunks may lie: in the old version of the same path, and in
-other files of exactly the same content. None of that is trusted: each chunk is hashed when it is
-read, and one that is gone is fetched.
+The ledger knows where chunks may be found locally: in the old version of the same path, and in
+other files with identical content. These locations are not trusted. Each chunk is hashed when it
+is read, and is fetched if it no longer matches.
 
-Chunks of edited files come as deltas against the chunks that they replace. Both chunk lists tell
-which these are (`core.chunks.delta_bases`). The server does not say how long the new chunks are:
-the client shares out what the kept chunks leave of the file's size. A chunk that cannot be made,
-because its base has changed here meanwhile, is fetched whole.
+Chunks of edited files arrive as deltas against the chunks that they replace, which are found by
+comparing the two chunk lists (`core.chunks.delta_bases`). The server does not report the sizes of
+new chunks, so the client estimates them by dividing the rest of the file's size evenly. A chunk
+that cannot be rebuilt because its local base has changed is fetched whole.
 """
 
 import os
@@ -31,13 +31,13 @@ from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.limits import KIB
 
 MIN_TWIN: Final = 64 * KIB
-"""A smaller file is fetched, not copied from another one here."""
+"""Smaller files are fetched instead of being copied from an identical local file."""
 MIN_SIZE: Final = 4096
 """A smaller file is fetched without deltas."""
 
 
 class ChunkLocation(NamedTuple):
-    """Where on the disk a chunk may lie."""
+    """A possible location of a chunk on the local disk."""
 
     path: str
     place: ChunkRange
@@ -54,7 +54,7 @@ def chunk_ids(chunks: bytes) -> list[bytes]:
 
 
 def find_sources(ledger: Ledger, take: Download) -> ChunkLocations:
-    """Return where chunks of a file may lie on the disk. Blocking."""
+    """Return the possible local locations of a file's chunks. Blocking."""
     found: ChunkLocations = {}
     if take.synced is not None and take.fingerprint == take.synced.fingerprint:
         found = {
@@ -68,11 +68,11 @@ def find_sources(ledger: Ledger, take: Download) -> ChunkLocations:
 
 
 class DamagedError(CorruptError):
-    """A chunk is missing, or the server sent it as it lies there and it does not match its id."""
+    """A chunk is missing, or the bytes that the server sent do not match its ID."""
 
 
 def unpack(chunk: Chunk, chunking: Chunking) -> Buffer:
-    """Return the bytes of a file in a chunk from the server; `DamagedError` if they are others."""
+    """Return the file data in a fetched chunk. Raise `DamagedError` if it is corrupt."""
     text = "the server sent a chunk that does not match its name"
     try:
         plain = chunk.stored if chunk.codec is Codec.RAW else decompress(chunk.stored, chunk.size)
@@ -84,7 +84,7 @@ def unpack(chunk: Chunk, chunking: Chunking) -> Buffer:
 
 
 class ChunkSources:
-    """Chunks at hand: those fetched, and those on the disk. Blocking; for one thread at a time."""
+    """Reads fetched chunks and local chunks. Blocking. For one thread at a time."""
 
     def __init__(self, root: SafeRoot, chunks: Sequence[Chunk], on_disk: ChunkLocations) -> None:
         self._held = Holder(root)
@@ -102,7 +102,7 @@ class ChunkSources:
             os.close(handle)
 
     def get(self, wanted: bytes) -> Buffer | None:
-        """Return the bytes of a chunk, as `unpack` does; None when it is nowhere."""
+        """Return the data of a chunk like `unpack`, or None if it is not available."""
         chunk = self._fetched.get(wanted)
         if chunk is not None:
             return unpack(chunk, self._chunking)
@@ -147,9 +147,9 @@ async def fetch(
     *,
     checked: bool = False,
 ) -> list[Chunk]:
-    """Fetch the chunks that are not ``on_disk``, without those that the server does not have.
+    """Fetch the chunks that are not ``on_disk``, omitting those that the server lacks.
 
-    For ``bases``, which lie on the disk, and ``checked`` see `Server.chunks`.
+    See `Server.chunks` for ``checked`` and for ``bases``, which must be on the disk.
     """
     on_disk, bases = on_disk or {}, bases or {}
     wanted = [name for name in dict.fromkeys(ids) if name not in on_disk]
@@ -174,7 +174,7 @@ def _make(
     named: Mapping[bytes, Sequence[bytes]],
     on_disk: ChunkLocations,
 ) -> list[Chunk]:
-    """Return the chunks that deltas make; leave out those whose bytes do not match the id."""
+    """Rebuild chunks from deltas, omitting those that do not match their IDs."""
     made: list[Chunk] = []
     with ChunkSources(root, (), on_disk) as sources:
         for delta in deltas:

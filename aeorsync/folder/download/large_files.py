@@ -1,11 +1,11 @@
 """Downloads a large file into the folder.
 
-    pieces of chunks  ->  a few are fetched at a time  ->  hashed, written in order, forgotten
+    pieces of chunks  ->  fetched a few at a time  ->  hashed, written in order, released
 
-The file is written under a temporary name, and a pass puts it in its place
-(`LargeDownload.place`). Memory holds a few pieces, whatever the size. When the download is
-interrupted, what was written stays, and the ledger knows its name: the next download cuts it into
-chunks again, keeps those that are right, and goes on behind them.
+The file is written under a temporary name, and a pass renames it into place
+(`LargeDownload.place`). Only a few pieces are in memory, whatever the size. After an interruption
+the partial file stays and the ledger records its name. The next download splits it into chunks
+again, keeps the correct ones and resumes after them.
 """
 
 import asyncio
@@ -55,21 +55,21 @@ OF_ONE_FILE: Final = (
     NoFolderError,
     StaleError,
 )
-"""Errors of a download that concern its file alone; others, such as a lost server, end a pass."""
+"""Errors that affect only one file. Others, such as a lost connection, end the pass."""
 _CHUNK: Final = 128 * KIB
 """Average size of a chunk."""
 _PIECE: Final = 4 * MIB
 _Parts: TypeAlias = list[tuple[bytes, Buffer | None]]
-"""Ids of chunks, with the bytes of the file in them; None for a chunk that is nowhere."""
+"""Chunk IDs with their file data, which is None if the chunk is not available."""
 
 
 @dataclass(slots=True)
 class _Writing:
-    """A file that is being written; by one thread at a time.
+    """A file that is being written. For one thread at a time.
 
     Attributes:
-        whole: Hash of what was written.
-        places: Ids and sizes of the chunks that were written.
+        whole: Hash of the data written so far.
+        chunks: IDs and sizes of the chunks written so far.
     """
 
     file: Staged
@@ -87,7 +87,7 @@ class _Writing:
             self.whole.update(plain)
             self.file.write(plain)
             self.places.append((name, len(plain)))
-        # Write it out from now on: the sync at the end has to wait only for the last piece.
+        # Start writeback now, so that the final sync only waits for the last piece.
         durable.start_writing(self.file.handle, before, self.file.size - before)
 
 
@@ -95,8 +95,8 @@ class _Download:
     """Downloads a file in pieces.
 
     Attributes:
-        done: Bytes that are here.
-        work: The context of this transfer alone: its stats counts the bytes received.
+        done: Bytes that are written.
+        context: This transfer's own context, whose statistics count the bytes received.
     """
 
     def __init__(self, work: PassContext, take: Download) -> None:
@@ -149,13 +149,13 @@ class _Download:
         return True
 
     async def finish(self) -> None:
-        """Check that the file is what the server says, and make it durable."""
+        """Verify the file's hash and make the file durable."""
         await bridge.run(self._check)
 
     def place(self, placer: Placer, take: Download) -> SyncedState:
-        """Put the file in its place. Blocking.
+        """Rename the file into place. Blocking.
 
-        ``take`` is the state that the path shall have; its content is that of this file.
+        ``step`` gives the target state of the path, whose content must be that of this file.
         """
         writing = self._writing
         if writing is None or writing.file.handle < 0:
@@ -177,7 +177,7 @@ class _Download:
         """Return the bytes of some chunks; several pieces are checked and decrypted at once."""
         work, on_disk = self.work, self._on_disk
         chunks = await fetch(work, ids, on_disk, self._bases)
-        # Fetch the chunks that should be on the disk and are not.
+        # Fetch the chunks that were expected on the disk but are no longer there.
         if hoped := [one for one in ids if one in on_disk]:
             chunks += await fetch(work, await bridge.run(self._gone, hoped))
         try:
@@ -197,13 +197,13 @@ class _Download:
             self._written += 1
             self._order.notify_all()
 
-    # In threads
+    # Methods that run in worker threads
 
     def _begin(self) -> _Writing:
         self._on_disk = find_sources(self.work.ledger, self.take)
         self._bases = bases_of(self.take, self._on_disk)
         with disk_errors(self.path):
-            # Kept here, not by the caller: if that is cancelled meanwhile, `close` finds the file.
+            # Store it here, so that `close` finds the file even if the caller is cancelled.
             self._writing = writing = self._open(self._folders.of(self.path))
         return writing
 
@@ -224,7 +224,7 @@ class _Download:
             return
         file = self._writing.file
         if self._writing.whole.digest() != self.take.remote.content:
-            # Every chunk was right and the whole is not, so resuming it would not help.
+            # All chunks were correct but the file hash is not, so resuming would not help.
             file.close()
             raise CorruptError("the server sent something else than it says it is")
         with disk_errors(self.path):
@@ -241,7 +241,7 @@ class _Download:
 
 
 class LargeDownload(_Download):
-    """Travels beside the passes (`transfers.Transfer`); what has arrived is kept for the next."""
+    """A resumable background download. See `transfers.Transfer`."""
 
     def _open(self, folder: Directory) -> _Writing:
         ledger, content = self.work.ledger, self.take.remote.content
@@ -273,14 +273,14 @@ class LargeDownload(_Download):
                 self.work.ledger.end_part(self.path)
 
     def _is_awaited(self) -> bool:
-        """Whether the server still shows this file, so that another download can resume it."""
+        """Whether the server still has this content, so another download can resume it."""
         shown = decode(self.work.ledger.change_of(self.path) or b"")
         return shown is not None and shown.content == self.take.remote.content
 
 
 async def fetch_file(work: PassContext, placer: Placer, take: Download) -> SyncedState | None:
-    """Download a file of any size within a pass, and put it in its place; None if that failed."""
-    # A partial file at this path would be that of a transfer beside the passes.
+    """Download and install a file of any size within a pass. Return None on failure."""
+    # Do not resume: a partial file at this path belongs to a background transfer.
     download = _Download(work, take)
     try:
         while await download.piece():

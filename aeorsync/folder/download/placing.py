@@ -1,16 +1,17 @@
-"""Changes the folder as the server says. Blocking.
+"""Applies remote changes to the local file system. Blocking.
 
-An entry has to look as expected; else it is left as it is, and the next pass looks at it again.
-Names are made durable before anything is recorded: else a power cut could leave a ledger that
-knows a file and a disk that does not, which would look like a deletion. Files come in four steps:
+An entry is only changed if it has the expected fingerprint. Otherwise it is left for the next
+pass. Directory entries are made durable before anything is recorded. Otherwise a power failure
+could leave a file in the ledger but not on the disk, which would look like a deletion. Files are
+installed in four steps:
 
-    1  write the bytes under temporary names
-    2  make them durable, many files at a time
-    3  put each file in its place, if the entry there is as expected
-    4  make the names durable
+    1  write the data under temporary names
+    2  make the data durable, many files at a time
+    3  rename each file into place, if the existing entry is as expected
+    4  make the directory entries durable
 
-When many batches follow each other, one sync makes the bytes of a batch and the names of the batch
-before durable (`pull`).
+With consecutive batches, one sync makes both the data of a batch and the directory entries of the
+previous batch durable (`pull`).
 """
 
 import os
@@ -45,18 +46,18 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.wire.framing import Chunk
 
 FEW: Final = 4
-"""Up to so many files or folders are synced one by one; for more, the whole file system is."""
+"""The most entries to fsync individually. For more, the whole file system is synced."""
 MAX_HELD: Final = 200
 """Folders that are held open at a time."""
 
 
 def are_few(count: int) -> bool:
-    """Whether syncing so many files or folders one by one is faster than syncing everything."""
+    """Whether this many individual fsyncs are faster than syncing the file system."""
     return count <= FEW
 
 
 def syncs_each(root: SafeRoot, count: int) -> bool:
-    """Whether so many files or folders are synced one by one, and not with their file system."""
+    """Whether to fsync this many entries individually instead of the file system."""
     return are_few(count) or not root.has_reliable_sync
 
 
@@ -74,7 +75,7 @@ class Step(Protocol):
 
 S = TypeVar("S", bound=Step)
 Settled: TypeAlias = dict[str, SyncedState | None]
-"""What is agreed now, by path; None for nothing."""
+"""New synced states by path. None removes the synced state."""
 
 
 class Folders:
@@ -87,14 +88,14 @@ class Folders:
         self._are_many = are_many
 
     def of(self, path: str, *, makes: bool = True) -> Directory:
-        """Return the folder that holds a path; create it when the server has it only implicitly.
+        """Return the parent directory of a path, creating it if it does not exist.
 
-        It is not created without ``makes``: for an entry that is deleted or moved away.
+        Without ``makes`` it is not created, as for an entry that is deleted or moved away.
 
         Raises:
-            NoFolderError: Something on the way is not a folder.
-            LostError: Something on the way does not exist.
-            DiskError: The disk refused.
+            NoFolderError: An ancestor is not a directory.
+            LostError: An ancestor does not exist.
+            DiskError: The file system reported an error.
         """
         parent = path.rpartition("/")[0]
         found = self._held.get(parent)
@@ -110,7 +111,7 @@ class Folders:
         return found
 
     def sync(self) -> None:
-        """Make the names durable that changed in the folders; if they are many, everything."""
+        """Make the changed directories durable, or the file system if there are many."""
         if self._are_many or not syncs_each(self._root, len(self._held)):
             self._root.sync()
             if self._root.has_reliable_sync:
@@ -139,7 +140,7 @@ class Folders:
             return self._root.walk(path)
 
     def _require_folders(self, path: str) -> None:
-        """Raise if something on the way is there, and is no folder."""
+        """Raise `NoFolderError` if the path or an ancestor exists and is not a directory."""
         for way in sorted(local.path_and_ancestors(path)):
             with self._root.folder(local.parent(way)) as folder:
                 found = folder.stat(local.name(way))
@@ -153,10 +154,10 @@ class Folders:
 
 
 class Placer:
-    """Changes the folder. For one thread at a time.
+    """Creates, replaces, moves and deletes local entries. For one thread at a time.
 
     Attributes:
-        replaced: Paths that got another version, which a program moved or replaced at once.
+        replaced: Paths whose new version was immediately moved or replaced by another program.
     """
 
     def __init__(self, work: PassContext, clock: WallClock) -> None:
@@ -165,7 +166,7 @@ class Placer:
         self._clock = clock
 
     def in_reach(self, takes: list[Download]) -> list[Download]:
-        """Leave out, and report, what lies in a folder that this disk takes for another one."""
+        """Report and skip downloads into directories whose names collide on this disk."""
         work, refused = self._work, set[str]()
         for path in sorted(local.folders_above(take.path for take in takes)):
             if work.ledger.agreed(path) is None and work.root.is_there(path):
@@ -176,7 +177,7 @@ class Placer:
                     refused.add(path)
                     work.report_problem(path, ProblemReason.CLASH, error.message)
                 except AeorError:
-                    continue  # who writes there reports it
+                    continue  # the later write reports the error
         if not refused:
             return takes
         return [take for take in takes if refused.isdisjoint(local.path_and_ancestors(take.path))]
@@ -212,7 +213,7 @@ class Placer:
         return self._each(takes, make, are_many=True)
 
     def touch(self, takes: Sequence[Download]) -> Settled:
-        """Set the times and the executable bit of files whose bytes are right."""
+        """Set the times and the executable bit of files whose content is already correct."""
         syncs = syncs_each(self._work.root, len(takes))
 
         def touch(folders: Folders, take: Download) -> Settled:
@@ -233,7 +234,7 @@ class Placer:
 
         def move(folders: Folders, step: Move) -> Settled:
             source, take, chunks = step
-            # The file keeps its permissions, and with them what was agreed about these.
+            # The file keeps its permissions, so it also keeps their synced state.
             take = take._replace(synced=self._work.ledger.agreed(source.path))
             old, new = folders.of(source.path, makes=False), folders.of(take.path)
             told, name = take.remote, local.name(take.path)
@@ -279,14 +280,14 @@ class Placer:
         return self._each([*leaves, *inner], remove)
 
     def place(self, folder: Directory, take: Download, file: Staged, chunks: bytes) -> SyncedState:
-        """Put a complete file in its place; the caller makes its name durable."""
+        """Rename a complete file into place. The caller syncs the directory."""
         here = folder.place(file, local.name(take.path), self._make_room(folder, take))
         return self._agreed(here, take, chunks)
 
     def _each(
         self, steps: Iterable[S], act: Callable[[Folders, S], Settled], *, are_many: bool = False
     ) -> Settled:
-        """Run ``act`` for some paths, and go on after an error; then make the names durable."""
+        """Run ``act`` for each step, continuing after errors, then sync the directories."""
         settled: Settled = {}
         with closing(Folders(self._work.root, are_many=are_many)) as folders:
             for step in steps:
@@ -299,7 +300,7 @@ class Placer:
         return settled
 
     def failed(self, path: str, error: AeorError) -> None:
-        """Report why a path stays as it is; if it has changed, have it looked at again."""
+        """Report why a path was not updated, or schedule a retry if it has changed."""
         if isinstance(error, StaleError):
             self._work.remaining.retry_paths.add(path)
             if isinstance(error, ReplacedError):
@@ -314,7 +315,7 @@ class Placer:
             self._work.report_problem(path, ProblemReason.DISK, error.message)
 
     def _make_room(self, folder: Directory, take: Download) -> Fingerprint | None:
-        """Return what is expected at a path that is about to be written; a folder there goes."""
+        """Return the fingerprint to expect at a target path. Remove an empty directory."""
         if take.fingerprint is None:
             return None
         if take.fingerprint.kind is not Kind.DIRECTORY:
@@ -347,7 +348,7 @@ class Placer:
     def _require_content(
         self, folder: Directory, path: str, here: Fingerprint, held: Content | None
     ) -> None:
-        """Read a file before it goes, where its dates do not tell whether it has changed."""
+        """Verify a file's content before it is removed, if timestamps are unreliable."""
         if here.kind is not Kind.FILE or held is None or self._work.root.has_sure_dates:
             return
         if file_content.content_of(folder, local.name(path), Kind.FILE) != held.hash:
@@ -355,7 +356,7 @@ class Placer:
             raise ChangedError(f"{local.printable(path)} was edited meanwhile; it is kept")
 
     def _agreed(self, here: Fingerprint, take: Download, chunks: bytes) -> SyncedState:
-        """Return the agreed state of an entry that was just put in its place."""
+        """Return the synced state of an entry that was just installed."""
         # A program that writes to the file changes its mtime. So the file is racy only when the
         # mtime is too recent; the ctime, which the placing itself changed, does not count.
         is_racy = local.is_recent_timestamp(here.mtime_ns, self._clock.now_ns())
@@ -386,12 +387,12 @@ class Move(NamedTuple):
 
 
 class Writing:
-    """A batch of files on its way into the folder. For one thread at a time.
+    """A batch of downloaded files to install. For one thread at a time.
 
     Attributes:
-        are_few: Whether each file is synced by itself. Else the caller syncs them all between
-            `stage` and `place`, and again before anything is recorded.
-        lacking: Files of which chunks are missing or damaged.
+        are_few: Whether each file is fsynced individually. Otherwise the caller syncs them all
+            between `stage` and `place`, and again before anything is recorded.
+        lacking: Files with missing or damaged chunks.
     """
 
     def __init__(self, work: PassContext, placer: Placer, takes: Sequence[Download]) -> None:
@@ -406,7 +407,7 @@ class Writing:
         self._ready: list[tuple[Download, Staged, bytes]] = []
 
     def stage(self, chunks: Sequence[Chunk], on_disk: ChunkLocations) -> None:
-        """Write all files whose chunks are at hand, under temporary names."""
+        """Write all files whose chunks are available, under temporary names."""
         with ChunkSources(self._root, chunks, on_disk) as sources:
             for take in self.takes:
                 try:
@@ -417,7 +418,7 @@ class Writing:
                     self._placer.failed(take.path, error)
 
     def place(self) -> None:
-        """Put the files in their places."""
+        """Rename the staged files into place."""
         for take, file, chunks in self._ready:
             try:
                 with disk_errors(take.path):
@@ -452,11 +453,11 @@ class Writing:
 
 
 def _assemble(take: Download, sources: ChunkSources) -> tuple[bytes, bytes]:
-    """Return the bytes of a file, checked, and its packed chunk list.
+    """Return the verified data of a file and its packed chunk list.
 
     Raises:
         DamagedError: A chunk is missing or damaged.
-        CorruptError: The whole is not what the server says.
+        CorruptError: The size or hash of the file differs from what the server reported.
     """
     parts, sizes = [], []
     size = 0
@@ -491,13 +492,13 @@ def finish(folder: Directory, take: Download, file: Staged) -> None:
 
 
 def respell_folders(work: PassContext, plan: Plan) -> bool:
-    """Rename folders of which only the spelling changes; return whether any were.
+    """Rename directories whose names change only in case. Return whether there were any.
 
-    That is for disks that take ``Docs`` and ``docs`` for one name. The server reports such a
-    change as a new folder and the deletion of the old one. Both lead to the same folder here, so
-    it is renamed, and with it what was agreed about all that is in it. Then the next pass looks at
-    everything: what the server has under neither name goes as ever. After a crash in between, the
-    next scan finds the folder under its new name, with equal contents.
+    This is for disks that treat ``Docs`` and ``docs`` as one name. The server reports such a
+    change as a new directory and the deletion of the old one. Both names refer to the same local
+    directory, so it is renamed together with the synced state of its contents. A full pass
+    follows, which deletes what the server has under neither name. After a crash in between, the
+    next scan finds the directory under its new name with equal contents.
     """
     gone = {
         step.path.casefold(): step.path
@@ -519,7 +520,7 @@ def respell_folders(work: PassContext, plan: Plan) -> bool:
 
 
 def _move_records(ledger: Ledger, old: str, new: str) -> None:
-    """Call everything in a folder by its new name."""
+    """Move the ledger's records of a directory's contents to the new name."""
 
     def named(path: str) -> str:
         return new + path[len(old) :] if local.is_inside(path, old) else path
@@ -533,7 +534,7 @@ def _move_records(ledger: Ledger, old: str, new: str) -> None:
         ]
         ledger.forget_below(old)
         ledger.record(known)
-        # The server has it under neither name, unless it says so.
+        # Treat a path as deleted unless the server has reported it under the new name.
         untold = [path for path, _ in known if ledger.change_of(path) is None]
         ledger.postpone(dict.fromkeys(untold, b""))
         for path, copy in copies.items():

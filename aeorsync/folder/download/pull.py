@@ -1,18 +1,18 @@
-"""Downloads into the folder what changed on the server, and deletes what was deleted there.
+"""Downloads remote changes into the folder and applies remote deletions.
 
-    1  folders, the outer ones first             also where a file has to make room for one
-    2  times and mode bits of files whose bytes are right
-    3  moves: a file deleted here comes back at another path, and no content travels
-    4  symlinks, files                           in bulk; large files travel beside the passes
-                                                 (`transfers`), and are placed when complete
-    5  deletions, folders last
-    6  symlinks and files where a folder was
+    1  directories, outermost first              including those that replace a file
+    2  times and mode bits of files whose content is already correct
+    3  moves: a deleted file reappears at another path, so no content is transferred
+    4  symlinks and files                        in batches. Large files are transferred in the
+                                                 background (`transfers`) and installed later
+    5  deletions, directories last
+    6  symlinks and files that replace a directory
 
-Fetching, writing and syncing overlap: while the files of one batch are written, the next batch is
-fetched, and while these are made durable, the next are written. One sync makes the bytes of a
-batch durable before they take their places, and with them the names of the batch before, which is
-recorded then. Every chunk and every whole file is checked on arrival, and recorded once it is
-durable. So an interrupted pull is resumed where it stopped.
+Fetching, writing and syncing overlap. While one batch is written the next is fetched, and while
+one is made durable the next is written. One sync makes the data of a batch durable before its
+files are renamed into place. It also makes the directory entries of the previous batch durable,
+and that batch is then recorded. Every chunk and file is verified on arrival and recorded once it
+is durable, so an interrupted pull resumes where it stopped.
 """
 
 import asyncio
@@ -51,9 +51,9 @@ MAX_FILES: Final = 1000
 
 
 async def pull(work: PassContext, plan: Plan, clock: WallClock) -> None:
-    """Carry out the downloads and the local deletions of a plan.
+    """Execute the downloads and local deletions of a plan.
 
-    If the server cannot be reached, or refuses altogether, what has its place is recorded.
+    If the server is unreachable or rejects the request, the files installed so far are recorded.
     """
     await _Pull(work, plan, clock).run()
 
@@ -187,7 +187,7 @@ class _Pull:
         size = 0
         for take in takes:
             portion = self._work.request_sizer.request_bytes
-            # A transfer that has begun goes on, though the file may fit into a batch by now.
+            # A running transfer continues, even if the file would now fit into a batch.
             if take.remote.size > portion or take.path in self._work.traffic.downloads:
                 self._large.append(take)
                 continue
@@ -202,7 +202,7 @@ class _Pull:
             yield batch
 
     async def _take_large(self, take: Download) -> None:
-        """Put a large file in its place if it is complete; else have it fetched."""
+        """Install a large file if its download is complete, or else start the download."""
         work, lane = self._work, self._work.traffic.downloads
         self._progress.leave_out(take.remote.size)
         try:
@@ -260,7 +260,7 @@ class _Pull:
             self._work.report_problem(take.path, ProblemReason.MISSING_CONTENT, text)
 
     async def _put(self, writing: Writing) -> None:
-        """Put the staged files in their places; many are recorded together with the next batch."""
+        """Rename staged files into place. A large batch is recorded with the next one."""
         if writing.are_few:
             await bridge.run(writing.place)
             await bridge.run(writing.folders.sync)
@@ -322,7 +322,7 @@ class _Pull:
         if removes:
             self._progress.add(len(removes))
 
-    # What was done
+    # Recording results
 
     async def _record(self, takes: list[Download], settled: Settled) -> None:
         await bridge.run(self._record_done, takes, settled)
@@ -338,13 +338,13 @@ class _Pull:
     def _record_done(self, takes: list[Download], settled: Settled) -> None:
         with self._work.ledger.transaction():
             self._work.record_synced(settled)
-            # Of what was replaced at once, nothing is agreed any more: the note stays.
+            # Keep the log entry of a file that was replaced immediately, so its state is dropped.
             ended = {take.path for take in takes} - self._placer.replaced
             self._work.ledger.journal.placing.remove(ended)
 
 
 def _twins_last(folders: list[Download]) -> tuple[list[Download], list[Download]]:
-    """Set apart what lies in folders that the disk may take for others among these."""
+    """Split off the contents of directories whose names may collide on this disk."""
     counts = Counter(names.fold(take.path) for take in folders)
     twins = {take.path for take in folders if counts[names.fold(take.path)] > 1}
     parts: tuple[list[Download], list[Download]] = [], []

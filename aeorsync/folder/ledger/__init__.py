@@ -1,1 +1,1 @@
-"""The database of a folder: what it and the server last agreed on."""
+"""The client's state database, which stores the synced state of a folder."""

@@ -20,7 +20,7 @@ _BUSY_S: Final = 10.0
 
 SCHEMA_VERSION: Final = 1
 PRIVATE_VERSION: Final = 2
-"""The same tables, of a private folder. Older clients refuse it: they would go on in plain."""
+"""The schema version of private folders. Older clients, which would not encrypt, refuse it."""
 SCHEMA: Final = """
 CREATE TABLE folders (
     id   INTEGER PRIMARY KEY,
@@ -99,7 +99,7 @@ COMMIT;
 
 
 class RecordsError(UnavailableError):
-    """The disk refused to store what was done; that goes on once it takes it again."""
+    """The ledger could not be written. Syncing resumes when the disk accepts writes."""
 
     def __init__(self, path: Path, error: sqlite3.Error) -> None:
         super().__init__(
@@ -113,24 +113,24 @@ class RecordsLostError(AeorError):
 
 
 class LedgerFile:
-    """The database that `Ledger` is built on. Blocking; safe from any thread.
+    """The database that `Ledger` is built on. Blocking and thread-safe.
 
     Attributes:
-        lock: Held during a transaction. Who keeps in memory what was read takes it, too, and so
-            never shows what may still be undone.
-        moment: Changes when all that was read before may be wrong.
+        lock: Held during a transaction. Caches also take it, so that they never expose data that
+            may still be rolled back.
+        cache_epoch: Incremented whenever cached data may be outdated.
     """
 
     def __init__(self, path: Path, *, only_reads: bool = False) -> None:
-        """Open the file, and create it when it does not exist; its folder has to.
+        """Open the file, creating it if necessary. Its directory must exist.
 
-        With ``only_reads`` it is another pair's, which is neither created nor written.
+        With ``read_only`` the file is neither created nor written, as for another folder's ledger.
 
         Raises:
-            CorruptError: It is damaged, not a ledger, or of a later version. The user may move it
-                away: then a new one begins, nothing is lost, and what is equal is not sent
+            CorruptError: The file is damaged, is not a ledger, or has a newer format. The user may
+                move it away to start a new one. Nothing is lost, and equal files are not sent
                 again.
-            UnavailableError: The disk refused.
+            UnavailableError: The file cannot be opened.
         """
         self.path = path
         self.lock = threading.RLock()
@@ -153,7 +153,7 @@ class LedgerFile:
             ) from error
 
     def require_file(self) -> None:
-        """Raise if the file was deleted or replaced: what is written would be lost at the end."""
+        """Raise if the file was deleted or replaced, because further writes would be lost."""
         with suppress(OSError):
             if self.path.stat().st_ino == self._inode:
                 return
@@ -173,7 +173,7 @@ class LedgerFile:
             self._db.execute(f"PRAGMA user_version={PRIVATE_VERSION}")
 
     def hear_others(self) -> None:
-        """Find out whether another process has written, so that all is read again."""
+        """Invalidate the caches if another process has written to the database."""
         with self.lock:
             others = self.select("PRAGMA data_version")
             self.moment += others != self._others
@@ -192,14 +192,14 @@ class LedgerFile:
 
     @contextmanager
     def transaction(self, *, lasts: bool = True) -> Iterator[None]:
-        """Write all changes of the block, or none; may be nested.
+        """Write all changes of the block atomically. Transactions may be nested.
 
-        With ``lasts`` they are durable on return, with all before them. Else a power cut may undo
-        them, and what came after them. The outermost block decides.
+        With ``durable`` these and all earlier changes are durable on return. Otherwise a power
+        failure may undo them and later ones. The outermost block decides.
 
         Raises:
-            RecordsError: The disk refused; nothing was written.
-            CorruptError: The file is damaged; nothing was written.
+            RecordsError: The disk reported an error. Nothing was written.
+            CorruptError: The file is damaged. Nothing was written.
         """
         with self.lock:
             if self._db.in_transaction:

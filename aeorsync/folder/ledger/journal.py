@@ -1,20 +1,21 @@
-"""What a client remembers of a folder besides what was agreed: the notes of its ledger.
+"""The journal: the ledger's key-value records for everything except the synced state.
 
-The table ``notes`` holds texts by name. Only this module knows the names, and reads and writes the
-table. Released clients open the ledgers of this one, and the reverse: a name and the form of its
-text stay as they are, and unknown notes are left alone.
+The table ``notes`` maps names to text values. Only this module knows the names and accesses the
+table. Older releases open these ledgers and vice versa, so names and value formats must not
+change, and unknown records are left alone.
 
-    journal.cursor                       a value; None while it is not noted
-    journal.cursor = page.root_hash      notes it; None removes it
-    journal.made.get(path)               the value of a path; see `Notes`
-    journal.made.update({path: what})
+    journal.cursor                       a value, or None if it is not set
+    journal.cursor = page.root_hash      sets it; None removes it
+    journal.made.get(path)               the value for a path; see `PathRecords`
+    journal.made.update({path: kind})
 
-A write takes place at once, or with the transaction around it. All notes are read together and
-stay in memory, for the pair's lock keeps other clients off. Only ``aeorsync sync release``
-(`held`, `forged`, `released`, `withheld`, `rescan`) and a client that looks for its cluster
-(`cluster`) write beside a running one, which finds that out by `LedgerFile.hear_others`.
+A write takes effect immediately, or with the enclosing transaction. All records are read together
+and cached, because the folder's lock excludes other clients. Only ``aeorsync sync release``
+(`held`, `forged`, `released`, `withheld`, `rescan`) and a client that is identifying its cluster
+(`cluster`) write while another client runs. That client detects it with
+`LedgerFile.detect_external_writes`.
 
-Blocking; safe from any thread.
+Blocking and thread-safe.
 """
 
 from collections import defaultdict
@@ -52,7 +53,7 @@ class ChangeKind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Form(Generic[T]):
-    """How a value becomes a text, and is read again."""
+    """Converts a value to text and back."""
 
     encode: Callable[[T], str | None]
     decode: Callable[[str], T]
@@ -61,18 +62,18 @@ class Form(Generic[T]):
 TEXT: Final[Form[str]] = Form(str, str)
 NUMBER: Final[Form[int]] = Form(str, int)
 FLAG: Final[Form[bool]] = Form(lambda is_there: "" if is_there else None, lambda _: True)
-"""Only that the note is there says something."""
+"""A boolean that is true if the record exists."""
 
 
 def as_json(shape: type[T]) -> Form[T]:
-    """Return the form of values in JSON."""
+    """Return a codec that stores values as JSON."""
     return Form(
         lambda value: msgspec.json.encode(value).decode(), msgspec.json.Decoder(shape).decode
     )
 
 
 class _Texts:
-    """The table in memory, without tombstones. A name ends its kind with its first blank."""
+    """A cache of the table, without tombstones. A record's kind ends at the first space."""
 
     def __init__(self, file: LedgerFile) -> None:
         self._file = file
@@ -132,7 +133,7 @@ def _split(name: str) -> tuple[str, str]:
 
 
 class Value(Generic[T]):
-    """A note with a name of its own; an attribute of the journal."""
+    """A descriptor for a single named record of the journal."""
 
     def __init__(self, name: str, form: Form[T]) -> None:
         self._kind, self._key = _split(name)
@@ -148,7 +149,7 @@ class Value(Generic[T]):
 
 
 class Notes(Generic[T]):
-    """The notes of one kind, by path."""
+    """The records of one kind, keyed by path."""
 
     def __init__(self, texts: _Texts, kind: str, form: Form[T]) -> None:
         self._texts = texts
@@ -224,7 +225,7 @@ class Tombstones:
         return self.get(f"{path}/") is not None
 
     def add(self, gone: Iterable[tuple[str, SyncedState]], now_ns: int) -> None:
-        """Write tombstones for paths with what was agreed there; once a day, delete old ones."""
+        """Write tombstones from the synced states of paths. Expire old ones once a day."""
         day = now_ns // _DAY_NS
         rows = [
             # The slash hides a folder, which has no version, from released clients.
@@ -286,22 +287,21 @@ _HELD: Final[Form[bool]] = Form(
 
 
 class Journal:
-    """The notes of one ledger; see the top of this module."""
+    """The key-value records of one ledger. See the module docstring."""
 
     # The server
 
     cursor = Value("cursor", TEXT)
-    """Up to where its changes were read. Removed to have it list everything."""
+    """The position up to which remote changes were read. None forces a full listing."""
     cluster = Value("cluster", TEXT)
-    """Name of the cluster that was agreed with (`observe.changes`)."""
+    """Name of the cluster that the folder is synced with (`observe.changes`)."""
     policies = Value("policies", TEXT)
-    """Its policies at the cursor: with others, other paths may be in conflict."""
+    """The server's policies at the cursor. Other policies may cause other conflicts."""
     doubt = Value("doubt", FLAG)
-    """Whether it may be another server than before. That stays while changes wait that such a
-    server has listed (`observe.changes`), or until the user has released them.
-    """
+    """Whether the server may be a different one than before. This stays set while changes from
+    such a server are pending (`observe.changes`), or until the user releases them."""
     remote_gone = Value("remote-gone", FLAG)
-    """Whether the synced path itself has vanished from it (`plan.deletion_limit`)."""
+    """Whether the synced path itself is gone from the server (`plan.deletion_limit`)."""
 
     # The folder
 
@@ -312,31 +312,30 @@ class Journal:
     generation = Value("generation", TEXT)
     """Key, generation, and the next one while it is written (`observe.renewal`)."""
     tag = Value("tag", TEXT)
-    """What stands in the names of this pair's temporary files."""
+    """The tag in the names of this folder's temporary files."""
 
-    # The rules by which the last pass went
+    # The rules that the last pass used
 
     rules = Value("rules", TEXT)
     """Digest of the patterns in the options."""
     ignore_files = Value("ignore-files", as_json(dict[str, str]))
     """Digests of all ignore files, by their folders, at the last comparison of everything."""
     deletions = Value("deletions", TEXT)
-    """Which deletions it carried out (`observe.renewal`)."""
+    """Which directions of deletions were synced (`observe.state_reset`)."""
     limit = Value("limit", TEXT)
     """Its `DeleteLimit`; raising that for a single run is a confirmation."""
     fresh_start = Value("fresh-start", NUMBER)
-    """Set until a full pass has looked for `plan.stale_copies`: the time after which no file
-    is one, in milliseconds since the Unix epoch, or 0.
-    """
+    """Set until a full pass has searched for `plan.stale_copies`. The value is 0, or the time in
+    milliseconds since the Unix epoch after which a written file is not a stale copy."""
     knows_permissions = Value("permissions", FLAG)
-    """Whether the listing was begun that tells the permissions an older version did not record."""
+    """Whether the listing has started that fills in permissions missing from older ledgers."""
     knows_places = Value("places", FLAG)
-    """Whether `places` has those that an older version left out and did not note."""
+    """Whether `exclusions` includes those that an older release skipped without a record."""
 
     # For the user
 
     ended = Value("ended", NUMBER)
-    """When a pass over everything ended, in milliseconds since the Unix epoch."""
+    """End of the last full pass, in milliseconds since the Unix epoch."""
     problems = Value("problems", as_json(list[tuple[str, str, str]]))
     """Path, reason and text of the last problems."""
     waiting = Value("waiting", NUMBER)
@@ -344,36 +343,36 @@ class Journal:
     holds = Value("holds", as_json(list[Hold]))
     """A summary of `held` for each side."""
     released = Value("released", FLAG)
-    """Whether the user has released deletions in `held`, and no pass has taken that up."""
+    """Whether the user has released deletions in `held` that no pass has processed."""
     rescan = Value("rescan", FLAG)
-    """Whether the user has released `withheld` paths, and no watching client has taken that up."""
+    """Whether the user has released `withheld` paths that no watching client has processed."""
 
     def __init__(self, file: LedgerFile) -> None:
         self.texts = texts = _Texts(file)
 
-        # What was begun, and is not known to be done
+        # Operations that were started and may not have completed
 
         self.sent = Notes(texts, "sent", as_json(list[SentChange]))
-        """Commits without an answer, by their names: what is agreed if they are done."""
+        """Commits without a response, by ID, with the states to record if they succeeded."""
         self.made = Notes(texts, "made", Form(attrgetter("value"), ChangeKind))
         """What this folder changed on the server since the cursor (`observe.changes`)."""
         self.placing = Notes(texts, "placing", FLAG)
-        """Paths whose agreed versions are being replaced here (`observe.interrupted`)."""
+        """Paths whose synced versions are being replaced locally (`observe.interrupted`)."""
         self.held = Notes(texts, "held", _HELD)
         """Deletions that wait for the user; whether they are released (`plan.holds`)."""
 
-        # What is not as everywhere else
+        # Paths that need special handling
 
         self.conflicts = Notes(
             texts, "conflict", Form("[{}]".format, lambda text: int(text[1:-1]))
         )
         """Paths with several versions, and how many of these are deletions."""
         self.places = Notes(texts, "place", TEXT)
-        """Places that are not the folder's own, and what they are (`observe.exclusions`)."""
+        """Automatically excluded paths and their kinds (`observe.exclusions`)."""
         self.elsewhere = Notes(texts, "elsewhere", FLAG)
-        """Paths that have a stand-in, or are in a folder that has one (`observe.stand_ins`)."""
+        """Paths that have a placeholder, or whose parent has one (`observe.placeholders`)."""
         self.hidden = Notes(texts, "hidden", as_json(SyncedState))
-        """What was agreed about paths that this user may not see any more (`observe.unseen`)."""
+        """The former synced state of paths that this user may no longer see (`observe.unseen`)."""
         self.forged = Notes(texts, "forged", _HELD)
         """Paths of a private folder that were changed without its key; whether they are released
         (`observe.forgeries`).

@@ -1,28 +1,27 @@
-"""What both sides last agreed on: the memory of one pair of a folder and a remote path.
+"""The ledger: the state database of one synced folder and its remote path.
 
-The ledger is an SQLite file outside of the folder. What belongs together is written in one
-transaction, so a crash leaves the state before or after it, and a pass can be repeated.
+The ledger is an SQLite file outside the folder. Related changes are written in one transaction, so
+a crash leaves the state from before or after it, and a pass can be repeated.
 
-    table      one row                                   written by
-    -----      -------                                   ----------
-    folders    a folder that something was agreed in     `record`; ``seen`` by the scan
-    entries    a path: `SyncedState`                          `record`, `forget`
-    permissions  who may read an entry                   `record`
-    copies     a conflict copy beside a path: `ConflictCopy`     `add_copy`, `drop_copy`
-    pending    a change of the server, not yet applied   `postpone`, `clear_pending`
-    partials   a download that was interrupted           `begin_part`, `end_part`
-    recent_*   a file added or deleted today             `recent`
-    notes      a value by name: cursor, folder id, ...   `journal`
+    table        one row per                           written by
+    -----        -----------                           ----------
+    folders      directory with synced entries         `record`, `store_digests`
+    entries      path (`SyncedState`)                  `record`, `forget`
+    permissions  entry with known read permissions     `record`
+    copies       conflict copy (`ConflictCopy`)        `add_copy`, `drop_copy`
+    pending      remote change not yet applied         `add_pending`, `clear_pending`
+    partials     interrupted download                  `begin_part`, `end_part`
+    recent_*     file added or deleted in the last day `recent`
+    notes        named value: cursor, folder ID, ...   `journal`
 
-``seen`` makes a scan fast: it is the digest of a folder's listing at a time when everything in the
-folder was as agreed. As long as the listing has that digest, the scan reads no row of the folder.
-Whatever changes a row of the folder removes the digest.
+The column ``seen`` speeds up scans. It is the digest of a directory's listing at a time when all
+its entries were in sync. While the listing has that digest, the scan reads none of the directory's
+rows. Any change to one of those rows clears the digest.
 
-The ledger may be lost: where the file is missing, everything is compared by content and nothing is
-lost. A damaged one has to be moved away. Two processes never work on one pair
-(`lock.PairLock`).
+If the ledger is missing, everything is compared by content and nothing is lost. A damaged ledger
+must be moved away. Two processes never use the same ledger (`lock.PairLock`).
 
-Blocking; safe from any thread.
+Blocking and thread-safe.
 """
 
 from collections import OrderedDict
@@ -41,7 +40,7 @@ from aeorsync.folder.model.local import FOLDER, ConflictCopy, Fingerprint, Synce
 from aeorsync.folder.model.permissions import Permissions
 
 _REMEMBERED: Final = 4096
-"""Folders whose numbers stay in memory."""
+"""Number of directory IDs that are cached."""
 _ROWS: Final = (
     "SELECT name, kind, size, disk_mtime, ctime, inode, executable, racy"
     " FROM entries WHERE folder = ? AND name"
@@ -70,7 +69,7 @@ class Part(msgspec.Struct, frozen=True):
 
 
 class Ledger(LedgerFile):
-    """What both sides of one pair last agreed on."""
+    """The state database of one synced folder."""
 
     def __init__(self, path: Path, *, only_reads: bool = False) -> None:
         super().__init__(path, only_reads=only_reads)
@@ -80,10 +79,10 @@ class Ledger(LedgerFile):
         self._copies: dict[str, ConflictCopy] | None = None
         self._read_at = self.moment
 
-    # What was agreed.
+    # Synced state
 
     def record(self, agreed: Iterable[tuple[str, SyncedState]]) -> None:
-        """Store what both sides have at some paths."""
+        """Store the synced states of the given paths."""
         with self.transaction():
             parent, folder = "", -1
             rows, bits = [], []
@@ -105,7 +104,7 @@ class Ledger(LedgerFile):
             self.write(_ADD_PERMISSIONS, [row])
 
     def refresh(self, path: str, fingerprint: Fingerprint, *, is_racy: bool) -> None:
-        """Store the new fingerprint of an entry whose content and times are as agreed."""
+        """Store the new fingerprint of an entry whose content and mtime are unchanged."""
         with self.transaction():
             self.write(
                 "UPDATE entries SET (kind, size, disk_mtime, ctime, inode, executable, racy)"
@@ -115,7 +114,7 @@ class Ledger(LedgerFile):
             self.unsee(local.parent(path))
 
     def doubt(self, paths: Iterable[str]) -> None:
-        """Have the next scan read some files, even if they look as agreed."""
+        """Make the next scan read these files, even if their fingerprints are unchanged."""
         with self.transaction():
             places = [self._place(path) for path in paths]
             text = "UPDATE entries SET racy = 1 WHERE kind = 2 AND folder = ? AND name = ?"
@@ -123,14 +122,14 @@ class Ledger(LedgerFile):
             self._unsee(folder for folder, _ in places)
 
     def forget(self, paths: Iterable[str]) -> None:
-        """Forget what was agreed about some paths, but not about what lies below them."""
+        """Drop the synced state of the given paths, but not of their contents."""
         with self.transaction():
             places = [self._place(path) for path in paths]
             self.write("DELETE FROM entries WHERE folder = ? AND name = ?", places)
             self._unsee(folder for folder, _ in places)
 
     def forget_below(self, path: str) -> None:
-        """Forget what was agreed about a path and everything below it, conflicts included."""
+        """Drop the synced state and conflicts of a path and everything below it."""
         with self.transaction():
             folders = [(number,) for number, _ in self._subtree(path)]
             self.write("DELETE FROM entries WHERE folder = ?", folders)
@@ -143,11 +142,11 @@ class Ledger(LedgerFile):
             conflicts.remove(one for one in conflicts.all() if local.is_inside(one, path))
 
     def void_bases(self) -> None:
-        """Forget the ETags of all agreed versions, which no server can read any more."""
+        """Clear the ETags of all synced versions, because no server accepts them any more."""
         self.write("UPDATE entries SET base = ''", [()])
 
     def agreed(self, path: str) -> SyncedState | None:
-        """Return what was agreed about a path."""
+        """Return the synced state of a path, or None if it has none."""
         if not path:
             return SyncedState(FOLDER)
         text = f"SELECT {_ENTRIES} WHERE folder = ? AND name = ?"
@@ -161,18 +160,18 @@ class Ledger(LedgerFile):
         return [row[0] for row in rows]
 
     def has_entries(self, folder: str) -> bool:
-        """Whether anything in a folder is agreed."""
+        """Whether any entry in a directory has a synced state."""
         text = "SELECT 1 FROM entries WHERE folder = ? LIMIT 1"
         return bool(self.select(text, (self._folder(folder),)))
 
     def below(self, folder: str = "") -> Iterator[tuple[str, SyncedState]]:
-        """Yield what was agreed below a folder, folder by folder; each before what is in it."""
+        """Yield the synced states below a directory, each directory before its contents."""
         for number, path in self._subtree(folder):
             rows = self.select(f"SELECT {_ENTRIES} WHERE folder = ? ORDER BY name", (number,))
             yield from [(local.join(path, row[1]), _to_agreed(row[1:])) for row in rows]
 
     def by_content(self, content: bytes, limit: int = -1) -> list[tuple[str, SyncedState]]:
-        """Return the files whose agreed content has this hash, or ``limit`` of them."""
+        """Return the synced files with this content hash, at most ``limit`` of them."""
         rows = self.select(
             f"SELECT path, {_ENTRIES} JOIN folders ON id = folder"
             " WHERE kind = 2 AND content = ? LIMIT ?",
@@ -181,23 +180,23 @@ class Ledger(LedgerFile):
         return [(local.join(row[0], row[2]), _to_agreed(row[2:])) for row in rows]
 
     def count(self) -> int:
-        """Return how many files and symlinks are agreed; reads all rows."""
+        """Return the number of synced files and symlinks. This reads all rows."""
         text = "SELECT count(*) FROM entries WHERE kind != ?"
         return int(self.select(text, (int(Kind.DIRECTORY),))[0][0])
 
     def is_empty(self) -> bool:
-        """Whether nothing is agreed about any path."""
+        """Whether no path has a synced state."""
         return not self.select("SELECT 1 FROM entries LIMIT 1")
 
     # For the scan.
 
     def seen(self, folder: str) -> bytes | None:
-        """Return the digest that a folder's listing had when all in it was as agreed."""
+        """Return the digest of a directory's listing from when all its entries were in sync."""
         rows = self.select("SELECT seen FROM folders WHERE path = ?", (folder,))
         return rows[0][0] if rows else None
 
     def see(self, folders: Iterable[tuple[str, bytes]]) -> None:
-        """Store the digests of folders in which all is as agreed."""
+        """Store the listing digests of directories whose entries are all in sync."""
         with self.transaction():
             rows = [(digest, self._folder(path, make=True)) for path, digest in folders]
             self.write("UPDATE folders SET seen = ? WHERE id = ?", rows)
@@ -258,7 +257,7 @@ class Ledger(LedgerFile):
     # Changes of the server that were not applied yet.
 
     def postpone(self, changes: Mapping[str, bytes]) -> None:
-        """Store changes of the server for a later pass, in place of earlier ones."""
+        """Store pending remote changes, replacing earlier ones for the same paths."""
         text = "INSERT OR REPLACE INTO pending (path, change) VALUES (?,?)"
         self.write(text, changes.items())
 
@@ -267,35 +266,35 @@ class Ledger(LedgerFile):
         self.write("DELETE FROM pending WHERE path = ?", [(path,) for path in paths])
 
     def pending(self) -> list[tuple[str, bytes]]:
-        """Return all changes of the server that wait, by path."""
+        """Return all pending remote changes, sorted by path."""
         return self.select("SELECT path, change FROM pending ORDER BY path")
 
     def change_of(self, path: str) -> bytes | None:
-        """Return the change that waits at a path; None when there is none."""
+        """Return the pending change for a path, or None if there is none."""
         rows = self.select("SELECT change FROM pending WHERE path = ?", (path,))
         return rows[0][0] if rows else None
 
     def waiting_inside(self, folder: str) -> set[str]:
-        """Return the paths in a folder at which a change waits."""
+        """Return the paths inside a directory that have a pending change."""
         # "0" is the character after "/", so it ends the range of paths inside the folder.
         ends = f"{folder}/", f"{folder}0"
         rows = self.select("SELECT path FROM pending WHERE path BETWEEN ? AND ?", ends)
         return {path for (path,) in rows}
 
     def pending_paths(self) -> set[str]:
-        """Return the paths at which a change waits."""
+        """Return the paths that have a pending change."""
         return {path for (path,) in self.select("SELECT path FROM pending")}
 
     def pending_deletions(self) -> set[str]:
-        """Return the paths at which a deletion waits."""
+        """Return the paths that have a pending deletion."""
         return {path for (path,) in self.select("SELECT path FROM pending WHERE change = x''")}
 
     def count_pending(self) -> int:
-        """Return how many changes wait."""
+        """Return the number of pending changes."""
         return int(self.select("SELECT count(*) FROM pending")[0][0])
 
     def has_pending(self) -> bool:
-        """Whether any change waits."""
+        """Whether any change is pending."""
         return bool(self.select("SELECT 1 FROM pending LIMIT 1"))
 
     # Downloads that were interrupted.
@@ -313,10 +312,10 @@ class Ledger(LedgerFile):
         """Return the downloads that were begun and not ended."""
         return [Part(*row) for row in self.select("SELECT path, temp, content FROM partials")]
 
-    # Folders have numbers, and many of these stay in memory.
+    # Directory IDs and their cache
 
     def _refresh(self) -> None:
-        """Forget what was read if it may be wrong by now; for who holds the lock."""
+        """Clear the caches if they may be outdated. The caller must hold the lock."""
         if self._read_at != self.moment:
             self._numbers.clear()
             self._copies = None
@@ -345,7 +344,7 @@ class Ledger(LedgerFile):
             return number
 
     def _place(self, path: str) -> tuple[int, str]:
-        """Return what names the row of a path: the number of its folder, and its name there."""
+        """Return the primary key of a path's row: its directory ID and its name."""
         return self._folder(local.parent(path)), local.name(path)
 
     def _unsee(self, folders: Iterable[int]) -> None:
@@ -372,7 +371,7 @@ def _columns(entry: SyncedState) -> tuple[object, ...]:
 
 
 def _to_agreed(row: tuple[Any, ...]) -> SyncedState:
-    """Return the agreed state in the columns of a path, from its name on."""
+    """Return the synced state from a row, starting at its name column."""
     _, *print_, racy, mtime, content, base, version, chunks, shared, on_disk = row
     look, bits = _to_fingerprint(*print_), None if shared is None else Permissions(shared, on_disk)
     return SyncedState(look, mtime, content, chunks, base, version, bool(racy), bits)

@@ -1,9 +1,9 @@
-"""Makes sure that only one process syncs a pair of a folder and a remote path.
+"""Ensures that only one process syncs a folder with a given remote path.
 
-lock          lies                 keeps off
-----          ----                 ---------
-`PairLock`    beside the ledger    other processes of this user, of all versions
-`KeeperLock`  in the folder        other users of this machine, by whatever name they know it
+lock            location             excludes
+----            --------             --------
+`PairLock`      beside the ledger    other processes of this user, of any release
+`FolderLock`    on the folder        other users of this machine, whatever path they use
 """
 
 import fcntl
@@ -22,7 +22,7 @@ from aeorsync.runtime import randomness
 _FLOCK: Final = struct.Struct("hhqqi4x")
 """``struct flock``: type, whence, start, length, process."""
 _SPACE: Final = 1 << 33
-"""Bytes between two places on servers; the length of a lock tells the user, who has 32 bits."""
+"""Size of each remote path's byte range. A lock's length encodes the 32-bit user ID."""
 _PLACES: Final = 1 << 29
 _TRIES: Final = 10
 _PAUSE_S: Final = 0.05
@@ -67,17 +67,17 @@ class PairLock:
 
 
 class KeeperLock:
-    """Held by who keeps a folder equal to one place on a server, until `release` or its end.
+    """Held by the process that syncs a folder with one remote path, until `release` or exit.
 
-    The kernel keeps it with the folder itself: no file is needed, nor a right to write, and a
-    symlink or a bind mount leads to the same lock. The folder may be kept equal to other places by
-    others. Each keeper has a lock for readers, which excludes nobody, on a range of bytes that
-    stands for the place, and looks whether somebody else has one there, too. Where the system has
-    no such locks, `PairLock` has to do.
+    The kernel attaches the lock to the directory itself, so it needs no file and no write
+    permission, and a symlink or bind mount leads to the same lock. Other processes may sync the
+    folder with other remote paths. Each process takes a shared lock on a byte range that
+    represents the remote path, and checks whether another process also has one there. On systems
+    without such locks, only `PairLock` applies.
     """
 
     def __init__(self, folder: Path, place: str) -> None:
-        """Take the lock, or raise `BusyError`. ``place`` names cluster and path. Blocking."""
+        """Acquire the lock or raise `BusyError`. ``target`` names the cluster and path."""
         self._handle = -1
         digest = content_hash(place.encode(errors="surrogateescape"))
         self._start = int.from_bytes(digest[:8]) % _PLACES * _SPACE
@@ -107,7 +107,7 @@ class KeeperLock:
             user = self._other()
             if user is None:
                 return None
-            # Both have come at the same moment: one of them is the first to try again.
+            # Both locked at the same time. Back off randomly, so that one of them wins.
             self._lock(fcntl.F_UNLCK, _SPACE)
             time.sleep(randomness.fraction() * _PAUSE_S)
             user = self._other()
@@ -117,14 +117,14 @@ class KeeperLock:
         fcntl.fcntl(self._handle, fcntl.F_OFD_SETLK, _FLOCK.pack(kind, 0, self._start, length, 0))
 
     def _other(self) -> int | None:
-        """Return which other user keeps the folder; None for nobody."""
+        """Return the ID of another user who holds the lock, or None."""
         asked = _FLOCK.pack(fcntl.F_WRLCK, 0, self._start, 1, 0)
         found = _FLOCK.unpack(fcntl.fcntl(self._handle, fcntl.F_OFD_GETLK, asked))
         return None if found[0] == fcntl.F_UNLCK else found[3] - 1
 
 
 def _name(user: int) -> str:
-    """Return who keeps a folder, with the verb."""
+    """Return the start of a sentence that says which user is syncing the folder."""
     if user == os.geteuid():
         return "you keep"
     with suppress(KeyError):

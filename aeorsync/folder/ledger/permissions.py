@@ -28,6 +28,6 @@ COMMIT;
 
 
 def add_table(db: sqlite3.Connection, *, only_reads: bool) -> None:
-    """Add the table to a ledger that lacks it; only for this connection if it ``only_reads``."""
+    """Add the table to a ledger that lacks it, as a temporary table if ``read_only``."""
     if not db.execute("SELECT 1 FROM sqlite_master WHERE name = 'permissions'").fetchall():
         db.executescript(f"CREATE TEMP {_TABLE}" if only_reads else _CREATE)

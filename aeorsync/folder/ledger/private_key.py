@@ -1,7 +1,7 @@
-"""The key that a home of a private folder keeps beside its ledger, so that services start alone.
+"""The key of a private folder, stored beside the ledger so that services start unattended.
 
-The plain files are on the same machine anyway. While the key is there the folder stays private,
-whatever the node shows, also if the ledger is lost.
+The unencrypted files are on the same machine anyway. While the key exists the folder stays
+private, whatever the node reports, even if the ledger is lost.
 """
 
 from pathlib import Path
@@ -21,11 +21,11 @@ FILE: Final = "private.key"
 
 
 class PrivateKey(msgspec.Struct, frozen=True):
-    """What a home needs to open its folder."""
+    """The secrets that a trusted device needs to open its private folder."""
 
     root: str
     secret: bytes
-    writer: int  # this home, in the histories of what it writes
+    writer: int  # this device's ID in version histories
 
     def __repr__(self) -> str:
         return f"PrivateKey({self.root!r})"
@@ -47,15 +47,15 @@ def read_key(record: Path) -> PrivateKey | None:
 
 
 def write_key(record: Path, key: PrivateKey) -> None:
-    """Keep a key, durably and for this user only."""
+    """Store a key durably, readable only by this user."""
     durable.write_once(record / FILE, msgspec.json.encode(key), mode=0o600)
 
 
 def state_code(key: PrivateKey, ledger: Path) -> str:
-    """Return a short code of the files that a home agreed on; only who has the key can make it.
+    """Return a short keyed digest of the files that this device has synced.
 
-    A new home has no memory, so a node can show it an old folder that is consistent in itself.
-    People notice that by comparing this code with that of another home.
+    A new device has no history, so a node can present it with an old but consistent state of the
+    folder. Users detect that by comparing this code with that of another device.
     """
     state = blake3(key.secret, derive_key_context="aeorsync private 1 state")
     with Ledger(ledger, only_reads=True) as opened:

@@ -1,20 +1,20 @@
-"""What this machine stores about the folders it syncs, outside of the folders themselves.
+"""The per-machine records of synced folders, stored outside the folders themselves.
 
     $XDG_STATE_HOME/aeorsync/folders/     else ~/.local/state/aeorsync/folders/
-        <id>/                             one folder, and one path on one cluster
-            ledger.sqlite3                what both sides last agreed on (`folder.ledger`)
-            note.json                     its last state, for ``aeorsync sync status``
-            running                       locked as long as a process syncs the folder
+        <id>/                             one folder and one path on one cluster
+            ledger.sqlite3                the synced state (`folder.ledger`)
+            note.json                     the last status, for ``aeorsync sync status``
+            running                       locked while a process syncs the folder
             heartbeat                     locked by a watching client (`heartbeat`)
             pause                         locked while a command needs the folder (`pause`)
 
-The process that syncs a folder holds its ledger, and writes the note. So ``sync status`` needs
-only the note, and looks neither at the disk nor at the server. The note holds no secret. Losing a
-note loses a report; losing a ledger makes the next pass compare everything by content.
+The process that syncs a folder holds its ledger and writes the status file. ``sync status`` needs
+only that file, and accesses neither the folder nor the server. The status file holds no secret.
+Losing it loses only a report. Losing a ledger makes the next pass compare everything by content.
 
-The ledger belongs to a cluster. All addresses of its nodes and proxies lead to the same record. A
-server that does not name its cluster (an old one, or one that never answered) is known by its
-address alone.
+The ledger belongs to a cluster, so all addresses of its nodes and proxies lead to the same record.
+A server that does not name its cluster (an old one, or one that never responded) is identified by
+its address alone.
 """
 
 import errno
@@ -48,7 +48,7 @@ _BLOCK: Final = 512
 
 
 class State(Enum):
-    """The state of a folder; the value is its word for programs."""
+    """The sync state of a folder. The value appears in JSON output."""
 
     NEW = "new"
     SYNCED = "in-sync"
@@ -60,7 +60,7 @@ class State(Enum):
 
 
 class Trouble(msgspec.Struct, frozen=True):
-    """A path that could not be made equal, and why."""
+    """A path that could not be synced, with the reason."""
 
     path: str
     why: str
@@ -166,7 +166,7 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FolderRecord:
-    """The directory that holds what is known of one folder."""
+    """The state directory of one synced folder."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -181,7 +181,7 @@ class FolderRecord:
         durable.make_folders(self.folder, mode=_MODE)
 
     def read(self) -> Note | None:
-        """Return the note; None when there is none that can be read."""
+        """Return the stored status, or None if it is missing or unreadable."""
         try:
             return msgspec.json.decode((self.folder / _NOTE).read_bytes(), type=Note)
         except msgspec.DecodeError:
@@ -192,7 +192,7 @@ class FolderRecord:
             return None
 
     def write(self, note: Note) -> None:
-        """Replace the note. On a full disk it lists only as much as the last one has room for."""
+        """Replace the stored status. On a full disk, its lists are cut to fit the old file."""
         try:
             durable.write_once(self.folder / _NOTE, msgspec.json.encode(note))
         except OSError as error:
@@ -230,14 +230,14 @@ class FolderRecord:
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        """Show, during the block, that a process syncs the folder. Blocking.
+        """Signal during the block that a process is syncing the folder. Blocking.
 
-        This keeps no other process off; the lock of the ledger does (`lock.PairLock`).
+        This excludes no other process. The ledger's lock does that (`lock.PairLock`).
         """
         handle = os.open(self.folder / "running", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             with suppress(OSError):
-                # Who asks `is_running` holds the lock for a moment, and so does one that ends.
+                # A caller of `is_running` or an exiting process may hold the lock briefly.
                 lock_soon(handle)
             yield
         finally:
@@ -268,7 +268,7 @@ class FolderRegistry:
         self._home = home / "folders"
 
     def place(self, local: Path, url: str, path: str) -> FolderRecord:
-        """Return the record of a folder by an address of the server."""
+        """Return the record of a folder for a server address, or a new record."""
         found = (place for place, note in self.of(local, path) if note.is_at(url))
         return next(found, self.new(local, url, path))
 
@@ -294,10 +294,10 @@ class FolderRegistry:
         return sorted(found, key=lambda pair: -pair[1].last_pass)
 
     def tidy(self, kept: FolderRecord, known: Note) -> None:
-        """Delete other records of a folder that is synced now, if they are of no more use.
+        """Delete obsolete records of a folder that is being synced.
 
-        These are records of an address that never answered, and those of another address that
-        turned out to belong to the same cluster.
+        These are records of an address that never responded, and of another address that turned
+        out to belong to the same cluster.
         """
         for place, note in self.all():
             if place.folder == kept.folder or note.local != known.local:
@@ -319,6 +319,6 @@ class FolderRegistry:
         return sorted(noted, key=lambda pair: (pair[1].local, pair[1].url, pair[1].path))
 
     def around(self, path: Path) -> list[tuple[FolderRecord, Note]]:
-        """Return the records of the folders that a path is, or is in; the innermost first."""
+        """Return the records of the folders that contain a path, innermost first."""
         found = [(place, note) for place, note in self.all() if path.is_relative_to(note.local)]
         return sorted(found, key=lambda pair: -len(Path(pair[1].local).parts))

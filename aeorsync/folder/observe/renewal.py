@@ -1,34 +1,32 @@
-"""Forgets what cannot be relied on any more, so that both sides are merged like a first pass.
+"""Discards synced state that has become unreliable, so both sides merge as in a first sync.
 
-    since the last pass                        forgotten is what was agreed about
-    -------------------                        ----------------------------------
-    the folder was put back to an older state  all that is not here as it was agreed
-    the records were put back, or another      all that is not here
+    since the last pass                          synced state is discarded for
+    -------------------                          -----------------------------
+    the folder was restored to an older state    every path that differs from its synced state
+    the ledger was restored, or another          every path that is missing locally
       computer has synced the folder
-    deletions made here may travel, and        what was deleted here meanwhile
-      could not before
-    deletions on the server are followed, and  what was deleted there meanwhile
-      were not before
+    syncing of local deletions was enabled       paths deleted locally in the meantime
+    syncing of remote deletions was enabled      paths deleted remotely in the meantime
 
-What is not agreed is never deleted: it comes from the side that has it. But what is here may be
-older than what the server has, as in an old copy that is synced for the first time, or on a disk
-that another computer syncs, too. The server knows its own past by the content (`recall`), and then
-its state is the newer one. After a folder or its records were put back, that holds for what others
-have deleted, too, and for conflict copies that are left of what was settled meanwhile. After any
-other fresh start, `plan.stale_copies` finds what others have deleted.
+A path without synced state is never deleted. It is copied from the side that has it. But a local
+file may be older than the remote one, as in an old copy that is synced for the first time, or on a
+disk that another computer also syncs. The server recognizes its earlier versions by content
+(`adopt_outdated_files`), and its current state then wins. After the folder or ledger was restored,
+this also applies to files that others have deleted and to leftover copies of resolved conflicts.
+After any other fresh start, `plan.stale_copies` finds the files that others have deleted.
 
-Whether the folder or its records were put back is told by the *generation* of the folder. Both
-carry it, and it grows in both together, after changes:
+A rollback is detected by the *generation*. The folder and the ledger both store it, and it is
+incremented in both after changes:
 
-    the folder's generation    then
-    -----------------------    ----
-    as in the records          they belong together
-    higher                     the records are older than the folder
-    lower, or missing          the folder is older than its records
+    the folder's generation    meaning
+    -----------------------    -------
+    equals the ledger's        they belong together
+    is higher                  the ledger is older than the folder
+    is lower or missing        the folder is older than the ledger
 
-The generation belongs to a pair of a cluster and a path on it, whose name is its key. So a folder
-that is kept on two servers has two. A snapshot from the minute before the last raise is taken for
-the present. Where the disk takes no marks, nothing can be told.
+Each generation is keyed by cluster and remote path, so a folder that is synced with two servers
+has two. A snapshot from the minute before the last increment is mistaken for the current state. If
+the disk cannot store the generation, a rollback cannot be detected.
 """
 
 from collections.abc import Collection, Container, Iterable, Mapping
@@ -63,7 +61,7 @@ _MOST: Final = 64
 
 
 class Age(Enum):
-    """How the folder compares with its records."""
+    """The age of the folder relative to its ledger."""
 
     SAME = "of the same moment"
     RECORDS_OLDER = "the records are older than the folder"
@@ -71,11 +69,11 @@ class Age(Enum):
 
 
 class Renewal(msgspec.Struct, frozen=True):
-    """What a pass has to forget before it begins.
+    """The reasons to discard synced state before a pass.
 
     Attributes:
-        sends: Whether deletions made here travel from now on.
-        takes: Whether deletions on the server are followed from now on.
+        local_deletes_enabled: Whether local deletions are synced now, but were not before.
+        remote_deletes_enabled: Whether remote deletions are synced now, but were not before.
     """
 
     age: Age = Age.SAME
@@ -84,40 +82,40 @@ class Renewal(msgspec.Struct, frozen=True):
 
     @property
     def is_needed(self) -> bool:
-        """Whether there is anything to forget."""
+        """Whether any state must be discarded."""
         return self != Renewal()
 
 
 def generation_key(ledger: Ledger, scope: RemoteScope) -> str:
-    """Return the name of the folder's generation; empty while its cluster has no name."""
+    """Return the key of the folder's generation, or "" if the cluster is unnamed."""
     cluster = ledger.journal.cluster
     return content_hash(f"{cluster}\0{scope.prefix}".encode()).hex()[:16] if cluster else ""
 
 
 def find_out(ledger: Ledger, options: Options, age: Age) -> Renewal:
-    """Return what has to be forgotten. Blocking."""
+    """Return the reasons to discard synced state. Blocking."""
     now = deletions(options)
     before = ledger.journal.deletions or _told_before(ledger)
     return Renewal(age, (before[0], now[0]) == ("0", "1"), (before[1], now[1]) == ("0", "1"))
 
 
 def _told_before(ledger: Ledger) -> str:
-    """Return `deletions` of an older version's last pass, which only told what it left alone."""
+    """Infer `deletion_flags` from the problems that an older release recorded."""
     whys = {why for _, why, _ in ledger.journal.problems or []}
     return f"{int(ProblemReason.LOCAL_CHANGE.value not in whys)}{int(ProblemReason.REMOTE_CHANGE.value not in whys)}"
 
 
 def deletions(options: Options) -> str:
-    """Return whether deletions made here travel, and whether those on the server are followed."""
+    """Return two digits that say whether local and remote deletions are synced."""
     sends = options.direction is not Direction.PULL and options.delete_remote
     takes = options.direction is not Direction.PUSH and options.delete_local
     return f"{int(sends)}{int(takes)}"
 
 
 def forget(ledger: Ledger, renewal: Renewal, founds: Iterable[LocalChange]) -> None:
-    """Forget what cannot be relied on. Blocking.
+    """Discard the unreliable synced state. Blocking.
 
-    ``founds`` is all that is not here as it was agreed.
+    ``local_changes`` are all paths that differ from their synced state.
     """
     is_old = renewal.age is not Age.SAME
     known = [found for found in founds if found.synced is not None or found.copy is not None]
@@ -143,9 +141,9 @@ def forget(ledger: Ledger, renewal: Renewal, founds: Iterable[LocalChange]) -> N
 
 
 def begin_fresh_start(ledger: Ledger, *, trusts_dates: bool = True) -> None:
-    """Have the next full pass look for `plan.stale_copies`. Blocking.
+    """Make the next full pass search for `plan.stale_copies`. Blocking.
 
-    With ``trusts_dates``, files that were written after the last full pass are none.
+    With ``trusts_dates``, files written after the last full pass are not stale copies.
     """
     journal = ledger.journal
     with ledger.transaction():
@@ -163,13 +161,14 @@ async def recall(
     *,
     is_behind: bool,
 ) -> dict[str, bytes]:
-    """Agree on files of which the server knows that they are older than what it has.
+    """Record local files as synced if the server recognizes them as older versions.
 
-    These are taken out of ``founds``; what was read of the others is kept there. ``is_behind``
-    says that the folder or its records were put back.
+    The pass then replaces or deletes them. They are removed from ``local_changes``, and the
+    contents read of other files are stored there. ``is_rolled_back`` means that the folder or its
+    ledger was restored to an older state.
 
     Returns:
-        Changes that wait from now on: deletions that the server had no reason to tell.
+        New pending changes: deletions that the server had no reason to report.
     """
     if not founds:
         return {}
@@ -189,7 +188,7 @@ async def recall(
     }
     if not files:
         return {}
-    # Copies are left of conflicts that were settled, if no record here tells of them.
+    # An unrecorded conflict copy may be left over from a resolved conflict.
     about = {path: path for path in files}
     for path in copies & files.keys():
         about[path] = local.join(local.parent(path), original_of(local.name(path)))
@@ -204,10 +203,10 @@ async def recall(
 async def give_way(
     work: PassContext, founds: dict[str, LocalChange], older: Collection[str], told: Container[str]
 ) -> dict[str, bytes]:
-    """Agree on files as they are here, so that what the server has there is the newer state.
+    """Record files as synced in their local state, so that the remote state wins.
 
-    The ``older`` files are taken out of ``founds``, unless they changed again. ``told`` are the
-    paths at which a change of the server waits. Returns what `recall` does.
+    The ``older`` files are removed from ``local_changes``, unless they changed again. ``pending``
+    are the paths with a pending remote change. Returns the new pending deletions.
     """
     contents = await bridge.run(read_contents, work, {path: founds[path] for path in older})
     gone = {path: b"" for path in contents if path not in told}
@@ -231,11 +230,11 @@ def _is_file(found: LocalChange) -> bool:
 def _is_in_question(
     found: LocalChange, shown: Mapping[str, RemoteState | None], *, is_behind: bool
 ) -> bool:
-    """Whether the server has something else than a file that may be older."""
+    """Whether a local file differs from the remote state and may be the older one."""
     there = shown.get(found.path)
     if found.synced is None:
         return there is not None and there.kind == Kind.FILE
-    # Where the server still has what was agreed, the file was edited since.
+    # If the server still has the synced version, the local file is a newer edit.
     is_news = there is None or there.version != found.synced.version
     return is_behind and found.path in shown and is_news
 
@@ -257,10 +256,10 @@ def _compare(
     about: Mapping[str, str],
     shown: Mapping[str, RemoteState | None],
 ) -> tuple[dict[str, Content], set[str]]:
-    """Read files; return their contents, and which of them the server shows now. Blocking.
+    """Return the contents of files, and which of them the server has now. Blocking.
 
-    ``about`` has the path at which the server has each of them, or had it; ``shown`` what it
-    shows, where that is not as agreed.
+    ``original_paths`` maps each file to the path at which the server has or had it.
+    ``remote_states`` holds the remote states that differ from the synced ones.
     """
     contents = read_contents(work, files)
     alike = set()
@@ -276,10 +275,10 @@ def _compare(
 async def _past(
     work: PassContext, contents: Mapping[str, Content], about: Mapping[str, str]
 ) -> set[str]:
-    """Return the files whose content the server once had at the path that they are about."""
+    """Return the files whose content the server once had at their original path."""
     found, left = set[str](), dict(contents)
     while left:
-        # One request asks about one content of a path, which may have copies, too.
+        # A request can query one content per path, but a path may have several copies.
         asked = {work.scope.absolute(about[path]): path for path in left}
         known = await work.server.older({at: left[path].hash for at, path in asked.items()})
         found.update(path for at, path in asked.items() if at in known)
@@ -289,7 +288,7 @@ async def _past(
 
 
 def as_agreed(found: LocalChange, content: Content) -> SyncedState:
-    """Return the agreed state of a file whose version is not known."""
+    """Return the synced state of a file whose version is unknown."""
     assert found.fingerprint is not None, "it was found"  # noqa: S101
     return SyncedState(
         found.fingerprint, found.mtime_ns, content.hash, content.chunks, is_racy=found.is_racy
@@ -297,28 +296,28 @@ def as_agreed(found: LocalChange, content: Content) -> SyncedState:
 
 
 def age_of(root: SafeRoot, ledger: Ledger, key: str) -> Age:
-    """Compare the generation of a folder with that of its records. Blocking."""
+    """Compare the generation of a folder with that of its ledger. Blocking."""
     name, *known = (ledger.journal.generation or "").split(" ")
     if name != key:
-        return Age.SAME  # nothing was agreed yet, or only before there were generations
+        return Age.SAME  # nothing was synced since generations exist
     with root.folder() as top:
         found = _read_generation(top.handle, key)
         attribute = identity.read_attribute(top.handle, _ATTRIBUTE + key)
     if found in known:
         return Age.SAME
-    # Who sees only a share of the disk has counted on its own, until now.
+    # A client that sees the disk as a network share has counted separately.
     is_later = attribute in known or _count(found) > _count(known[-1])
     return Age.RECORDS_OLDER if is_later else Age.FOLDER_OLDER
 
 
 def grow_generation(root: SafeRoot, ledger: Ledger, key: str) -> None:
-    """Give the folder and its records the next generation, durably. Blocking."""
+    """Durably increment the generation of the folder and its ledger. Blocking."""
     name, *known = (ledger.journal.generation or "").split(" ")
     last = known[-1] if name == key else ""
     with root.folder() as top:
         count = max(_count(last), _count(_read_generation(top.handle, key))) + 1
         following = f"{count}-{randomness.token_hex(4)}"
-        # After a crash in between, either of the two is the right one.
+        # After a crash between the two writes, both generations are accepted.
         ledger.journal.generation = f"{key} {last} {following}" if last else None
         is_written = _write_generation(top, key, following)
     ledger.journal.generation = f"{key} {following}" if is_written else None
@@ -330,10 +329,10 @@ def _count(generation: str) -> int:
 
 
 def _read_generation(folder: int, key: str) -> str:
-    """Return the generation in an open folder; empty for none.
+    """Return the generation stored in an open folder, or an empty string.
 
-    One machine may see a disk of Linux, and another one only a share of it, without attributes. So
-    where there is a file, that counts for both.
+    One machine may access a Linux disk directly while another sees it as a share without extended
+    attributes. If the generation file exists, it therefore applies to both.
     """
     return _read_file(folder, key) or identity.read_attribute(folder, _ATTRIBUTE + key)
 
@@ -343,7 +342,7 @@ def _read_file(folder: int, key: str) -> str:
 
 
 def _write_generation(top: Directory, key: str, generation: str) -> bool:
-    """Write the generation where `identity` writes the id; return False if the disk takes none."""
+    """Store the generation like `identity` stores the ID. Return False if that fails."""
     with suppress(OSError):
         has_file = bool(_read_file(top.handle, key))
         if has_file or not identity.write_attribute(top, _ATTRIBUTE + key, generation):

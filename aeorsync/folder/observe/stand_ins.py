@@ -1,18 +1,18 @@
-"""Tells what is "there, not here": something else stands in for a file or a folder.
+"""Detects placeholders: local entries that represent a file or directory that is missing.
 
-    the stand-in                                    comes from
-    ------------                                    ----------
-    a small file (`scan.program_files`)             another sync client, which keeps the file in
-                                                    its cloud
-    its name in another encoding (`disk.names`)     a disk that is mounted in another way today, or
-                                                    a program that renames
+    placeholder                                     created by
+    -----------                                     ----------
+    a small file (`scan.program_files`)             another sync client that keeps the real file
+                                                    in its cloud
+    the name in another encoding (`disk.names`)     a disk mounted with different options, or a
+                                                    program that renames files
 
-What it stands for was not deleted, so it stays on the server, and does not come back here. The
-ledger notes it. When
+The real file was not deleted, so it stays on the server and is not downloaded again. The ledger
+records the path until one of these happens:
 
-    the file is here again     it goes on as if it had always been here
-    both are gone              nobody knows whether the stand-in was deleted or renamed: the file
-                               stays on the server, and comes back
+    the real file is back      syncing continues as if it had never been away
+    both are gone              it is unknown whether the placeholder was deleted or renamed, so the
+                               file stays on the server and is downloaded again
 """
 
 from contextlib import suppress
@@ -29,24 +29,24 @@ from aeorsync.folder.scan import program_files
 
 
 class StandIns:
-    """The stand-ins in a folder as they are now; created anew for each look. Blocking."""
+    """Finds the current placeholders in a folder. Create one for each scan. Blocking."""
 
     def __init__(self, root: SafeRoot) -> None:
-        """Take the folder; it is asked only for names that matter."""
+        """Prepare the search. The disk is only accessed for relevant names."""
         self._root = root
         self._missing: dict[str, bool] = {}
-        """Whether folders that are not here are elsewhere."""
+        """For each missing directory, whether it has a placeholder."""
         self._odd: dict[str, frozenset[str]] = {}
         """The names in folders that may be in another encoding."""
 
     def keep_out(self, path: str, state: RemoteState | None) -> bool:
-        """Whether a change of the server has to wait for a stand-in, or is about one."""
+        """Whether a remote change concerns a placeholder, or a path that has one."""
         parent, _, name = path.rpartition("/")
         may_be_one = program_files.is_stand_in(name, 0)
         if not may_be_one and self._missing.get(parent) is False:
-            return False  # its folder is neither here nor elsewhere, as in a first download
+            return False  # the parent is just missing, as in a first download
         if names.flaw(path) is not None:
-            return False  # no disk is asked for such a name; the download reports it
+            return False  # the download reports the invalid name
         if may_be_one:
             remote_size = state.size if state is not None and state.kind == Kind.FILE else None
             sizes = (self._root.size(path), remote_size)
@@ -55,7 +55,7 @@ class StandIns:
         return self.have(path)
 
     def have(self, path: str) -> bool:
-        """Whether a path that is not here, or a folder on the way to it, has a stand-in."""
+        """Whether a missing path or one of its parent directories has a placeholder."""
         missing, parent = [], local.parent(path)
         for folder in local.path_and_ancestors(parent):
             if folder in self._missing or self._root.is_there(folder):
@@ -87,10 +87,10 @@ class StandIns:
 
 
 def set_aside(root: SafeRoot, ledger: Ledger, founds: dict[str, LocalChange]) -> bool:
-    """Take stand-ins, and what they stand for, out of what a scan found. Blocking.
+    """Remove placeholders and the paths they represent from the local changes. Blocking.
 
     Returns:
-        Whether something was forgotten, so that the server has to list everything.
+        Whether synced state was dropped, so that a full listing is needed.
     """
     noted = ledger.journal.elsewhere.all().keys()
     away, lost = set[str](), set[str]()

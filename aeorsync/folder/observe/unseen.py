@@ -1,30 +1,32 @@
-"""Asks the server whether it has ever seen our version, before its report costs that version.
+"""Checks that the server has seen a synced version before a remote change replaces it.
 
-    instead of the agreed version,       and says that       so
-    the server shows                     the agreed one
-    ------------------------------       ---------------     --
-    nothing, or another version          is past             the report is right
-    nothing, or another version          stands              the report is out of date
-    nothing, or another version          was never seen      ours is sent again
-    nothing, or another version          is not seen yet     the client waits
-    something that both sides deleted    is past             the report is right
-    something that both sides deleted    stands, or was      it is deleted there again
+    instead of the synced version,       status of the       result
+    the server reports                   synced version
+    ------------------------------       --------------      ------
+    nothing, or another version          superseded          the report is correct
+    nothing, or another version          current             the report is outdated
+    nothing, or another version          never seen          the local version is uploaded again
+    nothing, or another version          not seen yet        the client waits
+    a path that both sides deleted       superseded          the report is correct
+    a path that both sides deleted       current, or         it is deleted on the server again
                                          never seen
-    something that both sides deleted    is not seen yet     the client waits
-    nothing                              is hidden           it is set aside
+    a path that both sides deleted       not seen yet        the client waits
+    nothing                              hidden              the path is excluded from sync
 
-*Never seen* is the answer of a server that was restored from an older copy: it cannot have deleted
-or replaced what it never had. *Not seen yet* is the answer of a node that lags behind its peers,
-which have the version. Until the node has caught up, edits made here are uploaded as ever, as the
-next version of what was agreed.
+*Never seen* is the response of a server that was restored from an older backup. It cannot have
+deleted or replaced a version that it never had. *Not seen yet* is the response of a node that lags
+behind peers that have the version. Until the node catches up, local edits are uploaded as usual,
+as successors of the synced version.
 
-*Hidden* is what this user may not see any more. It was not deleted. The files stay here as they
-are, nothing is agreed about them any more, and they are sent under no name, since others may read
-what this user may not. They are also recognized in a renamed folder (`scan.same_file`).
+*Hidden* means that this user has lost access to the path. It was not deleted. The local files are
+left unchanged and their synced state is dropped. They are never uploaded under any name, since
+others might then read what this user may not. They are also recognized in a renamed directory
+(`scan.same_file`).
 
-When this user may see them again, those that are still here are agreed as before. So what others
-did meanwhile is later than that: an edit is no conflict, and what they deleted goes here, too.
-What is missing here was not deleted: it comes again.
+When the user regains access, the files that still exist locally get their synced state back.
+Changes that others made in the meantime then count as newer: an edit is not a conflict, and a
+deletion is applied locally. Files that are missing locally do not count as deleted, and are
+downloaded again.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -56,14 +58,14 @@ _HIDDEN: Final = (
 
 
 class SeenAnswer(msgspec.Struct, frozen=True):
-    """What the server has said.
+    """The server's report on the status of synced versions.
 
     Attributes:
-        stands: Paths where its report is out of date: it shows our version, or nothing.
-        unseen: Paths whose agreed version, or whose deletion, it has never seen.
-        late: Paths whose version it will get from its peers: its report means nothing yet.
-        ended: The last agreed state of paths that it shows though both sides had deleted them.
-        hidden: Paths that this user may not see any more.
+        current: Paths whose remote change is outdated: the server has our version, or nothing.
+        unseen: Paths whose synced version or deletion the server has never seen.
+        late: Paths whose version the server has yet to receive. Their remote changes must wait.
+        resurrected: The last synced state of paths that it lists although both sides deleted them.
+        hidden: Paths that this user may no longer see.
         confirmed: Paths that were deleted with someone's confirmation.
     """
 
@@ -76,13 +78,12 @@ class SeenAnswer(msgspec.Struct, frozen=True):
 
 
 async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> SeenAnswer:
-    """Ask about all versions that the server's changes would delete, replace or bring back.
+    """Query the status of versions that remote changes would delete, replace or restore.
 
-    Our own edits that the server does not report are asked about, too
-    (`PassContext.unreported_edits`).
+    Local edits that the server does not report are queried too (`PassContext.unreported_edits`).
 
     Raises:
-        UnavailableError: The server cannot say; it is too old.
+        UnavailableError: The server is too old to support this query.
     """
     rows = {**dict.fromkeys(work.unreported_edits, b""), **dict(waiting)}
     held, ended = await bridge.run(_held, work, rows) if rows else ({}, {})
@@ -103,16 +104,16 @@ async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> Seen
         held = {path: one for path, one in held.items() if path not in hidden}
         ended = {path: one for path, one in ended.items() if path not in hidden}
     late = held.keys() & set(map(relative, reply.late))
-    # Folders have no versions: a missing one was deleted, unless the node lags behind.
+    # Directories have no versions. A missing one was deleted, unless the node lags behind.
     folders = {path for path, one in held.items() if not one.version}
     unheard = held.keys() - stands - set(map(relative, reply.past)) - (folders - late)
     await bridge.run(
         work.ledger.journal.made.remove, work.unreported_edits - unheard
-    )  # edits that it knows
+    )  # edits that the server has seen
     for path in sorted(late):
         work.report_problem(path, ProblemReason.UNHEARD, _LATE)
     over = {path for path in ended.keys() - unheard if _is_over(rows[path], ended[path].version)}
-    await bridge.run(work.ledger.postpone, dict.fromkeys(over, b""))  # it knows that they are gone
+    await bridge.run(work.ledger.postpone, dict.fromkeys(over, b""))  # known to be deleted
     work.remaining.retry_paths |= over
     ended = {path: one for path, one in ended.items() if path in unheard}
     emptied = _emptied(rows, ended)
@@ -131,13 +132,13 @@ async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> Seen
 
 
 def _is_over(row: bytes, version: str) -> bool:
-    """Whether the server shows no more than a version that is past, and deletions."""
+    """Whether the server lists nothing but a superseded version and deletions."""
     shown = remote.decode(row)
     return shown is not None and shown.version == version and all(x.deleted for x in shown.losers)
 
 
 def _emptied(rows: Mapping[str, bytes], ended: Collection[str]) -> set[str]:
-    """Return the folders that the server shows, and that hold only what both sides had deleted."""
+    """Return the remote directories that contain only paths deleted on both sides."""
     if not ended:
         return set()
     shown = {path: remote.decode(row) for path, row in rows.items() if row}
@@ -154,9 +155,9 @@ def _emptied(rows: Mapping[str, bytes], ended: Collection[str]) -> set[str]:
 def _deleted_folders(
     ledger: Ledger, rows: Mapping[str, bytes], ended: Collection[str]
 ) -> set[str]:
-    """Return the folders that the server shows without new files, though both sides deleted them.
+    """Return the remote directories without new files that both sides had deleted.
 
-    They may hold no file by whose version the server could tell that it lags behind.
+    They may contain no file whose version would show that the server lags behind.
     """
     tombstones = ledger.journal.tombstones
     if not tombstones:
@@ -170,7 +171,7 @@ def _deleted_folders(
 def _held(
     work: PassContext, rows: Mapping[str, bytes]
 ) -> tuple[dict[str, Held], dict[str, SyncedState]]:
-    """Return the versions that the changes would cost, and the deleted ones they bring back."""
+    """Return the versions that the changes would replace, and those they resurrect."""
     held, ended = {}, {}
     tombstones = work.ledger.journal.tombstones
     has_tombstones = bool(tombstones)
@@ -189,7 +190,7 @@ def _held(
 
 
 def _is_asked(agreed: SyncedState, row: bytes) -> bool:
-    """Whether to ask about an agreed state; about a folder, only if the server has deleted it."""
+    """Whether to query a synced state. A directory is queried only if it was deleted."""
     if agreed.kind is Kind.DIRECTORY:
         return not row
     return bool(agreed.version and agreed.base)
@@ -202,9 +203,9 @@ def _has(shown: RemoteState | None, version: str) -> bool:
 def as_found(
     work: PassContext, path: str, agreed: SyncedState, answer: SeenAnswer
 ) -> LocalChange | None:
-    """Read an entry again that is as agreed, so that it can be sent. Blocking.
+    """Read an unchanged entry again, so that it can be uploaded. Blocking.
 
-    Returns None if it is changing now; the next pass looks at it again.
+    Returns None if the entry is changing. The next pass then checks it again.
     """
     look = agreed.fingerprint
     if path in answer.ended:
@@ -221,7 +222,7 @@ def as_found(
 
 
 def _set_aside(ledger: Ledger, paths: Iterable[str]) -> None:
-    """Forget what was agreed about paths that are out of sight, and note their files. Blocking."""
+    """Move the synced state of hidden paths to `Journal.hidden`. Blocking."""
     rows = {path: ledger.agreed(path) for path in paths}
     with ledger.transaction():
         ledger.journal.hidden.update({path: was for path, was in rows.items() if was is not None})
@@ -230,7 +231,7 @@ def _set_aside(ledger: Ledger, paths: Iterable[str]) -> None:
 
 
 async def look_at_hidden(work: PassContext) -> None:
-    """Ask which paths are still out of sight; the others take part again."""
+    """Query which paths are still hidden, and resume syncing the others."""
     aside = await bridge.run(work.ledger.journal.hidden.all)
     if not aside:
         return
@@ -245,11 +246,11 @@ async def look_at_hidden(work: PassContext) -> None:
 
 
 def _take_back(work: PassContext, seen: Mapping[str, SyncedState]) -> None:
-    """Agree as before on what is still here, and have the server list everything."""
+    """Restore the synced state of paths that still exist, and force a full listing."""
     there = []
     for path, was in seen.items():
         here = work.root.look(path)
-        # A pass over some paths may have agreed on something newer by now.
+        # A partial pass may have recorded a newer state in the meantime.
         if here is not None and here.kind is was.kind and work.ledger.agreed(path) is None:
             there.append((path, was))
     with work.ledger.transaction():
@@ -259,7 +260,7 @@ def _take_back(work: PassContext, seen: Mapping[str, SyncedState]) -> None:
 
 
 def withhold_hidden(work: PassContext, plan: Plan) -> None:
-    """Take out of a plan what would send a hidden file, under whatever name. Blocking."""
+    """Remove the uploads of hidden files, under any name, from a plan. Blocking."""
     aside = {
         path: agreed.fingerprint
         for path, agreed in work.ledger.journal.hidden.all().items()
@@ -282,7 +283,7 @@ def withhold_hidden(work: PassContext, plan: Plan) -> None:
     kept = {give.path for give in plan.uploads if is_hidden(give)}
     for path in sorted(kept):
         work.report_problem(path, ProblemReason.REFUSED, _HIDDEN)
-    # Folders that hold nothing else tell as little.
+    # Also skip directories that contain nothing else.
     sent = [give.path for give in plan.uploads if give.fingerprint.kind is not Kind.DIRECTORY]
     kept |= local.folders_above(kept) - local.folders_above(set(sent) - kept)
     plan.uploads = [give for give in plan.uploads if give.path not in kept]

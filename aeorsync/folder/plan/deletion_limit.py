@@ -674,7 +674,7 @@ class DeletionGuard:
             self._plan.remote_deletes = [
                 x._replace(is_confirmed=x.path in confirmed) for x in self._plan.remote_deletes
             ]
-        elif not self._held[Side.LOCAL].get(""):  # that answer was about the server, not the files
+        elif not self._held[Side.LOCAL].get(""):  # that release was about the server, not files
             versions = await self._versions(confirmed - self._seen_response.confirmed)
             try:
                 await self._context.server.deletions(versions, confirm=True)

@@ -186,7 +186,7 @@ class Planner:
         )
 
     def _choose_git_bookkeeping(self) -> None:
-        """Choose one version of each git record: ours if HEAD moved here, else the server's."""
+        """Choose each git bookkeeping file: local if HEAD moved locally, else remote."""
         uploaded = (
             {upload.path for upload in self._plan.uploads} | self._git_bookkeeping.keys()
             if self._git_bookkeeping

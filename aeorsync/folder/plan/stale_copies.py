@@ -359,7 +359,7 @@ class StaleCopyFinder:
         return {"count": count, "known": synced + len(new)}
 
     def _is_allowed(self, files: set[str]) -> bool:
-        """Whether the user has agreed: by the limit, at the terminal, or by ``sync release``."""
+        """Whether the user has confirmed, by the limit, a prompt or ``sync release``."""
         options = self._options
         is_released = bool(self._journal.held.get(""))
         return options.max_delete.is_unlimited or files <= options.confirmed_paths or is_released

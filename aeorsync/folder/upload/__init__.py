@@ -1,1 +1,1 @@
-"""Sends what changed in the folder to the server."""
+"""Uploads local changes to the server."""

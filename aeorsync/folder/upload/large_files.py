@@ -1,19 +1,20 @@
-"""Sends large files beside the passes (`transfers`); the commit that follows needs no chunks.
+"""Uploads large files in the background (`transfers`), so their commit needs no chunks.
 
     a new file        read ─ cut ─ hash ──> check ──> send          one piece
                         read ─ cut ─ hash ──> check ──> send        the next one meanwhile
-    an edited file    read and cut as a whole; then the chunks that the server lacks are read
-                      again, or made on the server from those that they replace
+    an edited file    read and chunked as a whole. The chunks that the server lacks are then read
+                      again, or rebuilt on the server from the chunks that they replace
 
-A new file is read once, whatever its size: a piece stays in memory until the server has it. Memory
-holds a few pieces. The server makes the chunks durable with the commit, and now and then before:
-a crash of the server costs about `UNSYNCED` bytes of each file, which are sent again.
+A new file is read once, whatever its size. A piece stays in memory until the server has it, and
+only a few pieces are in memory at once. The server makes the chunks durable with the commit and
+periodically before it. A server crash loses about `MAX_UNSYNCED_BYTES` of each file, which are
+sent again.
 
-Of a file that has been changing all the time for some seconds (`PassContext.keeps_changing`), the
-client uploads as many bytes as it had at the scan, if the file still begins with them: it really
-had that state at one moment. The next pass uploads the rest.
+If a file has been changing constantly for some seconds (`PassContext.keeps_changing`), the client
+uploads as many bytes as it had at the scan, provided that the file still begins with them. The
+file really had that content at one moment. The next pass uploads the rest.
 
-Each push hands its large files over and takes those back that have arrived (`LargeUploads`).
+Each push starts the transfers of its large files and collects the finished ones (`LargeUploads`).
 """
 
 import asyncio
@@ -62,10 +63,10 @@ _SOME: Final = 32
 
 
 async def send_file(work: PassContext, give: Upload, *, at_once: bool = False) -> None:
-    """Send the chunks that the server lacks of a file that was read before.
+    """Upload the missing chunks of a file that was already hashed.
 
-    With ``at_once`` they are durable on return, for a caller that does not send again what a
-    commit misses. Raises `StaleError` if the file has changed.
+    With ``durable`` the chunks are durable on return, for callers that do not resend chunks that a
+    commit reports as missing. Raises `StaleError` if the file has changed.
     """
     sending = LargeUpload(work, give, at_once=at_once)
 
@@ -96,15 +97,15 @@ async def whole_files(work: PassContext, gives: Sequence[Upload]) -> AsyncIterat
 
 
 class LargeUpload:
-    """Uploads the chunks of a large file that was read before (`transfers.Transfer`).
+    """Uploads the chunks of a large file after hashing it. See `transfers.Transfer`.
 
     Attributes:
-        give: The file; its content is known once all chunks have travelled.
-        done: Bytes that were sent, or that the server had.
+        step: The upload step. Its content is known once all chunks are transferred.
+        done: Bytes that were sent, or that the server already had.
     """
 
     def __init__(self, work: PassContext, give: Upload, *, at_once: bool = False) -> None:
-        """Prepare; nothing is read yet. For ``at_once`` see `send_file`."""
+        """Prepare the upload without reading anything. For ``durable`` see `send_file`."""
         self.give = give
         self.done = 0
         self.work = work
@@ -145,7 +146,7 @@ class LargeUpload:
         """Do nothing: no file is held open."""
 
     async def _send(self, chunks: list[Chunk], coming: int) -> None:
-        """Send some chunks; make all durable if `UNSYNCED` bytes are not.
+        """Send chunks, and make them durable once `MAX_UNSYNCED_BYTES` have accumulated.
 
         See `client.SyncCalls.send_chunks` for ``coming``.
         """
@@ -227,7 +228,7 @@ class NewUpload(LargeUpload):
             await bridge.run_surely(os.close, handle)
 
     def _window(self) -> dict[bytes, memoryview | bytes]:
-        """Return the next chunks, about a portion, without those that came before. Blocking."""
+        """Read about one request's worth of chunks, skipping duplicates. Blocking."""
         if self._cutting is None:
             self._may_grow = self.work.keeps_changing(self.path)
             with self.work.root.at(self.path) as (folder, name):
@@ -252,11 +253,11 @@ class NewUpload(LargeUpload):
 
 
 class LargeUploads:
-    """The large files of one push: they travel before they are committed.
+    """The large files of one push, which are transferred before they are committed.
 
     Attributes:
-        there: Uploads of which the server has all chunks, by path.
-        untouched: The agreed state of files that looked different, and have the same content.
+        completed: Uploads whose chunks are all on the server, by path.
+        untouched: The synced state of files with a new fingerprint but the same content.
     """
 
     def __init__(self, work: PassContext, progress: ProgressCount) -> None:
@@ -266,12 +267,12 @@ class LargeUploads:
         self._progress = progress
 
     def is_large(self, path: str, size: int) -> bool:
-        """Return whether a file travels beside the passes."""
-        # A transfer that has begun goes on, though the file may fit into a commit by now.
+        """Return whether a file is transferred in the background."""
+        # A running transfer continues, even if the file would now fit into a commit.
         return size > self._work.request_sizer.request_bytes or path in self._work.traffic.uploads
 
     def arrived(self, give: Upload) -> Upload | None:
-        """Return a large file if the server has its chunks; else None, and they are sent."""
+        """Return the step to commit if its transfer is done. Otherwise start the transfer."""
         done = self._claim(give)
         if done is None:
             return None
@@ -279,7 +280,7 @@ class LargeUploads:
         here, content, was = done.give.fingerprint, done.give.content, give.synced
         is_same = was and content and content.hash == was.content and not give.has_new_mode
         if was and is_same and is_untouched(was, here):
-            # It only looked different, as after its disk was mounted again.
+            # Only the fingerprint changed, as after the disk was remounted.
             self.untouched[give.path] = replace(was, fingerprint=here)
             return None
         self.there[give.path] = done
@@ -294,7 +295,7 @@ class LargeUploads:
             self._work.traffic.uploads.put_back(self.there[path])
 
     def _claim(self, give: Upload) -> LargeUpload | None:
-        """Take over an upload that has ended; else make sure that one is under way."""
+        """Return a finished upload, or make sure that one is running."""
         work, lane = self._work, self._work.traffic.uploads
         try:
             done: LargeUpload | None = lane.claim(give.path)
@@ -339,6 +340,6 @@ def _places(give: Upload) -> Iterator[ChunkRange]:
 
 
 def _goes_on(one: Upload, other: Upload) -> bool:
-    """Whether a file is as before, or has only grown: then its transfer is still right."""
+    """Whether a running transfer is still valid: the file is unchanged or only grew."""
     was, now = one.fingerprint, other.fingerprint
     return was == now or (was.inode == now.inode and was.size <= now.size)

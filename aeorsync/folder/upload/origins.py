@@ -1,14 +1,14 @@
-"""Finds out from the disk which uploads are renames, and which are new under an old name.
+"""Determines from the disk which uploads are renames, and which are new under an old name.
 
-    on the disk                                              the server is told
-    -----------                                              ------------------
-    a path has the file or directory that another one had    it was moved from there
-    a directory is not the one that was agreed               it is new, and so are its files
-    a file is another one, and the old one has another name  it is new
-    the same, and that name is temporary or a backup's       nothing: a save is an edit
-    a file is another one, and the old one is gone           nothing: editors save like that
+    on the disk                                              reported to the server as
+    -----------                                              -------------------------
+    a path has the file or directory that another path had   moved from there
+    a directory is not the one that was synced               new, and so are its files
+    a file was replaced, and the old one has another name    new
+    the same, and that is a temporary or backup name         nothing: a save is an edit
+    a file was replaced, and the old one is gone             nothing: editors save like that
 
-The server decides what follows for public links and history (`storage.changes.origins`).
+The server decides the consequences for public links and history (`storage.changes.origins`).
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -28,11 +28,11 @@ from aeorsync.runtime.disk.birth import birth_ns
 from aeorsync.wire.blobs import CommitOrigin
 
 _MAX_TWINS: Final = 100
-"""Files with equal content among which a renamed one is looked for."""
+"""Maximum number of files with equal content that are searched for a renamed file."""
 
 
 class Source(NamedTuple):
-    """The path that something has left, with what was agreed there and its ETag."""
+    """The former path of a moved entry, with its synced state and ETag."""
 
     path: str
     was: SyncedState
@@ -40,7 +40,7 @@ class Source(NamedTuple):
 
 
 class Origins:
-    """The origins of a plan's uploads that the server has not been told yet."""
+    """The origins of a plan's uploads that have not been sent to the server yet."""
 
     def __init__(self, sources: dict[str, Source | None], ids: dict[str, int]) -> None:
         self._sources = sources  # None for what is new under an old name
@@ -48,7 +48,7 @@ class Origins:
 
     @classmethod
     def none(cls) -> "Origins":
-        """Return origins that say nothing."""
+        """Return an empty set of origins."""
         return cls({}, {})
 
     def of(self, paths: Collection[str], uploads: Iterable[str]) -> list[str]:
@@ -123,7 +123,7 @@ def _moved_files(root: SafeRoot, plan: Plan, files: list[Upload]) -> dict[str, S
 
 
 def _left(drops: Iterable[DeleteRemote], files: Iterable[Upload]) -> Iterator[Source]:
-    """Yield the agreed files and symlinks that are not at their paths any more."""
+    """Yield the synced files and symlinks that are no longer at their paths."""
     for drop in drops:
         if drop.kind is not Kind.DIRECTORY:
             yield Source(drop.path, drop.synced, drop.base)
@@ -138,7 +138,7 @@ def _left(drops: Iterable[DeleteRemote], files: Iterable[Upload]) -> Iterator[So
 
 
 def _is_same_file(top: int, give: Upload, was: Fingerprint) -> bool:
-    """Whether an upload with the inode number of an agreed file is that file, perhaps edited."""
+    """Whether an upload with the inode of a synced file is that file, perhaps edited."""
     if _is_unchanged(give.fingerprint, was):
         return True
     born = birth_ns(top, give.path)
@@ -163,7 +163,7 @@ def _was_renamed_earlier(ledger: Ledger, give: Upload, was: SyncedState) -> bool
 def _directories(
     root: SafeRoot, ledger: Ledger, plan: Plan, renamed: Collection[str]
 ) -> tuple[dict[str, Source | None], dict[str, int]]:
-    """Return the origins of directories, and the ids of those that have replaced agreed ones."""
+    """Return the origins of directories, and the IDs of those that replaced synced ones."""
     dropped = {drop.path for drop in plan.remote_deletes}
     above = local.folders_above([*dropped, *(give.path for give in plan.uploads)]) - dropped
     rows = ((path, ledger.agreed(path)) for path in above)

@@ -1,30 +1,28 @@
-"""Uploads what changed in the folder, and deletes on the server what was deleted here.
+"""Uploads local changes and applies local deletions to the server.
 
-    read      small files, and those that the scan left unread, as a whole; keys stay behind
+    read      reads small files and those that the scan left unread, and excludes key files
     check     asks which chunks of a batch the server lacks
-    read      these chunks of the other files; a file that changed since the scan waits
-    note      what is about to be committed, durably (`observe.interrupted`)
-    commit    all changes of the batch at once, with the chunks of small files
-    record    what is agreed now
+    read      reads those chunks of the other files, deferring files changed since the scan
+    log       durably logs the changes about to be committed (`observe.interrupted`)
+    commit    commits the whole batch at once, with the chunks of small files
+    record    records the new synced state
 
-Large files travel beside the passes (`transfers`), and are committed once the server has their
-chunks. While a batch is committed, the next ones are read and the result of the one before is
-recorded. Only one commit is under way at a time, for commits have an order. A path that the server
-refuses is taken out of its batch and reported, and the rest goes on. Nothing is agreed before
-the server has made it durable. So an interrupted push can be repeated, and `check` finds the
-chunks that have arrived already.
+Large files are transferred in the background (`transfers`) and committed once the server has their
+chunks. While a batch is committed, the next ones are read and the previous result is recorded.
+Commits are ordered, so only one runs at a time. A path that the server rejects is removed from its
+batch and reported. Nothing is recorded as synced before the server has made it durable. An
+interrupted push can therefore be repeated, and `check` finds the chunks that already arrived.
 
-The changes are shared out over commits in this order:
+The changes are distributed over commits in this order:
 
-    1  what is in the way        of a file where a folder was, of a folder where a file was
-    2  folders, files, symlinks  in the order of paths; a moved file is deleted at its old path in
-                                 the same commit
+    1  blocking deletions        where a file replaces a directory, or a directory a file
+    2  folders, files, symlinks  in path order, with the deletion of a moved file's old path
     3  all other deletions       deepest first
 
-Each commit is atomic: a moved file is never at both paths, nor at none. By the deleted path the
-server knows the content of the new one, and need not read it. Changes that the user made at once
-also arrive at once, as long as they fit into one commit. A commit also says which of its paths
-were renamed, and which are new under an old name (`origins`).
+Each commit is atomic, so a moved file is always at exactly one of its paths. The deleted path
+gives the server the content of the new one without reading it. Changes that the user made together
+arrive together if they fit into one commit. A commit also says which of its paths were renamed,
+and which are new under an old name (`origins`).
 """
 
 import asyncio
@@ -88,7 +86,7 @@ MAX_CHANGES: Final = 2500
 AHEAD: Final = 2
 """Batches that are read while another one is committed."""
 UNASKED: Final = 64 * KIB
-"""A batch of so few bytes is sent without asking which chunks the server has."""
+"""Batches up to this size are sent without asking which chunks the server has."""
 MAX_REFUSED: Final = 100
 """After so many refusals in one pass, the rest is not sent."""
 _SMALL: Final = 32 * KIB
@@ -98,13 +96,13 @@ _FAR_DATE: Final = "servers hold dates from 1823 to 2116; there it has the neare
 
 
 class Batch(msgspec.Struct):
-    """One commit.
+    """The changes of one commit.
 
     Attributes:
-        drops: Paths to delete, deepest first.
-        gives: Paths to create or replace.
+        deletes: Paths to delete, deepest first.
+        uploads: Paths to create or replace.
         size: Bytes of the files that the server does not have yet.
-        moves: The old paths of moved files, which are deleted, by the new ones.
+        moves: The old paths of moved files, which are deleted, by new path.
     """
 
     drops: list[DeleteRemote] = msgspec.field(default_factory=list)
@@ -149,9 +147,9 @@ _Ready = tuple[Batch, list[Chunk]]
 
 
 async def push(work: PassContext, plan: Plan) -> None:
-    """Upload what a plan gives to the server, and delete what it drops there.
+    """Execute the uploads and remote deletions of a plan.
 
-    If the server cannot be reached, or refuses altogether, what was committed is recorded.
+    If the server is unreachable or rejects everything, the commits made so far are recorded.
     """
     await _Push(work, plan).run()
 
@@ -161,7 +159,7 @@ class _Push:
         self._work = work
         self._plan = plan
         self._refused = 0
-        self._denied: set[str] = set()  # what cannot be deleted from here
+        self._denied: set[str] = set()  # paths this client may not delete
         self._needed: set[str] = set()
         total = len(plan.uploads) + len(plan.remote_deletes)
         self._paths = {give.path for give in plan.uploads} | {
@@ -202,7 +200,7 @@ class _Push:
                     self._leave_rest(waiting)
                     return
         except ReadOnlyError as error:
-            # The same holds for every path, and what others write still comes.
+            # This applies to every path, but downloads still work.
             self._refuse_rest(error)
         except AeorError:
             self._large.put_back(self._large.there.keys() - self._work.stats.synced_paths)
@@ -228,7 +226,7 @@ class _Push:
             yield batch
 
     def _refuse_rest(self, error: ReadOnlyError) -> None:
-        """Report all that was not sent, since the server takes changes from nobody."""
+        """Report all unsent paths, because the server is read-only."""
         left = self._paths - self._work.stats.synced_paths
         self._large.put_back(left)
         for path in sorted(left):
@@ -258,7 +256,7 @@ class _Push:
         """Return the cursor, if the server has only our next commits to report on these paths."""
         ledger = self._work.ledger
         if ledger.journal.sent or not self._paths.isdisjoint(ledger.conflicted()):
-            # A cursor after the next commit would skip the report of one that was never answered.
+            # A later cursor would skip the report of a commit that got no response.
             return None
         return ledger.journal.cursor
 
@@ -294,7 +292,7 @@ class _Push:
         return self._without(batch, spoiled), chunks
 
     def _read(self, unread: list[Upload]) -> tuple[Fresh, list[Problem]]:
-        """Read files, and find the keys among them that must not travel."""
+        """Read files, and find the key files among them that must not be uploaded."""
         fresh = read_fresh(self._work.root, {give.path: give.fingerprint for give in unread})
         return fresh, exclusions.exclude_key_files(self._work.ledger, fresh.data)
 
@@ -327,7 +325,7 @@ class _Push:
                 )
             except AeorError as error:
                 if not _is_refusal(error):
-                    raise  # it may be written all the same; by its note the next pass finds out
+                    raise  # it may have succeeded; the next pass checks the log
                 await bridge.run(self._work.ledger.journal.sent.remove, [op])
                 if isinstance(error, FullError):
                     batch, chunks = self._without_files(batch, error), []
@@ -414,7 +412,7 @@ class _Push:
         return self._without(msgspec.structs.replace(batch, gives=gives), gone), modes
 
     def _replaced(self, gives: list[Upload]) -> set[str]:
-        """Return the paths at which another file has replaced the agreed one. Blocking."""
+        """Return the paths where another file has replaced the synced one. Blocking."""
         return {
             give.path
             for give in gives
@@ -449,7 +447,7 @@ class _Push:
         return is_new
 
     def _take_reply(self, reply: CommitReply) -> None:
-        """Take the cursor from the reply, if this commit is all that happened on the server."""
+        """Take the cursor from the response, if this commit was the only remote change."""
         work = self._work
         is_all = not any(work.scope.relative(path) for path in reply.above)
         self._cursor = (reply.root_hash or None) if is_all else None
@@ -488,9 +486,9 @@ class _Push:
         self._progress.add(batch.count, batch.size)
 
     def _take_back(self, paths: Iterable[str]) -> None:
-        """Have files come again that were deleted here, and may not be deleted there.
+        """Download files again that were deleted locally but may not be deleted remotely.
 
-        Else they would be deleted for everybody once this key may do that.
+        Otherwise they would be deleted for everyone as soon as this key is allowed to.
         """
         ledger = self._work.ledger
         with ledger.transaction():
@@ -502,7 +500,7 @@ class _Push:
         drop = batch.drop_at(path)
         self._work.remaining.has_remote_changes = True
         if drop and drop.kind is Kind.DIRECTORY and isinstance(error, BadRequestError):
-            # It is not empty there. If looking at it again changed nothing, it stays.
+            # The remote directory is not empty. If a retry changes nothing, it stays.
             self._work.remaining.retry_paths.add(path)
             if path in self._work.tries:
                 self._denied.add(path)
@@ -519,7 +517,7 @@ class _Push:
         tell_refused(self._work, path, error)
 
     def _look_again(self, batch: Batch, path: str) -> None:
-        """Have the next pass look at a path, and at the path it was moved from."""
+        """Retry a path in the next pass, together with the path it was moved from."""
         self._work.remaining.retry_paths |= {path, batch.moves.get(path, path)}
 
     def _give_up(self, batch: Batch) -> None:
@@ -589,7 +587,7 @@ def _request(
                 links.append(_link(path, give.target, give.base, here.mtime_ns))
             case Kind.FILE:
                 files.append(commit_file(path, give, bits.get(give.path)))
-        # Written last, so that readers go on seeing it.
+        # Written last, so that it stays the visible version.
         if shown is not None and shown.kind == Kind.FILE:
             files.append(_file_again(path, shown))
         elif shown is not None:
@@ -650,7 +648,7 @@ def _print_closed(closed: int) -> str:
 
 
 def _may_be_key(give: Upload, batch: Batch) -> bool:
-    """Whether a file of which only the hashes are known has to be looked into before it goes."""
+    """Whether an already hashed file must be checked for keys before it is uploaded."""
     return (
         give.content is not None
         and give.fingerprint.size <= _SMALL
@@ -668,7 +666,7 @@ def _is_refusal(error: AeorError) -> bool:
 
 
 def _sent(batch: Batch) -> list[SentChange]:
-    """Return what is agreed about each path of a batch if its commit is done."""
+    """Return the state to record for each path of a batch if its commit succeeds."""
     return [
         *(SentChange(drop.path, None) for drop in batch.drops),
         *(
@@ -686,7 +684,7 @@ def _sent(batch: Batch) -> list[SentChange]:
 
 
 def _held(give: Upload) -> tuple[bytes, bytes]:
-    """Return the content that is agreed after an upload, and its chunks; see `Agreed`."""
+    """Return the content hash and chunk list to record after an upload."""
     if give.content is not None:
         return give.content.hash, give.content.chunks
     if give.fingerprint.kind is Kind.SYMLINK:

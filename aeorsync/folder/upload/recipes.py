@@ -1,8 +1,8 @@
-"""Sends chunks of edited files as recipes, for a server that has the old chunks.
+"""Uploads chunks of edited files as recipes: deltas against chunks that the server has.
 
-The old bytes are gone here. So the client asks the server to describe the old chunks by their
-parts (`core.chunks.signature`), and sends recipes that make the new chunks from the old ones,
-where that takes far fewer bytes than the chunks themselves.
+The old data no longer exists locally. The client therefore requests the signatures of the old
+chunks (`core.chunks.signature`) and sends recipes that build the new chunks from them, if the
+recipes are much smaller than the chunks.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -31,7 +31,7 @@ class Recipes:
         self._is_vain = False
 
     async def send(self, gives: Iterable[Upload], chunks: Sequence[Chunk]) -> list[Chunk]:
-        """Have the server make some chunks, and return those that have to be sent whole."""
+        """Send recipes for some chunks, and return the chunks that must be sent whole."""
         large = {chunk.id for chunk in chunks if len(chunk.stored) >= MIN_SIZE}
         bases = {} if self._is_vain else await bridge.run(_bases, gives, large)
         if not bases or not await self._work.server.knows_deltas():
@@ -49,18 +49,18 @@ class Recipes:
 
 
 async def lacking(work: PassContext, gives: Iterable[Upload]) -> set[bytes]:
-    """Return the ids of the chunks that have to be sent.
+    """Return the IDs of the chunks that must be uploaded.
 
-    The client does not ask about chunks of the agreed state, nor about those of a file that only
-    has another name now: the server has them most likely, and a key that may not learn which
-    chunks exist may still refer to these. Should they be gone, the commit says so.
+    The client does not query chunks of the synced version or of a renamed file. The server most
+    likely has them, and a key that may not query chunks may still refer to these. If they are
+    missing, the commit reports it.
     """
     names = await bridge.run(_unknown, work, list(gives))
     return await work.server.check(sorted(names)) if names else names
 
 
 def _unknown(work: PassContext, gives: Iterable[Upload]) -> set[bytes]:
-    """Return the ids of the chunks that were never agreed on."""
+    """Return the IDs of the chunks that are not part of a synced version."""
     names: set[bytes] = set()
     for give in gives:
         content, was = give.content, give.synced
