@@ -83,7 +83,7 @@ class _Writing:
             if plain is None:
                 raise CorruptError("the server does not have all of it (any more)")
             if self.file.size + len(plain) > limit:
-                raise CorruptError("the server names more chunks than the file has bytes")
+                raise CorruptError("the server lists more chunk data than the size of the file")
             self.whole.update(plain)
             self.file.write(plain)
             self.places.append((name, len(plain)))
@@ -226,7 +226,7 @@ class _Download:
         if self._writing.whole.digest() != self.take.remote.content:
             # All chunks were correct but the file hash is not, so resuming would not help.
             file.close()
-            raise CorruptError("the server sent something else than it says it is")
+            raise CorruptError("the content that the server sent does not match its hash")
         with disk_errors(self.path):
             file.sync()
 

@@ -148,8 +148,9 @@ class Folders:
                 return
             if not stat.S_ISDIR(found.st_mode):
                 raise NoFolderError(
-                    f"{local.printable(way)} is no folder here, and one on the server, with this"
-                    " in it; both stay. Rename yours, and the folder comes"
+                    f"{local.printable(way)} is not a folder here, but on the server it is a "
+                    "folder that contains this path; both were kept. Rename yours, and the "
+                    "folder will be downloaded"
                 )
 
 
@@ -266,7 +267,7 @@ class Placer:
                 return {step.path: None}
             if step.fingerprint.kind is Kind.DIRECTORY:
                 if not folder.remove_folder(name):
-                    text = "it is gone on the server; here it stays for what is in it"
+                    text = "it was deleted on the server, but is kept here because it is not empty"
                     self._work.report_problem(step.path, ProblemReason.NOT_EMPTY, text)
                     return {}
             elif folder.look(name) is not None:
@@ -467,12 +468,14 @@ def _assemble(take: Download, sources: ChunkSources) -> tuple[bytes, bytes]:
             raise DamagedError("the server does not have all of it (any more)")
         size += len(plain)
         if size > take.remote.size:
-            raise CorruptError("the server names more chunks than the file has bytes")
+            raise CorruptError("the server lists more chunk data than the size of the file")
         parts.append(plain)
         sizes.append((wanted, len(plain)))
     data = b"".join(parts)
     if content_hash(data) != take.remote.content:
-        raise CorruptError("the server sent something else than it says it is; it was not taken")
+        raise CorruptError(
+            "the content that the server sent does not match its hash; it was discarded"
+        )
     return data, local.pack(sizes)
 
 

@@ -255,7 +255,7 @@ class _Pull:
         if writing.lacking and not is_again:
             await self._bulk(writing.lacking, is_again=True)
             return
-        text = "the server does not have all of it (any more); it is tried again"
+        text = "the server does not have all of it (any more); it will be retried"
         for take in writing.lacking:
             self._work.report_problem(take.path, ProblemReason.MISSING_CONTENT, text)
 

@@ -148,8 +148,8 @@ class LedgerFile:
             raise UnavailableError(f"{path} cannot be opened: {error}") from error
         except sqlite3.DatabaseError as error:
             raise CorruptError(
-                f"{path} is damaged ({error}); move it away to begin anew: nothing is lost"
-                " then, and what is equal on both sides is not sent again"
+                f"{path} is damaged ({error}); move it away to start again: nothing is lost, "
+                "and files that are equal on both sides are not sent again"
             ) from error
 
     def require_file(self) -> None:
@@ -158,8 +158,8 @@ class LedgerFile:
             if self.path.stat().st_ino == self._inode:
                 return
         raise RecordsLostError(
-            f"aeorsync's records, {self.path}, were deleted. Both sides are compared anew by"
-            " content, and nothing is lost"
+            f"aeorsync's records, {self.path}, were deleted. Both sides will be compared "
+            "again by content, and nothing is lost"
         )
 
     @property

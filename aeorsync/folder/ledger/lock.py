@@ -55,9 +55,9 @@ class PairLock:
             text = "another aeorsync process is syncing this folder"
             if not isinstance(error, BlockingIOError):
                 text = (
-                    f"{path} cannot be locked ({error.strerror}), so nobody would keep two"
-                    " processes off this folder. Start the lock service of that disk, or set"
-                    " XDG_STATE_HOME to a folder on another one"
+                    f"{path} cannot be locked ({error.strerror}), so two processes could sync "
+                    "this folder at once. Start the lock service of that disk, or set "
+                    "XDG_STATE_HOME to a folder on another one"
                 )
             raise BusyError(text) from error
 
@@ -87,8 +87,8 @@ class KeeperLock:
             if keeper is not None:
                 self.release()
                 raise BusyError(
-                    f"{_name(keeper)} this folder equal to the same place on the server already,"
-                    " maybe under another name of the folder"
+                    f"{_name(keeper)} this folder with the same path on the server already, "
+                    "possibly under another local name"
                 )
 
     def release(self) -> None:
@@ -126,7 +126,7 @@ class KeeperLock:
 def _name(user: int) -> str:
     """Return the start of a sentence that says which user is syncing the folder."""
     if user == os.geteuid():
-        return "you keep"
+        return "you are syncing"
     with suppress(KeyError):
-        return f"{pwd.getpwuid(user).pw_name} keeps"
-    return f"the user with the number {user} keeps"
+        return f"{pwd.getpwuid(user).pw_name} is syncing"
+    return f"the user with ID {user} is syncing"

@@ -289,7 +289,7 @@ async def _past(
 
 def as_agreed(found: LocalChange, content: Content) -> SyncedState:
     """Return the synced state of a file whose version is unknown."""
-    assert found.fingerprint is not None, "it was found"  # noqa: S101
+    assert found.fingerprint is not None, "the file must exist"  # noqa: S101
     return SyncedState(
         found.fingerprint, found.mtime_ns, content.hash, content.chunks, is_racy=found.is_racy
     )

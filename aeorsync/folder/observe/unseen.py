@@ -49,11 +49,11 @@ from aeorsync.runtime import bridge
 from aeorsync.wire.sync import Held
 
 _LATE: Final = (
-    "this server has not heard yet from its cluster what was agreed on; both sides stay as they"
-    " are, and it is looked at again"
+    "this server has not yet received the synced version from its cluster; both sides stay "
+    "as they are, and it will be checked again"
 )
 _HIDDEN: Final = (
-    "you may not see this on the server any more; it stays here as it is, and is sent nowhere"
+    "you may not see this on the server any more; it stays here as it is, and is not uploaded"
 )
 
 

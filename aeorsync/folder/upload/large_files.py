@@ -240,7 +240,9 @@ class NewUpload(LargeUpload):
         with disk_errors(self.path):
             seen = os.fstat(self._handle)
             if not seen.st_nlink or seen.st_size < self.size:
-                raise StaleError("it changed while it was sent; it is looked at again")
+                raise StaleError(
+                    "it changed while it was being uploaded; it will be checked again"
+                )
             for chunk, size, view in self._chunks:
                 self._cut.append(REFERENCE.pack(chunk, size))
                 self._read += size

@@ -90,9 +90,9 @@ UNASKED: Final = 64 * KIB
 MAX_REFUSED: Final = 100
 """After so many refusals in one pass, the rest is not sent."""
 _SMALL: Final = 32 * KIB
-_COMES_AGAIN: Final = "this key may not delete it on the server, so it comes again"
-_HOLDS_MORE: Final = "it holds more on the server than takes part here, so it comes again, empty"
-_FAR_DATE: Final = "servers hold dates from 1823 to 2116; there it has the nearest of these"
+_COMES_AGAIN: Final = "this key may not delete it on the server, so it will be downloaded again"
+_HOLDS_MORE: Final = "it contains unsynced files on the server, so it will be created again, empty"
+_FAR_DATE: Final = "servers store dates from 1823 to 2116, so it got the nearest such date there"
 
 
 class Batch(msgspec.Struct):
