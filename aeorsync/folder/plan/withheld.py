@@ -145,7 +145,7 @@ class WithheldFinder:
         trusts_own_changes = is_full and self._options.restore is None
         texts = self._with_own_changes(accepted) if trusts_own_changes else accepted
         rules = _StoredRules(texts)
-        change = {rules.outermost_ignored(at, is_folder=kind) for at, kind in self._new.items()}
+        outermost = {rules.outermost_ignored(at, is_folder=kind) for at, kind in self._new.items()}
         loosened = {
             folder
             for folder in (texts.keys() | self._current.keys() if is_full and self._unread else ())
@@ -156,8 +156,8 @@ class WithheldFinder:
             if not loosened.isdisjoint(("", *local.path_and_ancestors(path))):
                 # Nobody knows what an unreadable directory contains, so all of it is withheld.
                 is_file = self._context.root.size(path) is not None
-                change.add(rules.outermost_ignored(path, is_folder=False) if is_file else path)
-        return {path for path in change if path is not None}
+                outermost.add(rules.outermost_ignored(path, is_folder=False) if is_file else path)
+        return {path for path in outermost if path is not None}
 
     def _with_own_changes(self, accepted: Texts) -> Texts:
         """Return the accepted rules with those changes that the user has made here."""
