@@ -303,7 +303,7 @@ class SyncPass:
         await bridge.run(adopt_conflict_copies, self._context, local_changes, remote_changes)
         if pair.is_rolled_back or self._options.direction is not Direction.PUSH:
             gone = await renewal.recall(
-                self._context, local_changes, remote_changes, is_behind=pair.is_rolled_back
+                self._context, local_changes, remote_changes, is_rolled_back=pair.is_rolled_back
             )
             remote_changes = sorted([*remote_changes, *gone.items()])
         stale = stale_copies.StaleCopyFinder(

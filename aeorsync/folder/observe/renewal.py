@@ -101,8 +101,8 @@ def find_out(ledger: Ledger, options: Options, age: Age) -> Renewal:
 
 def _told_before(ledger: Ledger) -> str:
     """Infer `deletion_flags` from the problems that an older release recorded."""
-    whys = {why for _, why, _ in ledger.journal.problems or []}
-    return f"{int(ProblemReason.LOCAL_CHANGE.value not in whys)}{int(ProblemReason.REMOTE_CHANGE.value not in whys)}"
+    reasons = {why for _, why, _ in ledger.journal.problems or []}
+    return f"{int(ProblemReason.LOCAL_CHANGE.value not in reasons)}{int(ProblemReason.REMOTE_CHANGE.value not in reasons)}"
 
 
 def deletions(options: Options) -> str:
@@ -112,18 +112,18 @@ def deletions(options: Options) -> str:
     return f"{int(sends)}{int(takes)}"
 
 
-def forget(ledger: Ledger, renewal: Renewal, founds: Iterable[LocalChange]) -> None:
+def forget(ledger: Ledger, reasons: Renewal, local_changes: Iterable[LocalChange]) -> None:
     """Discard the unreliable synced state. Blocking.
 
     ``local_changes`` are all paths that differ from their synced state.
     """
-    is_old = renewal.age is not Age.SAME
-    known = [found for found in founds if found.synced is not None or found.copy is not None]
+    is_old = reasons.age is not Age.SAME
+    known = [found for found in local_changes if found.synced is not None or found.copy is not None]
     gone = [found for found in known if found.fingerprint is None]
-    lost = known if renewal.age is Age.FOLDER_OLDER else gone if is_old or renewal.sends else []
+    lost = known if reasons.age is Age.FOLDER_OLDER else gone if is_old or reasons.sends else []
     journal = ledger.journal
     with ledger.transaction():
-        if renewal.takes:
+        if reasons.takes:
             ledger.forget(path for path, change in ledger.pending() if not change)
         ledger.forget(found.path for found in lost)
         for found in lost:
@@ -133,7 +133,7 @@ def forget(ledger: Ledger, renewal: Renewal, founds: Iterable[LocalChange]) -> N
             journal.sent.clear()
             journal.conflicts.clear()
             journal.tombstones.clear()
-        if is_old or renewal.takes:
+        if is_old or reasons.takes:
             begin_fresh_start(ledger, trusts_dates=not is_old)
         journal.made.clear()
         ledger.clear_pending(path for path, _ in ledger.pending())
@@ -155,11 +155,11 @@ def begin_fresh_start(ledger: Ledger, *, trusts_dates: bool = True) -> None:
 
 
 async def recall(
-    work: PassContext,
-    founds: dict[str, LocalChange],
-    waiting: Iterable[tuple[str, bytes]],
+    context: PassContext,
+    local_changes: dict[str, LocalChange],
+    remote_changes: Iterable[tuple[str, bytes]],
     *,
-    is_behind: bool,
+    is_rolled_back: bool,
 ) -> dict[str, bytes]:
     """Record local files as synced if the server recognizes them as older versions.
 
@@ -170,54 +170,54 @@ async def recall(
     Returns:
         New pending changes: deletions that the server had no reason to report.
     """
-    if not founds:
+    if not local_changes:
         return {}
-    shown = {path: remote.decode(row) for path, row in waiting}
-    new = {path for path, found in founds.items() if found.synced is None and not shown.get(path)}
+    remote_states = {path: remote.decode(row) for path, row in remote_changes}
+    new = {path for path, found in local_changes.items() if found.synced is None and not remote_states.get(path)}
     copies = {path for path in new if looks_like_copy(local.name(path))}
-    if not is_behind:
+    if not is_rolled_back:
         # Other files that the server has deleted are left to `plan.stale_copies`.
-        is_first = bool(copies) and await bridge.run(work.ledger.is_empty)
+        is_first = bool(copies) and await bridge.run(context.ledger.is_empty)
         new = copies if is_first else set()
-    if not (new or shown):
+    if not (new or remote_states):
         return {}
     files = {
         path: found
-        for path, found in founds.items()
-        if _is_file(found) and (path in new or _is_in_question(found, shown, is_behind=is_behind))
+        for path, found in local_changes.items()
+        if _is_file(found) and (path in new or _is_in_question(found, remote_states, is_rolled_back=is_rolled_back))
     }
     if not files:
         return {}
     # An unrecorded conflict copy may be left over from a resolved conflict.
-    about = {path: path for path in files}
+    original_paths = {path: path for path in files}
     for path in copies & files.keys():
-        about[path] = local.join(local.parent(path), original_of(local.name(path)))
-    contents, alike = await bridge.run(_compare, work, files, about, shown)
+        original_paths[path] = local.join(local.parent(path), original_of(local.name(path)))
+    contents, alike = await bridge.run(_compare, context, files, original_paths, remote_states)
     unlike = {path: contents[path] for path in contents.keys() - alike}
-    older = (alike & copies) | await _past(work, unlike, about)
+    older = (alike & copies) | await _past(context, unlike, original_paths)
     for path, one in contents.items():
-        founds[path] = replace(files[path], content=one, is_unread=False)
-    return await give_way(work, founds, older, shown)
+        local_changes[path] = replace(files[path], content=one, is_unread=False)
+    return await give_way(context, local_changes, older, remote_states)
 
 
 async def give_way(
-    work: PassContext, founds: dict[str, LocalChange], older: Collection[str], told: Container[str]
+    context: PassContext, local_changes: dict[str, LocalChange], older: Collection[str], pending: Container[str]
 ) -> dict[str, bytes]:
     """Record files as synced in their local state, so that the remote state wins.
 
     The ``older`` files are removed from ``local_changes``, unless they changed again. ``pending``
     are the paths with a pending remote change. Returns the new pending deletions.
     """
-    contents = await bridge.run(read_contents, work, {path: founds[path] for path in older})
-    gone = {path: b"" for path in contents if path not in told}
-    agreed = [(path, as_agreed(founds.pop(path), contents[path])) for path in sorted(contents)]
+    contents = await bridge.run(read_contents, context, {path: local_changes[path] for path in older})
+    gone = {path: b"" for path in contents if path not in pending}
+    states = [(path, as_agreed(local_changes.pop(path), contents[path])) for path in sorted(contents)]
 
     def record() -> None:
-        with work.ledger.transaction():
-            work.ledger.record(agreed)
-            work.ledger.postpone(gone)
+        with context.ledger.transaction():
+            context.ledger.record(states)
+            context.ledger.postpone(gone)
 
-    if agreed:
+    if states:
         await bridge.run(record)
     return gone
 
@@ -228,18 +228,18 @@ def _is_file(found: LocalChange) -> bool:
 
 
 def _is_in_question(
-    found: LocalChange, shown: Mapping[str, RemoteState | None], *, is_behind: bool
+    found: LocalChange, remote_states: Mapping[str, RemoteState | None], *, is_rolled_back: bool
 ) -> bool:
     """Whether a local file differs from the remote state and may be the older one."""
-    there = shown.get(found.path)
+    remote_state = remote_states.get(found.path)
     if found.synced is None:
-        return there is not None and there.kind == Kind.FILE
+        return remote_state is not None and remote_state.kind == Kind.FILE
     # If the server still has the synced version, the local file is a newer edit.
-    is_news = there is None or there.version != found.synced.version
-    return is_behind and found.path in shown and is_news
+    is_news = remote_state is None or remote_state.version != found.synced.version
+    return is_rolled_back and found.path in remote_states and is_news
 
 
-def read_contents(work: PassContext, files: Mapping[str, LocalChange]) -> dict[str, Content]:
+def read_contents(context: PassContext, files: Mapping[str, LocalChange]) -> dict[str, Content]:
     """Return the contents of those files that are still as the scan found them. Blocking."""
     contents = {path: found.content for path, found in files.items() if found.content is not None}
     unread = {
@@ -247,40 +247,40 @@ def read_contents(work: PassContext, files: Mapping[str, LocalChange]) -> dict[s
         for path, found in files.items()
         if found.content is None and found.fingerprint is not None
     }
-    return contents | read_fresh(work.root, unread, keeps=False).contents
+    return contents | read_fresh(context.root, unread, keeps=False).contents
 
 
 def _compare(
-    work: PassContext,
+    context: PassContext,
     files: Mapping[str, LocalChange],
-    about: Mapping[str, str],
-    shown: Mapping[str, RemoteState | None],
+    original_paths: Mapping[str, str],
+    remote_states: Mapping[str, RemoteState | None],
 ) -> tuple[dict[str, Content], set[str]]:
     """Return the contents of files, and which of them the server has now. Blocking.
 
     ``original_paths`` maps each file to the path at which the server has or had it.
     ``remote_states`` holds the remote states that differ from the synced ones.
     """
-    contents = read_contents(work, files)
+    contents = read_contents(context, files)
     alike = set()
     for path, content in contents.items():
-        at = about[path]
-        there = shown[at] if at in shown else work.ledger.agreed(at)
-        losers = there.losers if isinstance(there, RemoteState) else ()
-        if there is not None and content.hash in {there.content, *(x.content for x in losers)}:
+        at = original_paths[path]
+        remote_state = remote_states[at] if at in remote_states else context.ledger.agreed(at)
+        losers = remote_state.losers if isinstance(remote_state, RemoteState) else ()
+        if remote_state is not None and content.hash in {remote_state.content, *(x.content for x in losers)}:
             alike.add(path)
     return contents, alike
 
 
 async def _past(
-    work: PassContext, contents: Mapping[str, Content], about: Mapping[str, str]
+    context: PassContext, contents: Mapping[str, Content], original_paths: Mapping[str, str]
 ) -> set[str]:
     """Return the files whose content the server once had at their original path."""
     found, left = set[str](), dict(contents)
     while left:
         # A request can query one content per path, but a path may have several copies.
-        asked = {work.scope.absolute(about[path]): path for path in left}
-        known = await work.server.older({at: left[path].hash for at, path in asked.items()})
+        asked = {context.scope.absolute(original_paths[path]): path for path in left}
+        known = await context.server.older({at: left[path].hash for at, path in asked.items()})
         found.update(path for at, path in asked.items() if at in known)
         for path in asked.values():
             del left[path]
