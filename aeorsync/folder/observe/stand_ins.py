@@ -86,7 +86,7 @@ class StandIns:
         return bool(odd) and not odd.isdisjoint(names.in_encodings(local.name(path)))
 
 
-def set_aside(root: SafeRoot, ledger: Ledger, founds: dict[str, LocalChange]) -> bool:
+def set_aside(root: SafeRoot, ledger: Ledger, local_changes: dict[str, LocalChange]) -> bool:
     """Remove placeholders and the paths they represent from the local changes. Blocking.
 
     Returns:
@@ -94,19 +94,19 @@ def set_aside(root: SafeRoot, ledger: Ledger, founds: dict[str, LocalChange]) ->
     """
     noted = ledger.journal.elsewhere.all().keys()
     away, lost = set[str](), set[str]()
-    stand_ins = StandIns(root)
-    for path, found in list(founds.items()):
-        now = found.fingerprint
+    placeholders = StandIns(root)
+    for path, change in list(local_changes.items()):
+        now = change.fingerprint
         if now is not None:
-            is_new_file = found.synced is None and now.kind is Kind.FILE
+            is_new_file = change.synced is None and now.kind is Kind.FILE
             if is_new_file and program_files.is_stand_in(local.name(path), now.size):
-                del founds[path]
-        elif found.copy is None and stand_ins.have(path):
+                del local_changes[path]
+        elif change.copy is None and placeholders.have(path):
             away.add(path)
         elif path in noted:
             lost.add(path)
     for path in away | lost:
-        del founds[path]
+        del local_changes[path]
     back = {path for path in noted - away - lost if root.look(path) is not None}
     if away - noted or lost or back:
         with ledger.transaction():
