@@ -77,7 +77,7 @@ class SeenAnswer(msgspec.Struct, frozen=True):
     confirmed: frozenset[str] = frozenset()
 
 
-async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> SeenAnswer:
+async def judge(context: PassContext, remote_changes: Iterable[tuple[str, bytes]]) -> SeenAnswer:
     """Query the status of versions that remote changes would delete, replace or restore.
 
     Local edits that the server does not report are queried too (`PassContext.unreported_edits`).
@@ -85,47 +85,47 @@ async def judge(work: PassContext, waiting: Iterable[tuple[str, bytes]]) -> Seen
     Raises:
         UnavailableError: The server is too old to support this query.
     """
-    rows = {**dict.fromkeys(work.unreported_edits, b""), **dict(waiting)}
-    held, ended = await bridge.run(_held, work, rows) if rows else ({}, {})
-    bare = await bridge.run(_deleted_folders, work.ledger, rows, ended) if rows else set[str]()
+    rows = {**dict.fromkeys(context.unreported_edits, b""), **dict(remote_changes)}
+    held, resurrected = await bridge.run(_held, context, rows) if rows else ({}, {})
+    bare = await bridge.run(_deleted_folders, context.ledger, rows, resurrected) if rows else set[str]()
     held |= dict.fromkeys(bare, Held("", "", deleted=True))
     if not held:
         return SeenAnswer()
-    absolute, relative = work.scope.absolute, work.scope.relative
+    absolute, relative = context.scope.absolute, context.scope.relative
     try:
-        reply = await work.server.seen({absolute(path): one for path, one in held.items()})
+        reply = await context.server.seen({absolute(path): one for path, one in held.items()})
     except NotFoundError as error:
         text = "the server cannot say which versions it has seen: it is too old"
         raise UnavailableError(f"{text}. Nothing was changed") from error
-    stands = held.keys() & set(map(relative, reply.stands)) - ended.keys() - bare
+    current = held.keys() & set(map(relative, reply.stands)) - resurrected.keys() - bare
     hidden = held.keys() & set(map(relative, reply.hidden)) - bare
     if hidden:
-        await bridge.run(_set_aside, work.ledger, hidden)
+        await bridge.run(_set_aside, context.ledger, hidden)
         held = {path: one for path, one in held.items() if path not in hidden}
-        ended = {path: one for path, one in ended.items() if path not in hidden}
+        resurrected = {path: one for path, one in resurrected.items() if path not in hidden}
     late = held.keys() & set(map(relative, reply.late))
     # Directories have no versions. A missing one was deleted, unless the node lags behind.
     folders = {path for path, one in held.items() if not one.version}
-    unheard = held.keys() - stands - set(map(relative, reply.past)) - (folders - late)
+    not_seen = held.keys() - current - set(map(relative, reply.past)) - (folders - late)
     await bridge.run(
-        work.ledger.journal.made.remove, work.unreported_edits - unheard
+        context.ledger.journal.made.remove, context.unreported_edits - not_seen
     )  # edits that the server has seen
     for path in sorted(late):
-        work.report_problem(path, ProblemReason.UNHEARD, _LATE)
-    over = {path for path in ended.keys() - unheard if _is_over(rows[path], ended[path].version)}
-    await bridge.run(work.ledger.postpone, dict.fromkeys(over, b""))  # known to be deleted
-    work.remaining.retry_paths |= over
-    ended = {path: one for path, one in ended.items() if path in unheard}
-    emptied = _emptied(rows, ended)
+        context.report_problem(path, ProblemReason.UNHEARD, _LATE)
+    superseded = {path for path in resurrected.keys() - not_seen if _is_over(rows[path], resurrected[path].version)}
+    await bridge.run(context.ledger.postpone, dict.fromkeys(superseded, b""))  # known to be deleted
+    context.remaining.retry_paths |= superseded
+    resurrected = {path: one for path, one in resurrected.items() if path in not_seen}
+    emptied = _emptied(rows, resurrected)
     emptied |= {path for path in bare if not emptied.isdisjoint(local.path_and_ancestors(path))}
-    ended |= dict.fromkeys(emptied, SyncedState(FOLDER))
+    resurrected |= dict.fromkeys(emptied, SyncedState(FOLDER))
     late |= {path for path in emptied if any(local.is_inside(one, path) for one in late)}
-    unseen = (unheard | emptied) - late
+    unseen = (not_seen | emptied) - late
     return SeenAnswer(
-        frozenset(stands | over),
+        frozenset(current | superseded),
         frozenset(unseen),
         frozenset(late),
-        ended,
+        resurrected,
         frozenset(hidden),
         frozenset(held.keys() & set(map(relative, reply.confirmed))),
     )
@@ -137,23 +137,23 @@ def _is_over(row: bytes, version: str) -> bool:
     return shown is not None and shown.version == version and all(x.deleted for x in shown.losers)
 
 
-def _emptied(rows: Mapping[str, bytes], ended: Collection[str]) -> set[str]:
+def _emptied(rows: Mapping[str, bytes], resurrected: Collection[str]) -> set[str]:
     """Return the remote directories that contain only paths deleted on both sides."""
-    if not ended:
+    if not resurrected:
         return set()
     shown = {path: remote.decode(row) for path, row in rows.items() if row}
     folders = {path for path, state in shown.items() if remote.is_folder(state)}
     left = {
-        way
-        for path in shown.keys() - folders - set(ended)
-        for way in local.path_and_ancestors(path)
+        ancestor
+        for path in shown.keys() - folders - set(resurrected)
+        for ancestor in local.path_and_ancestors(path)
     }
-    gone = {way for path in ended for way in local.path_and_ancestors(path)}
+    gone = {ancestor for path in resurrected for ancestor in local.path_and_ancestors(path)}
     return (folders & gone) - left
 
 
 def _deleted_folders(
-    ledger: Ledger, rows: Mapping[str, bytes], ended: Collection[str]
+    ledger: Ledger, rows: Mapping[str, bytes], resurrected: Collection[str]
 ) -> set[str]:
     """Return the remote directories without new files that both sides had deleted.
 
@@ -164,36 +164,36 @@ def _deleted_folders(
         return set()
     shown = {path for path, row in rows.items() if row}
     folders = {path for path in shown if remote.is_folder(remote.decode(rows[path]))}
-    folders -= local.folders_above(shown.difference(folders, ended))
+    folders -= local.folders_above(shown.difference(folders, resurrected))
     return {one for one in folders if tombstones.has_folder(one) and ledger.agreed(one) is None}
 
 
 def _held(
-    work: PassContext, rows: Mapping[str, bytes]
+    context: PassContext, rows: Mapping[str, bytes]
 ) -> tuple[dict[str, Held], dict[str, SyncedState]]:
     """Return the versions that the changes would replace, and those they resurrect."""
-    held, ended = {}, {}
-    tombstones = work.ledger.journal.tombstones
+    held, resurrected = {}, {}
+    tombstones = context.ledger.journal.tombstones
     has_tombstones = bool(tombstones)
-    is_new = work.ledger.is_empty()
+    is_new = context.ledger.is_empty()
     for path, row in rows.items():
-        agreed = None if is_new else work.ledger.agreed(path)
-        if agreed is None:
+        synced = None if is_new else context.ledger.agreed(path)
+        if synced is None:
             gone = tombstones.get(path) if has_tombstones and row else None
             if gone is not None:
-                ended[path] = gone
+                resurrected[path] = gone
                 held[path] = Held(gone.version, gone.base, deleted=True)
-        elif path not in work.recreated and _is_asked(agreed, row):
-            held[path] = Held(agreed.version, agreed.base)
+        elif path not in context.recreated and _is_asked(synced, row):
+            held[path] = Held(synced.version, synced.base)
     shown = {path for path, one in held.items() if _has(remote.decode(rows[path]), one.version)}
-    return {path: one for path, one in held.items() if path not in shown - ended.keys()}, ended
+    return {path: one for path, one in held.items() if path not in shown - resurrected.keys()}, resurrected
 
 
-def _is_asked(agreed: SyncedState, row: bytes) -> bool:
+def _is_asked(synced: SyncedState, row: bytes) -> bool:
     """Whether to query a synced state. A directory is queried only if it was deleted."""
-    if agreed.kind is Kind.DIRECTORY:
+    if synced.kind is Kind.DIRECTORY:
         return not row
-    return bool(agreed.version and agreed.base)
+    return bool(synced.version and synced.base)
 
 
 def _has(shown: RemoteState | None, version: str) -> bool:
@@ -201,24 +201,24 @@ def _has(shown: RemoteState | None, version: str) -> bool:
 
 
 def as_found(
-    work: PassContext, path: str, agreed: SyncedState, answer: SeenAnswer
+    context: PassContext, path: str, synced: SyncedState, status: SeenAnswer
 ) -> LocalChange | None:
     """Read an unchanged entry again, so that it can be uploaded. Blocking.
 
     Returns None if the entry is changing. The next pass then checks it again.
     """
-    look = agreed.fingerprint
-    if path in answer.ended:
-        return LocalChange(path, None, agreed, was_looked_up=True)
-    if look.kind is not Kind.FILE:
-        return LocalChange(path, look, agreed, None, agreed.content.decode())
+    fingerprint = synced.fingerprint
+    if path in status.ended:
+        return LocalChange(path, None, synced, was_looked_up=True)
+    if fingerprint.kind is not Kind.FILE:
+        return LocalChange(path, fingerprint, synced, None, synced.content.decode())
     try:
-        with work.root.at(path) as (folder, name):
+        with context.root.at(path) as (folder, name):
             seen, data = file_content.read_file(folder, name)
     except AeorError:
-        work.remaining.retry_paths.add(path)
+        context.remaining.retry_paths.add(path)
         return None
-    return LocalChange(path, seen, agreed, data, is_racy=seen.is_racy(work.began_ns))
+    return LocalChange(path, seen, synced, data, is_racy=seen.is_racy(context.began_ns))
 
 
 def _set_aside(ledger: Ledger, paths: Iterable[str]) -> None:
@@ -230,60 +230,60 @@ def _set_aside(ledger: Ledger, paths: Iterable[str]) -> None:
         ledger.clear_pending(rows)
 
 
-async def look_at_hidden(work: PassContext) -> None:
+async def look_at_hidden(context: PassContext) -> None:
     """Query which paths are still hidden, and resume syncing the others."""
-    aside = await bridge.run(work.ledger.journal.hidden.all)
-    if not aside:
+    hidden_states = await bridge.run(context.ledger.journal.hidden.all)
+    if not hidden_states:
         return
-    absolute = work.scope.absolute
-    reply = await work.server.seen(
-        {absolute(path): Held(agreed.version, agreed.base) for path, agreed in aside.items()}
+    absolute = context.scope.absolute
+    reply = await context.server.seen(
+        {absolute(path): Held(synced.version, synced.base) for path, synced in hidden_states.items()}
     )
     hidden = set(reply.hidden)
-    seen = {path: agreed for path, agreed in aside.items() if absolute(path) not in hidden}
+    seen = {path: synced for path, synced in hidden_states.items() if absolute(path) not in hidden}
     if seen:
-        await bridge.run(_take_back, work, seen)
+        await bridge.run(_take_back, context, seen)
 
 
-def _take_back(work: PassContext, seen: Mapping[str, SyncedState]) -> None:
+def _take_back(context: PassContext, seen: Mapping[str, SyncedState]) -> None:
     """Restore the synced state of paths that still exist, and force a full listing."""
     there = []
     for path, was in seen.items():
-        here = work.root.look(path)
+        fingerprint = context.root.look(path)
         # A partial pass may have recorded a newer state in the meantime.
-        if here is not None and here.kind is was.kind and work.ledger.agreed(path) is None:
+        if fingerprint is not None and fingerprint.kind is was.kind and context.ledger.agreed(path) is None:
             there.append((path, was))
-    with work.ledger.transaction():
-        work.ledger.record(there)
-        work.ledger.journal.hidden.remove(seen)
-        work.ledger.journal.cursor = None
+    with context.ledger.transaction():
+        context.ledger.record(there)
+        context.ledger.journal.hidden.remove(seen)
+        context.ledger.journal.cursor = None
 
 
-def withhold_hidden(work: PassContext, plan: Plan) -> None:
+def withhold_hidden(context: PassContext, plan: Plan) -> None:
     """Remove the uploads of hidden files, under any name, from a plan. Blocking."""
-    aside = {
-        path: agreed.fingerprint
-        for path, agreed in work.ledger.journal.hidden.all().items()
-        if agreed.kind is not Kind.DIRECTORY
+    hidden_states = {
+        path: synced.fingerprint
+        for path, synced in context.ledger.journal.hidden.all().items()
+        if synced.kind is not Kind.DIRECTORY
     }
-    if not aside:
+    if not hidden_states:
         return
     inodes: dict[int, list[tuple[str, Fingerprint]]] = {}
-    for path, fingerprint in aside.items():
+    for path, fingerprint in hidden_states.items():
         inodes.setdefault(fingerprint.inode, []).append((path, fingerprint))
 
-    def is_hidden(give: Upload) -> bool:
-        if give.path in aside:
+    def is_hidden(upload: Upload) -> bool:
+        if upload.path in hidden_states:
             return True
-        if give.synced is None and give.fingerprint.inode in inodes:
-            new = give.path, give.fingerprint
-            return any(is_same_file(work.root, old=old, new=new) for old in inodes[new[1].inode])
+        if upload.synced is None and upload.fingerprint.inode in inodes:
+            new = upload.path, upload.fingerprint
+            return any(is_same_file(context.root, old=old, new=new) for old in inodes[new[1].inode])
         return False
 
-    kept = {give.path for give in plan.uploads if is_hidden(give)}
+    kept = {upload.path for upload in plan.uploads if is_hidden(upload)}
     for path in sorted(kept):
-        work.report_problem(path, ProblemReason.REFUSED, _HIDDEN)
+        context.report_problem(path, ProblemReason.REFUSED, _HIDDEN)
     # Also skip directories that contain nothing else.
-    sent = [give.path for give in plan.uploads if give.fingerprint.kind is not Kind.DIRECTORY]
+    sent = [upload.path for upload in plan.uploads if upload.fingerprint.kind is not Kind.DIRECTORY]
     kept |= local.folders_above(kept) - local.folders_above(set(sent) - kept)
-    plan.uploads = [give for give in plan.uploads if give.path not in kept]
+    plan.uploads = [upload for upload in plan.uploads if upload.path not in kept]
