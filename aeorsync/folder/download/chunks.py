@@ -53,17 +53,17 @@ def chunk_ids(chunks: bytes) -> list[bytes]:
     return [chunks[at : at + HASH_SIZE] for at in range(0, len(chunks), HASH_SIZE)]
 
 
-def find_sources(ledger: Ledger, take: Download) -> ChunkLocations:
+def find_sources(ledger: Ledger, download: Download) -> ChunkLocations:
     """Return the possible local locations of a file's chunks. Blocking."""
     found: ChunkLocations = {}
-    if take.synced is not None and take.fingerprint == take.synced.fingerprint:
+    if download.synced is not None and download.fingerprint == download.synced.fingerprint:
         found = {
-            place.id: ChunkLocation(take.path, place) for place in chunk_ranges(take.synced.chunks)
+            chunk.id: ChunkLocation(download.path, chunk) for chunk in chunk_ranges(download.synced.chunks)
         }
-    if take.remote.size >= MIN_TWIN:
-        for path, agreed in ledger.by_content(take.remote.content, limit=2):
-            for place in chunk_ranges(agreed.chunks):
-                found.setdefault(place.id, ChunkLocation(path, place))
+    if download.remote.size >= MIN_TWIN:
+        for path, synced in ledger.by_content(download.remote.content, limit=2):
+            for chunk in chunk_ranges(synced.chunks):
+                found.setdefault(chunk.id, ChunkLocation(path, chunk))
     return found
 
 
@@ -123,24 +123,24 @@ class ChunkSources:
             return None
 
 
-def bases_of(take: Download, on_disk: Collection[bytes]) -> dict[bytes, tuple[bytes, ...]]:
+def bases_of(download: Download, on_disk: Collection[bytes]) -> dict[bytes, tuple[bytes, ...]]:
     """Return the delta bases of a file's new chunks: old chunks here that are probably similar."""
-    if take.synced is None or not take.synced.chunks or take.remote.size < MIN_SIZE:
+    if download.synced is None or not download.synced.chunks or download.remote.size < MIN_SIZE:
         return {}
-    old = [(place.id, place.size) for place in chunk_ranges(take.synced.chunks)]
+    old = [(chunk.id, chunk.size) for chunk in chunk_ranges(download.synced.chunks)]
     sizes = dict(old)
-    names = chunk_ids(take.remote.chunks)
+    names = chunk_ids(download.remote.chunks)
     fresh = [name for name in names if name not in sizes]
     if not fresh:
         return {}
-    rest = take.remote.size - sum(sizes.get(name, 0) for name in names)
+    rest = download.remote.size - sum(sizes.get(name, 0) for name in names)
     each = max(1, rest // len(fresh))
     found = find_replaced(old, [(name, sizes.get(name, each)) for name in names], set(fresh))
     return {name: some for name, some in found.items() if all(one in on_disk for one in some)}
 
 
 async def fetch(
-    work: PassContext,
+    context: PassContext,
     ids: Iterable[bytes],
     on_disk: ChunkLocations | None = None,
     bases: Bases | None = None,
@@ -156,15 +156,15 @@ async def fetch(
     if not wanted:
         return []
     known = {name: bases[name] for name in wanted if name in bases}
-    began = work.request_sizer.start_time()
-    came = [one async for one in work.server.chunks(wanted, known, checked=checked)]
-    size = sum(len(one.stored) for one in came)
-    work.request_sizer.record_request(size, began)
-    work.stats.bytes_received += size
-    chunks = [one for one in came if isinstance(one, Chunk)]
-    if deltas := [one for one in came if isinstance(one, Delta) and one.id in known]:
-        made = await bridge.run(_make, work.root, deltas, known, on_disk)
-        chunks += made + await fetch(work, {one.id for one in deltas} - {one.id for one in made})
+    began = context.request_sizer.start_time()
+    received = [one async for one in context.server.chunks(wanted, known, checked=checked)]
+    size = sum(len(one.stored) for one in received)
+    context.request_sizer.record_request(size, began)
+    context.stats.bytes_received += size
+    chunks = [one for one in received if isinstance(one, Chunk)]
+    if deltas := [one for one in received if isinstance(one, Delta) and one.id in known]:
+        made = await bridge.run(_make, context.root, deltas, known, on_disk)
+        chunks += made + await fetch(context, {one.id for one in deltas} - {one.id for one in made})
     return chunks
 
 
