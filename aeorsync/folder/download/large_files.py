@@ -99,12 +99,12 @@ class _Download:
         context: This transfer's own context, whose statistics count the bytes received.
     """
 
-    def __init__(self, work: PassContext, take: Download) -> None:
-        self.take = take
+    def __init__(self, context: PassContext, step: Download) -> None:
+        self.take = step
         self.done = 0
-        self.work = work
-        self._folders = Folders(work.root)
-        self._ids = chunk_ids(take.remote.chunks)
+        self.work = context
+        self._folders = Folders(context.root)
+        self._ids = chunk_ids(step.remote.chunks)
         self._on_disk: ChunkLocations = {}
         self._bases: Bases = {}
         self._writing: _Writing | None = None
@@ -152,7 +152,7 @@ class _Download:
         """Verify the file's hash and make the file durable."""
         await bridge.run(self._check)
 
-    def place(self, placer: Placer, take: Download) -> SyncedState:
+    def place(self, placer: Placer, step: Download) -> SyncedState:
         """Rename the file into place. Blocking.
 
         ``step`` gives the target state of the path, whose content must be that of this file.
@@ -160,14 +160,14 @@ class _Download:
         writing = self._writing
         if writing is None or writing.file.handle < 0:
             raise StaleError("it is fetched again")
-        file, folder = writing.file, self._folders.of(take.path)
-        with disk_errors(take.path):
-            finish(folder, take, file)
+        file, folder = writing.file, self._folders.of(step.path)
+        with disk_errors(step.path):
+            finish(folder, step, file)
             file.sync()
-            interrupted.log_replacements(self.work.ledger, [take])
-            agreed = placer.place(folder, take, file, local.pack(writing.places))
+            interrupted.log_replacements(self.work.ledger, [step])
+            synced = placer.place(folder, step, file, local.pack(writing.places))
             self._folders.sync()
-        return agreed
+        return synced
 
     async def close(self) -> None:
         """Close the file."""
@@ -175,15 +175,15 @@ class _Download:
 
     async def _bring(self, ids: list[bytes]) -> _Parts:
         """Return the bytes of some chunks; several pieces are checked and decrypted at once."""
-        work, on_disk = self.work, self._on_disk
-        chunks = await fetch(work, ids, on_disk, self._bases)
+        context, on_disk = self.work, self._on_disk
+        chunks = await fetch(context, ids, on_disk, self._bases)
         # Fetch the chunks that were expected on the disk but are no longer there.
-        if hoped := [one for one in ids if one in on_disk]:
-            chunks += await fetch(work, await bridge.run(self._gone, hoped))
+        if expected := [one for one in ids if one in on_disk]:
+            chunks += await fetch(context, await bridge.run(self._gone, expected))
         try:
             return await bridge.run(self._parts_of, ids, chunks)
         except DamagedError:
-            return await bridge.run(self._parts_of, ids, await fetch(work, ids, checked=True))
+            return await bridge.run(self._parts_of, ids, await fetch(context, ids, checked=True))
 
     async def _append(self, writing: _Writing, number: int, found: _Parts) -> None:
         """Write a piece once those before it are written."""
@@ -278,17 +278,17 @@ class LargeDownload(_Download):
         return shown is not None and shown.content == self.take.remote.content
 
 
-async def fetch_file(work: PassContext, placer: Placer, take: Download) -> SyncedState | None:
+async def fetch_file(context: PassContext, placer: Placer, step: Download) -> SyncedState | None:
     """Download and install a file of any size within a pass. Return None on failure."""
     # Do not resume: a partial file at this path belongs to a background transfer.
-    download = _Download(work, take)
+    download = _Download(context, step)
     try:
         while await download.piece():
             pass
         await download.finish()
-        return await bridge.run(download.place, placer, take)
+        return await bridge.run(download.place, placer, step)
     except OF_ONE_FILE as error:
-        placer.failed(take.path, error)
+        placer.failed(step.path, error)
         return None
     finally:
         await download.close()
