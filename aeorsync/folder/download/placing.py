@@ -133,22 +133,22 @@ class Folders:
             self._require_folders(path)
             if not makes or not isinstance(error, FileNotFoundError):
                 raise
-            for way in sorted(local.path_and_ancestors(path)):
-                with self._root.folder(local.parent(way)) as folder:
-                    folder.make_folder(local.name(way))
+            for ancestor in sorted(local.path_and_ancestors(path)):
+                with self._root.folder(local.parent(ancestor)) as folder:
+                    folder.make_folder(local.name(ancestor))
                     folder.sync()
             return self._root.walk(path)
 
     def _require_folders(self, path: str) -> None:
         """Raise `NoFolderError` if the path or an ancestor exists and is not a directory."""
-        for way in sorted(local.path_and_ancestors(path)):
-            with self._root.folder(local.parent(way)) as folder:
-                found = folder.stat(local.name(way))
+        for ancestor in sorted(local.path_and_ancestors(path)):
+            with self._root.folder(local.parent(ancestor)) as folder:
+                found = folder.stat(local.name(ancestor))
             if found is None:
                 return
             if not stat.S_ISDIR(found.st_mode):
                 raise NoFolderError(
-                    f"{local.printable(way)} is not a folder here, but on the server it is a "
+                    f"{local.printable(ancestor)} is not a folder here, but on the server it is a "
                     "folder that contains this path; both were kept. Rename yours, and the "
                     "folder will be downloaded"
                 )
@@ -161,96 +161,96 @@ class Placer:
         replaced: Paths whose new version was immediately moved or replaced by another program.
     """
 
-    def __init__(self, work: PassContext, clock: WallClock) -> None:
+    def __init__(self, context: PassContext, clock: WallClock) -> None:
         self.replaced: set[str] = set()
-        self._work = work
+        self._work = context
         self._clock = clock
 
-    def in_reach(self, takes: list[Download]) -> list[Download]:
+    def in_reach(self, downloads: list[Download]) -> list[Download]:
         """Report and skip downloads into directories whose names collide on this disk."""
-        work, refused = self._work, set[str]()
-        for path in sorted(local.folders_above(take.path for take in takes)):
-            if work.ledger.agreed(path) is None and work.root.is_there(path):
+        context, refused = self._work, set[str]()
+        for path in sorted(local.folders_above(download.path for download in downloads)):
+            if context.ledger.agreed(path) is None and context.root.is_there(path):
                 try:
-                    with work.root.at(path) as (above, name):
+                    with context.root.at(path) as (above, name):
                         above.require_exact(name, in_any_form=True)
                 except NameTakenError as error:
                     refused.add(path)
-                    work.report_problem(path, ProblemReason.CLASH, error.message)
+                    context.report_problem(path, ProblemReason.CLASH, error.message)
                 except AeorError:
                     continue  # the later write reports the error
         if not refused:
-            return takes
-        return [take for take in takes if refused.isdisjoint(local.path_and_ancestors(take.path))]
+            return downloads
+        return [download for download in downloads if refused.isdisjoint(local.path_and_ancestors(download.path))]
 
-    def make_folders(self, takes: Iterable[Download]) -> Settled:
+    def make_folders(self, downloads: Iterable[Download]) -> Settled:
         """Create folders, the outer ones first, in place of files and symlinks."""
 
-        def make(folders: Folders, take: Download) -> Settled:
-            folder, name = folders.of(take.path), local.name(take.path)
-            if take.fingerprint is not None and take.fingerprint.kind is not Kind.DIRECTORY:
-                self._require_content(folder, take.path, take.fingerprint, take.local_content)
-                folder.remove(name, take.fingerprint)
-            folder.make_folder(name, take.remote.closed)
+        def make(folders: Folders, download: Download) -> Settled:
+            folder, name = folders.of(download.path), local.name(download.path)
+            if download.fingerprint is not None and download.fingerprint.kind is not Kind.DIRECTORY:
+                self._require_content(folder, download.path, download.fingerprint, download.local_content)
+                folder.remove(name, download.fingerprint)
+            folder.make_folder(name, download.remote.closed)
             return {
-                take.path: SyncedState(
-                    local.FOLDER, permissions=take.remote.permissions(take.synced)
+                download.path: SyncedState(
+                    local.FOLDER, permissions=download.remote.permissions(download.synced)
                 )
             }
 
-        return self._each(takes, make)
+        return self._each(downloads, make)
 
-    def make_links(self, takes: Iterable[Download]) -> Settled:
+    def make_links(self, downloads: Iterable[Download]) -> Settled:
         """Create symlinks, in place of what is there."""
 
-        def make(folders: Folders, take: Download) -> Settled:
-            folder, told = folders.of(take.path), take.remote
-            expected = self._make_room(folder, take)
-            with closing(folder.stage_link(told.content.decode(), told.mtime_ns)) as staged:
-                here = folder.place(staged, local.name(take.path), expected)
-            return {take.path: self._agreed(here, take, b"")}
+        def make(folders: Folders, download: Download) -> Settled:
+            folder, remote_state = folders.of(download.path), download.remote
+            expected = self._make_room(folder, download)
+            with closing(folder.stage_link(remote_state.content.decode(), remote_state.mtime_ns)) as staged:
+                fingerprint = folder.place(staged, local.name(download.path), expected)
+            return {download.path: self._agreed(fingerprint, download, b"")}
 
         # The times of a symlink become durable only with a sync of the whole file system.
-        return self._each(takes, make, are_many=True)
+        return self._each(downloads, make, are_many=True)
 
-    def touch(self, takes: Sequence[Download]) -> Settled:
+    def touch(self, downloads: Sequence[Download]) -> Settled:
         """Set the times and the executable bit of files whose content is already correct."""
-        syncs = syncs_each(self._work.root, len(takes))
+        syncs = syncs_each(self._work.root, len(downloads))
 
-        def touch(folders: Folders, take: Download) -> Settled:
-            folder = folders.of(take.path)
-            if take.fingerprint is None or take.local_content is None:
+        def touch(folders: Folders, download: Download) -> Settled:
+            folder = folders.of(download.path)
+            if download.fingerprint is None or download.local_content is None:
                 raise StaleError("it is not there any more")
             return {
-                take.path: self._touch(
-                    folder, take, take.fingerprint, take.local_content.chunks, syncs=syncs
+                download.path: self._touch(
+                    folder, download, download.fingerprint, download.local_content.chunks, syncs=syncs
                 )
             }
 
-        return self._each(takes, touch, are_many=not syncs)
+        return self._each(downloads, touch, are_many=not syncs)
 
     def move(self, moves: Sequence["Move"]) -> Settled:
         """Move deleted files to the paths of new ones; a file that changed stays where it is."""
         syncs = syncs_each(self._work.root, len(moves))
 
         def move(folders: Folders, step: Move) -> Settled:
-            source, take, chunks = step
+            source, download, chunks = step
             # The file keeps its permissions, so it also keeps their synced state.
-            take = take._replace(synced=self._work.ledger.agreed(source.path))
-            old, new = folders.of(source.path, makes=False), folders.of(take.path)
-            told, name = take.remote, local.name(take.path)
-            held = Content(told.content, source.fingerprint.size, b"")
-            self._require_content(old, source.path, source.fingerprint, held)
+            download = download._replace(synced=self._work.ledger.agreed(source.path))
+            old, new = folders.of(source.path, makes=False), folders.of(download.path)
+            remote_state, name = download.remote, local.name(download.path)
+            content = Content(remote_state.content, source.fingerprint.size, b"")
+            self._require_content(old, source.path, source.fingerprint, content)
             old.move(local.name(source.path), new, name, source.fingerprint)
-            here = new.look(name)
-            if here is None:
+            fingerprint = new.look(name)
+            if fingerprint is None:
                 raise StaleError("it is not there any more")
-            is_touched = (here.mtime_ns, here.executable) != (told.mtime_ns, told.executable)
-            if is_touched or told.closed or take.granted_bits:
-                agreed = self._touch(new, take, here, chunks, syncs=syncs)
+            is_touched = (fingerprint.mtime_ns, fingerprint.executable) != (remote_state.mtime_ns, remote_state.executable)
+            if is_touched or remote_state.closed or download.granted_bits:
+                synced = self._touch(new, download, fingerprint, chunks, syncs=syncs)
             else:
-                agreed = self._agreed(here, take, chunks)
-            return {source.path: None, take.path: agreed}
+                synced = self._agreed(fingerprint, download, chunks)
+            return {source.path: None, download.path: synced}
 
         return self._each(moves, move, are_many=not syncs)
 
@@ -271,34 +271,34 @@ class Placer:
                     self._work.report_problem(step.path, ProblemReason.NOT_EMPTY, text)
                     return {}
             elif folder.look(name) is not None:
-                agreed = self._work.ledger.agreed(step.path)
+                synced = self._work.ledger.agreed(step.path)
                 self._require_content(
-                    folder, step.path, step.fingerprint, agreed.file_content if agreed else None
+                    folder, step.path, step.fingerprint, synced.file_content if synced else None
                 )
                 folder.remove(name, step.fingerprint)
             return {step.path: None}
 
         return self._each([*leaves, *inner], remove)
 
-    def place(self, folder: Directory, take: Download, file: Staged, chunks: bytes) -> SyncedState:
+    def place(self, folder: Directory, download: Download, file: Staged, chunks: bytes) -> SyncedState:
         """Rename a complete file into place. The caller syncs the directory."""
-        here = folder.place(file, local.name(take.path), self._make_room(folder, take))
-        return self._agreed(here, take, chunks)
+        fingerprint = folder.place(file, local.name(download.path), self._make_room(folder, download))
+        return self._agreed(fingerprint, download, chunks)
 
     def _each(
         self, steps: Iterable[S], act: Callable[[Folders, S], Settled], *, are_many: bool = False
     ) -> Settled:
         """Run ``act`` for each step, continuing after errors, then sync the directories."""
-        settled: Settled = {}
+        updates: Settled = {}
         with closing(Folders(self._work.root, are_many=are_many)) as folders:
             for step in steps:
                 try:
                     with disk_errors(step.path):
-                        settled |= act(folders, step)
+                        updates |= act(folders, step)
                 except AeorError as error:
                     self.failed(step.path, error)
             folders.sync()
-        return settled
+        return updates
 
     def failed(self, path: str, error: AeorError) -> None:
         """Report why a path was not updated, or schedule a retry if it has changed."""
@@ -315,14 +315,14 @@ class Placer:
         else:
             self._work.report_problem(path, ProblemReason.DISK, error.message)
 
-    def _make_room(self, folder: Directory, take: Download) -> Fingerprint | None:
+    def _make_room(self, folder: Directory, download: Download) -> Fingerprint | None:
         """Return the fingerprint to expect at a target path. Remove an empty directory."""
-        if take.fingerprint is None:
+        if download.fingerprint is None:
             return None
-        if take.fingerprint.kind is not Kind.DIRECTORY:
-            self._require_content(folder, take.path, take.fingerprint, take.local_content)
-            return take.fingerprint
-        if not folder.remove_folder(local.name(take.path)):
+        if download.fingerprint.kind is not Kind.DIRECTORY:
+            self._require_content(folder, download.path, download.fingerprint, download.local_content)
+            return download.fingerprint
+        if not folder.remove_folder(local.name(download.path)):
             raise NoFolderError(
                 "it is a file on the server now, and here a folder that still has files in it;"
                 " both stay. Rename or delete your folder"
@@ -330,45 +330,45 @@ class Placer:
         return None
 
     def _touch(
-        self, folder: Directory, take: Download, here: Fingerprint, chunks: bytes, *, syncs: bool
+        self, folder: Directory, download: Download, fingerprint: Fingerprint, chunks: bytes, *, syncs: bool
     ) -> SyncedState:
-        told, name = take.remote, local.name(take.path)
-        closed = told.closed if self._work.root.has_modes else 0
-        here = folder.touch(
+        remote_state, name = download.remote, local.name(download.path)
+        closed = remote_state.closed if self._work.root.has_modes else 0
+        fingerprint = folder.touch(
             name,
-            here,
-            told.mtime_ns,
-            executable=told.executable,
+            fingerprint,
+            remote_state.mtime_ns,
+            executable=remote_state.executable,
             closed=closed,
-            opened=take.granted_bits,
+            opened=download.granted_bits,
             syncs=syncs,
         )
         # Setting the time hides a write just before it, so the next scan reads the file.
-        return replace(self._agreed(here, take, chunks), is_racy=True)
+        return replace(self._agreed(fingerprint, download, chunks), is_racy=True)
 
     def _require_content(
-        self, folder: Directory, path: str, here: Fingerprint, held: Content | None
+        self, folder: Directory, path: str, fingerprint: Fingerprint, content: Content | None
     ) -> None:
         """Verify a file's content before it is removed, if timestamps are unreliable."""
-        if here.kind is not Kind.FILE or held is None or self._work.root.has_sure_dates:
+        if fingerprint.kind is not Kind.FILE or content is None or self._work.root.has_sure_dates:
             return
-        if file_content.content_of(folder, local.name(path), Kind.FILE) != held.hash:
+        if file_content.content_of(folder, local.name(path), Kind.FILE) != content.hash:
             self._work.ledger.doubt([path])
             raise ChangedError(f"{local.printable(path)} was edited meanwhile; it is kept")
 
-    def _agreed(self, here: Fingerprint, take: Download, chunks: bytes) -> SyncedState:
+    def _agreed(self, fingerprint: Fingerprint, download: Download, chunks: bytes) -> SyncedState:
         """Return the synced state of an entry that was just installed."""
         # A program that writes to the file changes its mtime. So the file is racy only when the
         # mtime is too recent; the ctime, which the placing itself changed, does not count.
-        is_racy = local.is_recent_timestamp(here.mtime_ns, self._clock.now_ns())
-        told, permissions = take.remote, take.remote.permissions(take.synced)
+        is_racy = local.is_recent_timestamp(fingerprint.mtime_ns, self._clock.now_ns())
+        remote_state, permissions = download.remote, download.remote.permissions(download.synced)
         return SyncedState(
-            here,
-            told.mtime_ns,
-            told.content,
+            fingerprint,
+            remote_state.mtime_ns,
+            remote_state.content,
             chunks,
-            told.base,
-            told.version,
+            remote_state.base,
+            remote_state.version,
             is_racy,
             permissions,
         )
@@ -396,37 +396,37 @@ class Writing:
         lacking: Files with missing or damaged chunks.
     """
 
-    def __init__(self, work: PassContext, placer: Placer, takes: Sequence[Download]) -> None:
+    def __init__(self, context: PassContext, writer: Placer, downloads: Sequence[Download]) -> None:
         """Prepare; the caller calls `close`."""
-        self.takes = takes
-        self.are_few = syncs_each(work.root, len(takes))
+        self.takes = downloads
+        self.are_few = syncs_each(context.root, len(downloads))
         self.settled: Settled = {}
         self.lacking: list[Download] = []
-        self._root = work.root
-        self._placer = placer
-        self.folders = Folders(work.root)
+        self._root = context.root
+        self._placer = writer
+        self.folders = Folders(context.root)
         self._ready: list[tuple[Download, Staged, bytes]] = []
 
     def stage(self, chunks: Sequence[Chunk], on_disk: ChunkLocations) -> None:
         """Write all files whose chunks are available, under temporary names."""
         with ChunkSources(self._root, chunks, on_disk) as sources:
-            for take in self.takes:
+            for download in self.takes:
                 try:
-                    self._stage(sources, take)
+                    self._stage(sources, download)
                 except DamagedError:
-                    self.lacking.append(take)
+                    self.lacking.append(download)
                 except AeorError as error:
-                    self._placer.failed(take.path, error)
+                    self._placer.failed(download.path, error)
 
     def place(self) -> None:
         """Rename the staged files into place."""
-        for take, file, chunks in self._ready:
+        for download, file, chunks in self._ready:
             try:
-                with disk_errors(take.path):
-                    folder = self.folders.of(take.path)
-                    self.settled[take.path] = self._placer.place(folder, take, file, chunks)
+                with disk_errors(download.path):
+                    folder = self.folders.of(download.path)
+                    self.settled[download.path] = self._placer.place(folder, download, file, chunks)
             except AeorError as error:
-                self._placer.failed(take.path, error)
+                self._placer.failed(download.path, error)
 
     def close(self) -> None:
         """Delete the files that were not placed, and close the folders."""
@@ -435,14 +435,14 @@ class Writing:
         self._ready.clear()
         self.folders.close()
 
-    def _stage(self, sources: ChunkSources, take: Download) -> None:
-        data, packed = _assemble(take, sources)
-        folder = self.folders.of(take.path)
-        with disk_errors(take.path):
+    def _stage(self, sources: ChunkSources, download: Download) -> None:
+        data, packed = _assemble(download, sources)
+        folder = self.folders.of(download.path)
+        with disk_errors(download.path):
             file = folder.stage()
             try:
                 file.write(data)
-                finish(folder, take, file)
+                finish(folder, download, file)
                 if self.are_few:
                     file.sync()
             except BaseException:
@@ -450,10 +450,10 @@ class Writing:
                 raise
             os.close(file.handle)  # it keeps its temporary name
             file.handle = -1
-        self._ready.append((take, file, packed))
+        self._ready.append((download, file, packed))
 
 
-def _assemble(take: Download, sources: ChunkSources) -> tuple[bytes, bytes]:
+def _assemble(download: Download, sources: ChunkSources) -> tuple[bytes, bytes]:
     """Return the verified data of a file and its packed chunk list.
 
     Raises:
@@ -462,39 +462,39 @@ def _assemble(take: Download, sources: ChunkSources) -> tuple[bytes, bytes]:
     """
     parts, sizes = [], []
     size = 0
-    for wanted in chunk_ids(take.remote.chunks):
+    for wanted in chunk_ids(download.remote.chunks):
         plain = sources.get(wanted)
         if plain is None:
             raise DamagedError("the server does not have all of it (any more)")
         size += len(plain)
-        if size > take.remote.size:
+        if size > download.remote.size:
             raise CorruptError("the server lists more chunk data than the size of the file")
         parts.append(plain)
         sizes.append((wanted, len(plain)))
     data = b"".join(parts)
-    if content_hash(data) != take.remote.content:
+    if content_hash(data) != download.remote.content:
         raise CorruptError(
             "the content that the server sent does not match its hash; it was discarded"
         )
     return data, local.pack(sizes)
 
 
-def finish(folder: Directory, take: Download, file: Staged) -> None:
+def finish(folder: Directory, download: Download, file: Staged) -> None:
     """Set the times and the mode of a file before it is put in its place."""
     like = None
-    if take.fingerprint is not None and take.fingerprint.kind is Kind.FILE:
-        like = folder.access(local.name(take.path))
-    told = take.remote
+    if download.fingerprint is not None and download.fingerprint.kind is Kind.FILE:
+        like = folder.access(local.name(download.path))
+    remote_state = download.remote
     file.finish(
-        told.mtime_ns,
-        executable=told.executable,
+        remote_state.mtime_ns,
+        executable=remote_state.executable,
         like=like,
-        closed=told.closed,
-        opened=take.granted_bits,
+        closed=remote_state.closed,
+        opened=download.granted_bits,
     )
 
 
-def respell_folders(work: PassContext, plan: Plan) -> bool:
+def respell_folders(context: PassContext, plan: Plan) -> bool:
     """Rename directories whose names change only in case. Return whether there were any.
 
     This is for disks that treat ``Docs`` and ``docs`` as one name. The server reports such a
@@ -509,15 +509,15 @@ def respell_folders(work: PassContext, plan: Plan) -> bool:
         if is_folder(step.fingerprint)
     }
     done = False
-    for take in plan.downloads if gone else ():
-        old, new = gone.get(take.path.casefold()), take.path
-        is_new = take.remote.kind == Kind.DIRECTORY and take.fingerprint is None
+    for download in plan.downloads if gone else ():
+        old, new = gone.get(download.path.casefold()), download.path
+        is_new = download.remote.kind == Kind.DIRECTORY and download.fingerprint is None
         if old is None or not is_new or local.parent(old) != local.parent(new):
             continue
-        with suppress(LostError), work.root.at(new) as (folder, name):
+        with suppress(LostError), context.root.at(new) as (folder, name):
             if names.respell(folder.handle, local.name(old), name):
                 folder.sync()
-                _move_records(work.ledger, old, new)
+                _move_records(context.ledger, old, new)
                 done = True
     return done
 
@@ -532,14 +532,14 @@ def _move_records(ledger: Ledger, old: str, new: str) -> None:
         copies = ledger.copies()  # before they are forgotten with the folder
         # Versions belong to a path; the next pass learns those of the new one.
         known = [
-            (named(path), replace(agreed, base="", version=""))
-            for path, agreed in ledger.below(old)
+            (named(path), replace(synced, base="", version=""))
+            for path, synced in ledger.below(old)
         ]
         ledger.forget_below(old)
         ledger.record(known)
         # Treat a path as deleted unless the server has reported it under the new name.
-        untold = [path for path, _ in known if ledger.change_of(path) is None]
-        ledger.postpone(dict.fromkeys(untold, b""))
+        unreported = [path for path, _ in known if ledger.change_of(path) is None]
+        ledger.postpone(dict.fromkeys(unreported, b""))
         for path, copy in copies.items():
             if local.is_inside(path, old):
                 ledger.add_copy(named(path), replace(copy, path=named(copy.path)))
