@@ -50,23 +50,23 @@ from aeorsync.wire.deltas import Bases
 MAX_FILES: Final = 1000
 
 
-async def pull(work: PassContext, plan: Plan, clock: WallClock) -> None:
+async def pull(context: PassContext, plan: Plan, clock: WallClock) -> None:
     """Execute the downloads and local deletions of a plan.
 
     If the server is unreachable or rejects the request, the files installed so far are recorded.
     """
-    await _Pull(work, plan, clock).run()
+    await _Pull(context, plan, clock).run()
 
 
 class _Pull:
-    def __init__(self, work: PassContext, plan: Plan, clock: WallClock) -> None:
-        self._work = work
-        self._placer = Placer(work, clock)
+    def __init__(self, context: PassContext, plan: Plan, clock: WallClock) -> None:
+        self._work = context
+        self._placer = Placer(context, clock)
         self._removes = {step.path: step for step in plan.local_deletes}
-        self._takes = [take for take in plan.downloads if self._can_hold(take)]
-        size = sum(take.remote.size for take in self._takes if not take.has_same_content)
+        self._takes = [step for step in plan.downloads if self._can_hold(step)]
+        size = sum(step.remote.size for step in self._takes if not step.has_same_content)
         count = len(self._takes) + len(self._removes)
-        self._progress = ProgressCount(Phase.PULL, work.report, count, size)
+        self._progress = ProgressCount(Phase.PULL, context.report, count, size)
         self._stages = asyncio.Lock()
         self._writes = asyncio.Lock()
         self._placed: list[Writing] = []
@@ -74,56 +74,56 @@ class _Pull:
 
     async def run(self) -> None:
         touched = self._work.urgency.touched
-        touched.update(take.path for take in self._takes)
+        touched.update(step.path for step in self._takes)
         touched.update(self._removes)
-        for some in _twins_last([take for take in self._takes if is_folder(take.remote)]):
+        for some in _twins_last([step for step in self._takes if is_folder(step.remote)]):
             await self._step(self._placer.make_folders, await self._in_reach(some))
-        leaves = [take for take in self._takes if not is_folder(take.remote)]
-        await self._place_leaves([take for take in leaves if not is_folder(take.fingerprint)])
+        leaves = [step for step in self._takes if not is_folder(step.remote)]
+        await self._place_leaves([step for step in leaves if not is_folder(step.fingerprint)])
         await self._remove()
-        await self._place_leaves([take for take in leaves if is_folder(take.fingerprint)])
+        await self._place_leaves([step for step in leaves if is_folder(step.fingerprint)])
 
-    def _can_hold(self, take: Download) -> bool:
-        flaw = names.flaw(take.path)
-        if flaw is None and take.remote.kind == Kind.SYMLINK:
-            flaw = names.target_flaw(take.remote.content.decode())
-        if flaw is not None:
+    def _can_hold(self, step: Download) -> bool:
+        error_text = names.flaw(step.path)
+        if error_text is None and step.remote.kind == Kind.SYMLINK:
+            error_text = names.target_flaw(step.remote.content.decode())
+        if error_text is not None:
             self._work.report_problem(
-                take.path, ProblemReason.NAME, f"{flaw} It stays on the server."
+                step.path, ProblemReason.NAME, f"{error_text} It stays on the server."
             )
-        return flaw is None
+        return error_text is None
 
-    async def _in_reach(self, takes: list[Download]) -> list[Download]:
-        return await bridge.run(self._placer.in_reach, takes) if takes else takes
+    async def _in_reach(self, downloads: list[Download]) -> list[Download]:
+        return await bridge.run(self._placer.in_reach, downloads) if downloads else downloads
 
-    async def _place_leaves(self, takes: list[Download]) -> None:
-        takes = await self._in_reach(takes)
-        right = [take for take in takes if take.has_same_content]
+    async def _place_leaves(self, downloads: list[Download]) -> None:
+        downloads = await self._in_reach(downloads)
+        right = [step for step in downloads if step.has_same_content]
         await self._step(self._placer.touch, right)
-        takes = await self._move(
-            [take for take in takes if not take.has_same_content] if right else takes
+        downloads = await self._move(
+            [step for step in downloads if not step.has_same_content] if right else downloads
         )
-        links = [take for take in takes if take.remote.kind == Kind.SYMLINK]
+        links = [step for step in downloads if step.remote.kind == Kind.SYMLINK]
         await self._step(self._placer.make_links, links)
-        await self._files([take for take in takes if take.remote.kind == Kind.FILE])
+        await self._files([step for step in downloads if step.remote.kind == Kind.FILE])
 
-    async def _step(self, act: Callable[[list[Download]], Settled], takes: list[Download]) -> None:
-        for at in range(0, len(takes), MAX_FILES):
-            some = takes[at : at + MAX_FILES]
+    async def _step(self, act: Callable[[list[Download]], Settled], downloads: list[Download]) -> None:
+        for at in range(0, len(downloads), MAX_FILES):
+            some = downloads[at : at + MAX_FILES]
             await bridge.run(interrupted.log_replacements, self._work.ledger, some)
             await self._record(some, await bridge.run(act, some))
 
     # Moves
 
-    async def _move(self, takes: list[Download]) -> list[Download]:
+    async def _move(self, downloads: list[Download]) -> list[Download]:
         """Move the files that need not be fetched, and return the rest."""
-        moves, stats = await bridge.run(self._find_moves, takes), self._work.stats
+        moves, stats = await bridge.run(self._find_moves, downloads), self._work.stats
         for at in range(0, len(moves), MAX_FILES):
             some = moves[at : at + MAX_FILES]
-            settled = await bridge.run(self._placer.move, some)
-            await bridge.run(self._work.record_synced, settled)
+            updates = await bridge.run(self._placer.move, some)
+            await bridge.run(self._work.record_synced, updates)
             # If a move fails, the file is fetched, and the old one deleted.
-            here = [step for step in some if step.path in settled]
+            here = [step for step in some if step.path in updates]
             for step in here:
                 del self._removes[step.source.path]
                 stats.moved += 1
@@ -133,30 +133,30 @@ class _Pull:
             if here:
                 self._progress.add(2 * len(here), sum(step.take.remote.size for step in here))
         moved = {step.path for step in moves if step.source.path not in self._removes}
-        return [take for take in takes if take.path not in moved]
+        return [step for step in downloads if step.path not in moved]
 
-    def _find_moves(self, takes: list[Download]) -> list[Move]:
+    def _find_moves(self, downloads: list[Download]) -> list[Move]:
         wanted: dict[bytes, list[Download]] = defaultdict(list)
-        for take in takes:
-            if take.fingerprint is None and take.remote.kind == Kind.FILE and take.remote.size:
-                wanted[take.remote.content].append(take)
+        for step in downloads:
+            if step.fingerprint is None and step.remote.kind == Kind.FILE and step.remote.size:
+                wanted[step.remote.content].append(step)
         if not wanted or not self._removes:
             return []
         moves = []
         for source in self._removes.values():
-            agreed = self._work.ledger.agreed(source.path)
+            synced = self._work.ledger.agreed(source.path)
             if (
-                agreed
+                synced
                 and source.fingerprint.kind is Kind.FILE
-                and (waiting := wanted.get(agreed.content))
+                and (waiting := wanted.get(synced.content))
             ):
-                moves.append(Move(source, waiting.pop(0), agreed.chunks))
+                moves.append(Move(source, waiting.pop(0), synced.chunks))
         return moves
 
     # Files
 
-    async def _files(self, takes: list[Download]) -> None:
-        waiting = self._batches(takes)
+    async def _files(self, downloads: list[Download]) -> None:
+        waiting = self._batches(downloads)
 
         async def work() -> None:
             for batch in waiting:
@@ -164,7 +164,7 @@ class _Pull:
                     await self._bulk(fitting)
                 if self._work.urgency.is_set:
                     # Later passes fetch these: the server's changes wait in the ledger.
-                    left = (take.path for some in waiting for take in some)
+                    left = (step.path for some in waiting for step in some)
                     self._work.remaining.deferred += left
 
         try:
@@ -173,11 +173,11 @@ class _Pull:
             # Also after a failure or a cancel: what was placed has to be recorded.
             if self._placed:
                 await self._sync_placed()
-        for take in self._large:
-            await self._take_large(take)
+        for step in self._large:
+            await self._take_large(step)
         self._large.clear()
 
-    def _batches(self, takes: list[Download]) -> Iterator[list[Download]]:
+    def _batches(self, downloads: list[Download]) -> Iterator[list[Download]]:
         """Yield batches that are fetched and written at once; set large files aside.
 
         A batch is limited in bytes, files and folders.
@@ -185,79 +185,79 @@ class _Pull:
         batch: list[Download] = []
         folders: set[str] = set()
         size = 0
-        for take in takes:
+        for step in downloads:
             portion = self._work.request_sizer.request_bytes
             # A running transfer continues, even if the file would now fit into a batch.
-            if take.remote.size > portion or take.path in self._work.traffic.downloads:
-                self._large.append(take)
+            if step.remote.size > portion or step.path in self._work.traffic.downloads:
+                self._large.append(step)
                 continue
-            folders.add(local.parent(take.path))
-            is_full = size + take.remote.size > portion or len(folders) > MAX_HELD
+            folders.add(local.parent(step.path))
+            is_full = size + step.remote.size > portion or len(folders) > MAX_HELD
             if batch and (is_full or len(batch) >= MAX_FILES):
                 yield batch
-                batch, size, folders = [], 0, {local.parent(take.path)}
-            batch.append(take)
-            size += take.remote.size
+                batch, size, folders = [], 0, {local.parent(step.path)}
+            batch.append(step)
+            size += step.remote.size
         if batch:
             yield batch
 
-    async def _take_large(self, take: Download) -> None:
+    async def _take_large(self, step: Download) -> None:
         """Install a large file if its download is complete, or else start the download."""
-        work, lane = self._work, self._work.traffic.downloads
-        self._progress.leave_out(take.remote.size)
+        context, queue = self._work, self._work.traffic.downloads
+        self._progress.leave_out(step.remote.size)
         try:
-            done: LargeDownload | None = lane.claim(take.path)
+            done: LargeDownload | None = queue.claim(step.path)
         except OF_ONE_FILE as error:
-            self._placer.failed(take.path, error)
+            self._placer.failed(step.path, error)
             return
         if done is not None:
-            work.stats.bytes_received += done.work.stats.bytes_received
-            if done.take.remote.content == take.remote.content:
-                await self._place_large(done, take)
+            context.stats.bytes_received += done.work.stats.bytes_received
+            if done.take.remote.content == step.remote.content:
+                await self._place_large(done, step)
                 return
             await done.close()
-        lane.start(
-            take.path,
-            lambda running: running.take.remote.content == take.remote.content,
-            lambda: LargeDownload(work.for_background_transfer(), take),
+        queue.start(
+            step.path,
+            lambda running: running.take.remote.content == step.remote.content,
+            lambda: LargeDownload(context.for_background_transfer(), step),
         )
 
-    async def _place_large(self, download: LargeDownload, take: Download) -> None:
-        settled: Settled = {}
+    async def _place_large(self, download: LargeDownload, step: Download) -> None:
+        updates: Settled = {}
 
         def place() -> None:
             try:
-                settled[take.path] = download.place(self._placer, take)
+                updates[step.path] = download.place(self._placer, step)
             except AeorError as error:
-                self._placer.failed(take.path, error)
+                self._placer.failed(step.path, error)
 
         try:
             await bridge.run(place)
         finally:
             await download.close()
-        await self._record([take], settled)
+        await self._record([step], updates)
 
-    async def _bulk(self, batch: list[Download], *, is_again: bool = False) -> None:
-        work = self._work
-        on_disk, bases = ({}, {}) if is_again else await bridge.run(self._find_local_chunks, batch)
-        ids = chunk_ids(b"".join([take.remote.chunks for take in batch]))
-        chunks = await fetch(work, ids, on_disk, bases, checked=is_again)
+    async def _bulk(self, batch: list[Download], *, is_retry: bool = False) -> None:
+        context = self._work
+        on_disk, bases = ({}, {}) if is_retry else await bridge.run(self._find_local_chunks, batch)
+        ids = chunk_ids(b"".join([step.remote.chunks for step in batch]))
+        chunks = await fetch(context, ids, on_disk, bases, checked=is_retry)
         writing = Writing(self._work, self._placer, batch)
         try:
             # One batch at a time: threads that write small files only wait for each other.
             async with self._stages:
                 await bridge.run(writing.stage, chunks, on_disk)
             async with self._writes:
-                await bridge.run(interrupted.log_replacements, work.ledger, batch)
+                await bridge.run(interrupted.log_replacements, context.ledger, batch)
                 await self._put(writing)
         finally:
             await bridge.run_surely(writing.close)
-        if writing.lacking and not is_again:
-            await self._bulk(writing.lacking, is_again=True)
+        if writing.lacking and not is_retry:
+            await self._bulk(writing.lacking, is_retry=True)
             return
         text = "the server does not have all of it (any more); it will be retried"
-        for take in writing.lacking:
-            self._work.report_problem(take.path, ProblemReason.MISSING_CONTENT, text)
+        for step in writing.lacking:
+            self._work.report_problem(step.path, ProblemReason.MISSING_CONTENT, text)
 
     async def _put(self, writing: Writing) -> None:
         """Rename staged files into place. A large batch is recorded with the next one."""
@@ -279,44 +279,44 @@ class _Pull:
             await self._record_writing(self._placed.pop())
 
     async def _record_writing(self, writing: Writing) -> None:
-        lacking = {take.path for take in writing.lacking}
-        takes = [take for take in writing.takes if take.path not in lacking]
-        await self._record(takes, writing.settled)
+        lacking = {step.path for step in writing.lacking}
+        downloads = [step for step in writing.takes if step.path not in lacking]
+        await self._record(downloads, writing.settled)
 
     def _find_fitting(self, batch: list[Download]) -> list[Download]:
         """Return the files for which the disk has room; report the others."""
         with suppress(DiskError):
-            self._work.root.require_room("", sum(take.remote.size for take in batch))
+            self._work.root.require_room("", sum(step.remote.size for step in batch))
             return batch
         fitting: list[Download] = []
         size = 0
-        for take in batch:
+        for step in batch:
             try:
-                self._work.root.require_room(take.path, size + take.remote.size)
+                self._work.root.require_room(step.path, size + step.remote.size)
             except AeorError as error:
-                self._placer.failed(take.path, error)
+                self._placer.failed(step.path, error)
             else:
-                size += take.remote.size
-                fitting.append(take)
+                size += step.remote.size
+                fitting.append(step)
         return fitting
 
     def _find_local_chunks(self, batch: list[Download]) -> tuple[ChunkLocations, Bases]:
         found: ChunkLocations = {}
-        for take in batch:
-            if take.synced is not None or take.remote.size >= MIN_TWIN:
-                found |= find_sources(self._work.ledger, take)
+        for step in batch:
+            if step.synced is not None or step.remote.size >= MIN_TWIN:
+                found |= find_sources(self._work.ledger, step)
         bases: dict[bytes, tuple[bytes, ...]] = {}
-        for take in batch if found else ():
-            bases |= bases_of(take, found)
+        for step in batch if found else ():
+            bases |= bases_of(step, found)
         return found, bases
 
     # Deletions
 
     async def _remove(self) -> None:
         removes = list(self._removes.values())
-        settled = await bridge.run(self._placer.remove, removes)
-        await bridge.run(self._work.record_synced, settled)
-        for path in settled:
+        updates = await bridge.run(self._placer.remove, removes)
+        await bridge.run(self._work.record_synced, updates)
+        for path in updates:
             self._work.stats.deleted_local += 1
             self._work.report(Deleted(path, Side.LOCAL))
         if removes:
@@ -324,30 +324,30 @@ class _Pull:
 
     # Recording results
 
-    async def _record(self, takes: list[Download], settled: Settled) -> None:
-        await bridge.run(self._record_done, takes, settled)
+    async def _record(self, downloads: list[Download], updates: Settled) -> None:
+        await bridge.run(self._record_done, downloads, updates)
         size = 0
-        for take in takes:
-            size += 0 if take.has_same_content else take.remote.size
-            if take.path in settled:
+        for step in downloads:
+            size += 0 if step.has_same_content else step.remote.size
+            if step.path in updates:
                 self._work.stats.downloaded += 1
-                self._work.report(Downloaded(take.path, take.remote.size, take.synced is None))
-        if takes:
-            self._progress.add(len(takes), size)
+                self._work.report(Downloaded(step.path, step.remote.size, step.synced is None))
+        if downloads:
+            self._progress.add(len(downloads), size)
 
-    def _record_done(self, takes: list[Download], settled: Settled) -> None:
+    def _record_done(self, downloads: list[Download], updates: Settled) -> None:
         with self._work.ledger.transaction():
-            self._work.record_synced(settled)
+            self._work.record_synced(updates)
             # Keep the log entry of a file that was replaced immediately, so its state is dropped.
-            ended = {take.path for take in takes} - self._placer.replaced
+            ended = {step.path for step in downloads} - self._placer.replaced
             self._work.ledger.journal.placing.remove(ended)
 
 
 def _twins_last(folders: list[Download]) -> tuple[list[Download], list[Download]]:
     """Split off the contents of directories whose names may collide on this disk."""
-    counts = Counter(names.fold(take.path) for take in folders)
-    twins = {take.path for take in folders if counts[names.fold(take.path)] > 1}
+    counts = Counter(names.fold(step.path) for step in folders)
+    colliding = {step.path for step in folders if counts[names.fold(step.path)] > 1}
     parts: tuple[list[Download], list[Download]] = [], []
-    for take in folders:
-        parts[not twins.isdisjoint(local.path_and_ancestors(local.parent(take.path)))].append(take)
+    for step in folders:
+        parts[not colliding.isdisjoint(local.path_and_ancestors(local.parent(step.path)))].append(step)
     return parts
