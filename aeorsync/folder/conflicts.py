@@ -443,7 +443,7 @@ async def _push_copy_edit(context: PassContext, edit: EditCopy) -> None:
         context.report_problem(found.path, ProblemReason.CLASH, text)
         return
     upload = Upload(found.path, fingerprint, found.content, "", edit.copy.etag, None)
-    await send_file(context, upload, at_once=True)
+    await send_file(context, upload, durable=True)
     path = context.scope.absolute(edit.path)
     winner = await bridge.run(context.ledger.agreed, edit.path)
     if winner is not None and winner.base == edit.copy.etag:

@@ -62,13 +62,13 @@ _SOME: Final = 32
 """Chunks that are read at a time."""
 
 
-async def send_file(work: PassContext, give: Upload, *, at_once: bool = False) -> None:
+async def send_file(context: PassContext, step: Upload, *, durable: bool = False) -> None:
     """Upload the missing chunks of a file that was already hashed.
 
     With ``durable`` the chunks are durable on return, for callers that do not resend chunks that a
     commit reports as missing. Raises `StaleError` if the file has changed.
     """
-    sending = LargeUpload(work, give, at_once=at_once)
+    sending = LargeUpload(context, step, durable=durable)
 
     async def send() -> None:
         while await sending.piece():
@@ -77,21 +77,21 @@ async def send_file(work: PassContext, give: Upload, *, at_once: bool = False) -
     await task_group(*(send() for _ in range(IN_FLIGHT)))
 
 
-async def whole_files(work: PassContext, gives: Sequence[Upload]) -> AsyncIterator[list[Chunk]]:
+async def whole_files(context: PassContext, uploads: Sequence[Upload]) -> AsyncIterator[list[Chunk]]:
     """Yield all chunks of some files, a few at a time, for a commit that sends them along.
 
     Raises:
         BadRequestError: A file has changed, or cannot be read; ``path`` says which.
     """
-    for give in gives:
-        waiting = deque(_places(give))
+    for step in uploads:
+        waiting = deque(_places(step))
         while waiting:
             some = [waiting.popleft() for _ in range(min(len(waiting), _SOME))]
             try:
-                chunks = await bridge.run(read_some, work.root, give, some)
+                chunks = await bridge.run(read_some, context.root, step, some)
             except AeorError as error:
                 refusal = BadRequestError(error.message)
-                refusal.path = work.scope.absolute(give.path)
+                refusal.path = context.scope.absolute(step.path)
                 raise refusal from error
             yield chunks
 
@@ -104,15 +104,15 @@ class LargeUpload:
         done: Bytes that were sent, or that the server already had.
     """
 
-    def __init__(self, work: PassContext, give: Upload, *, at_once: bool = False) -> None:
+    def __init__(self, context: PassContext, step: Upload, *, durable: bool = False) -> None:
         """Prepare the upload without reading anything. For ``durable`` see `send_file`."""
-        self.give = give
+        self.give = step
         self.done = 0
-        self.work = work
-        self._at_once = at_once
+        self.work = context
+        self._at_once = durable
         self._turn = asyncio.Lock()
         self._unsynced = 0
-        self._recipes = Recipes(work)
+        self._recipes = Recipes(context)
         self._missing: deque[ChunkRange] | None = None
 
     @property
@@ -136,7 +136,7 @@ class LargeUpload:
         chunks = await bridge.run(read_some, self.work.root, self.give, some)
         chunks = await self._recipes.send([self.give], chunks)
         await self._send(chunks, self.size - self.done)
-        self.done += sum(place.size for place in some)
+        self.done += sum(chunk_range.size for chunk_range in some)
         return True
 
     async def finish(self) -> None:
@@ -166,10 +166,10 @@ class LargeUpload:
             may_grow = self.work.keeps_changing(self.path)
             content = await bridge.run(read_edited, self.work.root, self.give, may_grow=may_grow)
             self.give = self.give.with_content(content)
-        first = {place.id: place for place in _places(self.give)}
+        first = {chunk_range.id: chunk_range for chunk_range in _places(self.give)}
         needed = await lacking(self.work, [self.give])
-        missing = deque(place for one, place in first.items() if one in needed)
-        self.done = self.size - sum(place.size for place in missing)
+        missing = deque(chunk_range for one, chunk_range in first.items() if one in needed)
+        self.done = self.size - sum(chunk_range.size for chunk_range in missing)
         return missing
 
     def _next(self, missing: deque[ChunkRange]) -> list[ChunkRange]:
@@ -184,8 +184,8 @@ class LargeUpload:
 class NewUpload(LargeUpload):
     """Uploads a large file that the server has never had, while it is read."""
 
-    def __init__(self, work: PassContext, give: Upload) -> None:
-        super().__init__(work, give)
+    def __init__(self, context: PassContext, step: Upload) -> None:
+        super().__init__(context, step)
         self._handle = -1
         self._may_grow = False
         self._cutting: Cutting | None = None
@@ -216,8 +216,8 @@ class NewUpload(LargeUpload):
         if self._cutting is not None:
             content = Content(self._cutting.hash, self._cutting.size, b"".join(self._cut))
             with disk_errors(self.path):
-                here, may_grow = self.give.fingerprint, self._may_grow
-                await bridge.run(require_content, self._handle, here, content, may_grow=may_grow)
+                fingerprint, may_grow = self.give.fingerprint, self._may_grow
+                await bridge.run(require_content, self._handle, fingerprint, content, may_grow=may_grow)
             self.give = self.give.with_content(content)
         await self.close()
 
@@ -262,10 +262,10 @@ class LargeUploads:
         untouched: The synced state of files with a new fingerprint but the same content.
     """
 
-    def __init__(self, work: PassContext, progress: ProgressCount) -> None:
+    def __init__(self, context: PassContext, progress: ProgressCount) -> None:
         self.there: dict[str, LargeUpload] = {}
         self.untouched: dict[str, SyncedState | None] = {}
-        self._work = work
+        self._work = context
         self._progress = progress
 
     def is_large(self, path: str, size: int) -> bool:
@@ -273,55 +273,55 @@ class LargeUploads:
         # A running transfer continues, even if the file would now fit into a commit.
         return size > self._work.request_sizer.request_bytes or path in self._work.traffic.uploads
 
-    def arrived(self, give: Upload) -> Upload | None:
+    def arrived(self, step: Upload) -> Upload | None:
         """Return the step to commit if its transfer is done. Otherwise start the transfer."""
-        done = self._claim(give)
+        done = self._claim(step)
         if done is None:
             return None
         self._work.stats.bytes_sent += done.work.stats.bytes_sent
-        here, content, was = done.give.fingerprint, done.give.content, give.synced
-        is_same = was and content and content.hash == was.content and not give.has_new_mode
-        if was and is_same and is_untouched(was, here):
+        fingerprint, content, was = done.give.fingerprint, done.give.content, step.synced
+        is_same = was and content and content.hash == was.content and not step.has_new_mode
+        if was and is_same and is_untouched(was, fingerprint):
             # Only the fingerprint changed, as after the disk was remounted.
-            self.untouched[give.path] = replace(was, fingerprint=here)
+            self.untouched[step.path] = replace(was, fingerprint=fingerprint)
             return None
-        self.there[give.path] = done
-        if here != give.fingerprint:
+        self.there[step.path] = done
+        if fingerprint != step.fingerprint:
             # It has changed since: this pass commits what was sent, the next one the new content.
-            self._work.remaining.retry_paths.add(give.path)
-        return give._replace(fingerprint=here).with_content(content)
+            self._work.remaining.retry_paths.add(step.path)
+        return step._replace(fingerprint=fingerprint).with_content(content)
 
     def put_back(self, paths: Iterable[str]) -> None:
         """Keep the transfers of files that were not committed for the next pass."""
         for path in self.there.keys() & set(paths):
             self._work.traffic.uploads.put_back(self.there[path])
 
-    def _claim(self, give: Upload) -> LargeUpload | None:
+    def _claim(self, step: Upload) -> LargeUpload | None:
         """Return a finished upload, or make sure that one is running."""
-        work, lane = self._work, self._work.traffic.uploads
+        context, queue = self._work, self._work.traffic.uploads
         try:
-            done: LargeUpload | None = lane.claim(give.path)
+            done: LargeUpload | None = queue.claim(step.path)
         except StaleError:
-            work.remaining.retry_paths.add(give.path)
+            context.remaining.retry_paths.add(step.path)
             return None
         except DiskError as error:
-            work.report_problem(give.path, ProblemReason.UNREADABLE, error.message)
+            context.report_problem(step.path, ProblemReason.UNREADABLE, error.message)
             return None
         except (DeniedError, FullError) as error:
-            tell_refused(work, give.path, error)
+            tell_refused(context, step.path, error)
             return None
         if done is None:
-            kind = NewUpload if give.is_unread and give.synced is None else LargeUpload
-            lane.start(
-                give.path,
-                lambda running: _goes_on(running.give, give),
-                lambda: kind(work.for_background_transfer(), give),
+            kind = NewUpload if step.is_unread and step.synced is None else LargeUpload
+            queue.start(
+                step.path,
+                lambda running: _goes_on(running.give, step),
+                lambda: kind(context.for_background_transfer(), step),
             )
-            self._progress.leave_out(give.fingerprint.size)
+            self._progress.leave_out(step.fingerprint.size)
         return done
 
 
-def tell_refused(work: PassContext, path: str, error: AeorError) -> None:
+def tell_refused(context: PassContext, path: str, error: AeorError) -> None:
     """Report a file that the server does not accept."""
     # Without write permission the server answers as if the path did not exist.
     is_hidden = isinstance(error, NotFoundError | DeniedError) and not isinstance(
@@ -330,15 +330,15 @@ def tell_refused(work: PassContext, path: str, error: AeorError) -> None:
     reason = "this key may not write there" if is_hidden else error.told or error.message
     reason = reason.removesuffix("; nothing was changed")
     text = f"the server refused it: {reason}; it is kept as it is here"
-    work.report_problem(
+    context.report_problem(
         path,
         ProblemReason.NAME if isinstance(error, TooDeepError) else ProblemReason.REFUSED,
         text,
     )
 
 
-def _places(give: Upload) -> Iterator[ChunkRange]:
-    return chunk_ranges(give.content.chunks if give.content else b"")
+def _places(step: Upload) -> Iterator[ChunkRange]:
+    return chunk_ranges(step.content.chunks if step.content else b"")
 
 
 def _goes_on(one: Upload, other: Upload) -> bool:
