@@ -77,7 +77,7 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
     """Return the origins of what a plan uploads. Blocking."""
     if ledger.is_private:
         return Origins.none()  # they would tell the node plaintext names
-    files = [give for give in plan.uploads if give.fingerprint.kind is not Kind.DIRECTORY]
+    files = [upload for upload in plan.uploads if upload.fingerprint.kind is not Kind.DIRECTORY]
     moved = _moved_files(root, plan, files)
     renamed = {
         source.path
@@ -86,17 +86,17 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
     }
     directories, ids = _directories(root, ledger, plan, renamed)
     sources: dict[str, Source | None] = {**directories, **moved}
-    for give in files:
-        if give.synced is None or give.synced.kind is Kind.DIRECTORY:
+    for upload in files:
+        if upload.synced is None or upload.synced.kind is Kind.DIRECTORY:
             continue
-        is_new = give.path in renamed or not ids.keys().isdisjoint(
-            local.path_and_ancestors(give.path)
+        is_new = upload.path in renamed or not ids.keys().isdisjoint(
+            local.path_and_ancestors(upload.path)
         )
-        if is_new or _was_renamed_earlier(ledger, give, give.synced):
-            source = moved.get(give.path)
+        if is_new or _was_renamed_earlier(ledger, upload, upload.synced):
+            source = moved.get(upload.path)
             # The server would take a move from a temporary name for a save of the old file.
-            if source is None or scratch_names.is_temporary_for(source.path, give.path):
-                sources[give.path] = None
+            if source is None or scratch_names.is_temporary_for(source.path, upload.path):
+                sources[upload.path] = None
     return Origins(sources, ids)
 
 
@@ -107,56 +107,56 @@ def _moved_files(root: SafeRoot, plan: Plan, files: list[Upload]) -> dict[str, S
     if not left:
         return moved
     with root.folder() as top:
-        for give in files:
-            source = left.get(give.fingerprint.inode)
-            if source is not None and _is_same_file(top.handle, give, source.was.fingerprint):
-                moved[give.path] = left.pop(give.fingerprint.inode)
+        for upload in files:
+            source = left.get(upload.fingerprint.inode)
+            if source is not None and _is_same_file(top.handle, upload, source.was.fingerprint):
+                moved[upload.path] = left.pop(upload.fingerprint.inode)
     # Some file systems give a renamed file another inode number.
-    used, looks = (
+    used, fingerprints = (
         {source.path for source in moved.values()},
         {g.path: g.fingerprint for g in files},
     )
-    for path, drop in plan.moves().items():
-        if drop.path not in used and _is_unchanged(looks[path], drop.synced.fingerprint):
-            moved.setdefault(path, Source(drop.path, drop.synced, drop.base))
+    for path, delete in plan.moves().items():
+        if delete.path not in used and _is_unchanged(fingerprints[path], delete.synced.fingerprint):
+            moved.setdefault(path, Source(delete.path, delete.synced, delete.base))
     return moved
 
 
-def _left(drops: Iterable[DeleteRemote], files: Iterable[Upload]) -> Iterator[Source]:
+def _left(deletes: Iterable[DeleteRemote], files: Iterable[Upload]) -> Iterator[Source]:
     """Yield the synced files and symlinks that are no longer at their paths."""
-    for drop in drops:
-        if drop.kind is not Kind.DIRECTORY:
-            yield Source(drop.path, drop.synced, drop.base)
-    for give in files:
-        was = give.synced
+    for delete in deletes:
+        if delete.kind is not Kind.DIRECTORY:
+            yield Source(delete.path, delete.synced, delete.base)
+    for upload in files:
+        before = upload.synced
         if (
-            was
-            and was.kind is not Kind.DIRECTORY
-            and was.fingerprint.inode != give.fingerprint.inode
+            before
+            and before.kind is not Kind.DIRECTORY
+            and before.fingerprint.inode != upload.fingerprint.inode
         ):
-            yield Source(give.path, was, give.base)
+            yield Source(upload.path, before, upload.base)
 
 
-def _is_same_file(top: int, give: Upload, was: Fingerprint) -> bool:
+def _is_same_file(top: int, upload: Upload, before: Fingerprint) -> bool:
     """Whether an upload with the inode of a synced file is that file, perhaps edited."""
-    if _is_unchanged(give.fingerprint, was):
+    if _is_unchanged(upload.fingerprint, before):
         return True
-    born = birth_ns(top, give.path)
-    return give.fingerprint.kind is was.kind and born is not None and born <= was.ctime_ns
+    born = birth_ns(top, upload.path)
+    return upload.fingerprint.kind is before.kind and born is not None and born <= before.ctime_ns
 
 
-def _is_unchanged(here: Fingerprint, was: Fingerprint) -> bool:
-    return (here.kind, here.size, here.mtime_ns) == (was.kind, was.size, was.mtime_ns)
+def _is_unchanged(fingerprint: Fingerprint, before: Fingerprint) -> bool:
+    return (fingerprint.kind, fingerprint.size, fingerprint.mtime_ns) == (before.kind, before.size, before.mtime_ns)
 
 
-def _was_renamed_earlier(ledger: Ledger, give: Upload, was: SyncedState) -> bool:
+def _was_renamed_earlier(ledger: Ledger, upload: Upload, before: SyncedState) -> bool:
     """Whether an earlier pass has uploaded the file that was at a path, under another name."""
-    look = was.fingerprint
-    return look.inode != give.fingerprint.inode and any(
-        path != give.path
-        and twin.fingerprint.equals_ignoring_ctime(look)
-        and not scratch_names.is_set_aside(give.path, path)
-        for path, twin in ledger.by_content(was.content, _MAX_TWINS)
+    fingerprint = before.fingerprint
+    return fingerprint.inode != upload.fingerprint.inode and any(
+        path != upload.path
+        and duplicate.fingerprint.equals_ignoring_ctime(fingerprint)
+        and not scratch_names.is_set_aside(upload.path, path)
+        for path, duplicate in ledger.by_content(before.content, _MAX_TWINS)
     )
 
 
@@ -164,33 +164,33 @@ def _directories(
     root: SafeRoot, ledger: Ledger, plan: Plan, renamed: Collection[str]
 ) -> tuple[dict[str, Source | None], dict[str, int]]:
     """Return the origins of directories, and the IDs of those that replaced synced ones."""
-    dropped = {drop.path for drop in plan.remote_deletes}
-    above = local.folders_above([*dropped, *(give.path for give in plan.uploads)]) - dropped
+    dropped = {delete.path for delete in plan.remote_deletes}
+    above = local.folders_above([*dropped, *(upload.path for upload in plan.uploads)]) - dropped
     rows = ((path, ledger.agreed(path)) for path in above)
-    agreed = {path: was for path, was in rows if was is not None and was.kind is Kind.DIRECTORY}
-    now = directory_ids.read_ids(root, agreed)
+    synced = {path: before for path, before in rows if before is not None and before.kind is Kind.DIRECTORY}
+    now = directory_ids.read_ids(root, synced)
     refilled = _refilled(ledger, plan, {*dropped, *renamed})
     replaced = {
         path: now.get(path, UNKNOWN)
-        for path, was in agreed.items()
-        if _is_replaced(id_of(was), now.get(path, UNKNOWN), is_refilled=path in refilled)
+        for path, before in synced.items()
+        if _is_replaced(id_of(before), now.get(path, UNKNOWN), is_refilled=path in refilled)
     }
     sources: dict[str, Source | None] = dict.fromkeys(replaced)
     left = [
-        Source(drop.path, drop.synced)
-        for drop in plan.remote_deletes
-        if drop.kind is Kind.DIRECTORY
+        Source(delete.path, delete.synced)
+        for delete in plan.remote_deletes
+        if delete.kind is Kind.DIRECTORY
     ]
-    left += [Source(path, agreed[path]) for path in replaced]
+    left += [Source(path, synced[path]) for path in replaced]
     if by_id := _by_id(left):
-        new = (give.path for give in plan.uploads if give.fingerprint.kind is Kind.DIRECTORY)
+        new = (upload.path for upload in plan.uploads if upload.fingerprint.kind is Kind.DIRECTORY)
         ids = directory_ids.read_ids(root, new)
         sources |= {path: by_id.pop(one) for path, one in ids.items() if one in by_id}
     return sources, replaced
 
 
-def _is_replaced(was: int, now: int, *, is_refilled: bool) -> bool:
-    return was != now if is_comparable(was, now) else is_refilled
+def _is_replaced(before: int, now: int, *, is_refilled: bool) -> bool:
+    return before != now if is_comparable(before, now) else is_refilled
 
 
 def _refilled(ledger: Ledger, plan: Plan, gone: Collection[str]) -> set[str]:
@@ -199,7 +199,7 @@ def _refilled(ledger: Ledger, plan: Plan, gone: Collection[str]) -> set[str]:
     Where the disk cannot tell directories apart, these count as new.
     """
     both = {local.parent(path) for path in gone} & {
-        local.parent(give.path) for give in plan.uploads
+        local.parent(upload.path) for upload in plan.uploads
     }
     return {
         directory
