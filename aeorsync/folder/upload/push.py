@@ -117,7 +117,7 @@ class Batch(msgspec.Struct):
 
     def drop_at(self, path: str) -> DeleteRemote | None:
         """Return the deletion of a path, if it has one."""
-        return next((drop for drop in self.drops if drop.path == path), None)
+        return next((step_ for step_ in self.drops if step_.path == path), None)
 
     def add(self, other: "Batch") -> None:
         """Add the changes of another one."""
@@ -130,51 +130,51 @@ class Batch(msgspec.Struct):
         """Return the batch without some paths; a file that moves to one stays where it was."""
         gone = {*paths, *(self.moves[path] for path in paths if path in self.moves)}
         return Batch(
-            [drop for drop in self.drops if drop.path not in gone],
-            [give for give in self.gives if give.path not in gone],
+            [step_ for step_ in self.drops if step_.path not in gone],
+            [step for step in self.gives if step.path not in gone],
             self.size,
             {path: was for path, was in self.moves.items() if was not in paths},
         )
 
     def having(self, contents: Mapping[str, Content]) -> "Batch":
         """Return the batch with the contents of files that were read meanwhile."""
-        gives = [give.with_content(contents.get(give.path)) for give in self.gives]
-        return Batch(self.drops, gives, self.size, self.moves)
+        uploads = [step.with_content(contents.get(step.path)) for step in self.gives]
+        return Batch(self.drops, uploads, self.size, self.moves)
 
 
 _Ready = tuple[Batch, list[Chunk]]
 """A batch to commit, and the chunks to send with it."""
 
 
-async def push(work: PassContext, plan: Plan) -> None:
+async def push(context: PassContext, plan: Plan) -> None:
     """Execute the uploads and remote deletions of a plan.
 
     If the server is unreachable or rejects everything, the commits made so far are recorded.
     """
-    await _Push(work, plan).run()
+    await _Push(context, plan).run()
 
 
 class _Push:
-    def __init__(self, work: PassContext, plan: Plan) -> None:
-        self._work = work
+    def __init__(self, context: PassContext, plan: Plan) -> None:
+        self._work = context
         self._plan = plan
         self._refused = 0
         self._denied: set[str] = set()  # paths this client may not delete
         self._needed: set[str] = set()
         total = len(plan.uploads) + len(plan.remote_deletes)
-        self._paths = {give.path for give in plan.uploads} | {
-            drop.path for drop in plan.remote_deletes
+        self._paths = {step.path for step in plan.uploads} | {
+            step_.path for step_ in plan.remote_deletes
         }
         self._moves = plan.moves()
         self._sources = plan.move_sources(self._moves)
         self._progress = ProgressCount(
-            Phase.PUSH, work.report, total, plan.upload_bytes(self._moves)
+            Phase.PUSH, context.report, total, plan.upload_bytes(self._moves)
         )
         self._whole: set[str] = set()
         self._modes: dict[str, int] = {}  # of the files that were read, until they are committed
         self._reads = asyncio.Lock()
         self._begun: deque[Batch] = deque()
-        self._large = LargeUploads(work, self._progress)
+        self._large = LargeUploads(context, self._progress)
         self._cursor: str | None = None
         self._recording: asyncio.Task[None] | None = None
         self._origins = Origins.none()
@@ -241,11 +241,11 @@ class _Push:
         """Leave the rest to later passes; a moved file is left together with its old path."""
         left = self._work.remaining.deferred
         for batch in (*self._begun, *waiting):
-            for give in batch.gives:
-                left.append(give.path)
-                if give.path in batch.moves:
-                    left.append(batch.moves[give.path])
-            left += [drop.path for drop in batch.drops]
+            for step in batch.gives:
+                left.append(step.path)
+                if step.path in batch.moves:
+                    left.append(batch.moves[step.path])
+            left += [step_.path for step_ in batch.drops]
         self._large.put_back(left)
 
     def _read_ledger(self) -> None:
@@ -263,7 +263,7 @@ class _Push:
     # Reading
 
     async def _prepare(self, batch: Batch) -> _Ready:
-        unread = [give for give in batch.gives if give.is_unread or _may_be_key(give, batch)]
+        unread = [step for step in batch.gives if step.is_unread or _may_be_key(step, batch)]
         fresh = Fresh()
         # Threads that read small files only wait for each other, and pay for each turn.
         turn = self._reads if batch.size < len(unread) * _SMALL else nullcontext()
@@ -274,35 +274,35 @@ class _Push:
             self._work.report_problems(keys)
             batch = batch.without(*(key.path for key in keys))
             batch = self._without(batch, fresh.spoiled).having(fresh.contents)
-        files = [give for give in batch.gives if give.content is not None]
+        files = [step for step in batch.gives if step.content is not None]
         if not files:
             return batch, []
         there = self._large.there.keys() | batch.moves.keys()
-        new = [give for give in files if give.path not in there]
+        new = [step for step in files if step.path not in there]
         if batch.size > UNASKED:
             wanted = await lacking(self._work, new)
         else:
             wanted = {
-                name for give in new if give.content for name in chunk_ids(give.content.chunks)
+                name for step in new if step.content for name in chunk_ids(step.content.chunks)
             }
         async with turn:
-            chunks, spoiled = await bridge.run(read_wanted, self._work.root, files, wanted, fresh)
-        if batch.size > UNASKED and any(give.synced for give in files):
+            chunks, failed = await bridge.run(read_wanted, self._work.root, files, wanted, fresh)
+        if batch.size > UNASKED and any(step.synced for step in files):
             chunks = await Recipes(self._work).send(files, chunks)
-        return self._without(batch, spoiled), chunks
+        return self._without(batch, failed), chunks
 
     def _read(self, unread: list[Upload]) -> tuple[Fresh, list[Problem]]:
         """Read files, and find the key files among them that must not be uploaded."""
-        fresh = read_fresh(self._work.root, {give.path: give.fingerprint for give in unread})
+        fresh = read_fresh(self._work.root, {step.path: step.fingerprint for step in unread})
         return fresh, exclusions.exclude_key_files(self._work.ledger, fresh.data)
 
-    def _without(self, batch: Batch, spoiled: Mapping[str, AeorError]) -> Batch:
-        for path, error in spoiled.items():
+    def _without(self, batch: Batch, failed: Mapping[str, AeorError]) -> Batch:
+        for path, error in failed.items():
             if isinstance(error, StaleError):
                 self._look_again(batch, path)
             else:
                 self._work.report_problem(path, ProblemReason.UNREADABLE, error.message)
-        return batch.without(*spoiled) if spoiled else batch
+        return batch.without(*failed) if failed else batch
 
     # Committing
 
@@ -312,7 +312,7 @@ class _Push:
             rows = _sent(batch)
             self._work.urgency.touched.update(row.path for row in rows)
             op = await bridge.run(interrupted.log_commit, self._work, rows)
-            whole = [give for give in batch.gives if give.path in self._whole]
+            whole = [step for step in batch.gives if step.path in self._whole]
             stated = self._origins.of([row.path for row in rows], (g.path for g in batch.gives))
             origins = self._origins.for_request(stated, self._work.scope)
             try:
@@ -352,15 +352,15 @@ class _Push:
             raise error
         if self._bring_whole(batch, path, error):
             return batch
-        is_restated = any(give.path == path and give.visible_version for give in batch.gives)
+        is_restated = any(step.path == path and step.visible_version for step in batch.gives)
         if is_restated and isinstance(error, BadRequestError):
             # The node may lack the other version's content, which is placed on another node.
             # Both versions are kept without restating that one; only the winner differs.
-            gives = [
+            uploads = [
                 one._replace(visible_version=None) if one.path == path else one
                 for one in batch.gives
             ]
-            return msgspec.structs.replace(batch, gives=gives)
+            return msgspec.structs.replace(batch, gives=uploads)
         self._refuse(batch, path, error)
         if batch.drop_at(path):
             self._needed |= folders_above([path])
@@ -375,12 +375,12 @@ class _Push:
 
         Without its folder, a later scan would not find out that it is missing here.
         """
-        needed = self._needed.intersection(drop.path for drop in batch.drops)
+        needed = self._needed.intersection(step_.path for step_ in batch.drops)
         return batch.without(*needed) if needed else batch
 
     def _without_files(self, batch: Batch, error: FullError) -> Batch:
         """Report the files that the server has no room for; return the rest, which needs none."""
-        files = (give.path for give in batch.gives if give.content is not None)
+        files = (step.path for step in batch.gives if step.content is not None)
         paths = [path for path in files if path not in batch.moves]
         if not paths:
             raise error
@@ -393,7 +393,7 @@ class _Push:
 
         Without them the commit cannot say who may read or run a file that may be created again.
         """
-        known, paths = self._modes, [give.path for give in batch.gives]
+        known, paths = self._modes, [step.path for step in batch.gives]
         read = {path: known.pop(path) for path in paths if path in known}
         paths = [path for path in paths if path not in read]
         modes = await bridge.run(modes_of, self._work.root, paths)
@@ -401,23 +401,23 @@ class _Push:
             return batch, None
         gone = dict.fromkeys(set(paths) - modes.keys(), StaleError("it is gone"))
         modes |= read
-        closed = [give for give in batch.gives if give.was_restricted]
+        closed = [step for step in batch.gives if step.was_restricted]
         replaced = await bridge.run(self._replaced, closed) if closed else set()
-        gives = [
+        uploads = [
             one.with_mode(
                 modes.get(one.path), self._sources.get(one.path), is_replaced=one.path in replaced
             )
             for one in batch.gives
         ]
-        return self._without(msgspec.structs.replace(batch, gives=gives), gone), modes
+        return self._without(msgspec.structs.replace(batch, gives=uploads), gone), modes
 
-    def _replaced(self, gives: list[Upload]) -> set[str]:
+    def _replaced(self, uploads: list[Upload]) -> set[str]:
         """Return the paths where another file has replaced the synced one. Blocking."""
         return {
-            give.path
-            for give in gives
-            if give.synced
-            and self._work.root.is_replaced(give.path, give.synced.fingerprint, give.fingerprint)
+            step.path
+            for step in uploads
+            if step.synced
+            and self._work.root.is_replaced(step.path, step.synced.fingerprint, step.fingerprint)
         }
 
     async def _record(
@@ -439,8 +439,8 @@ class _Push:
         The server may have lost chunks that it had, or may not let this key refer to them. Behind
         a load balancer, the next commit may reach a node that never had them.
         """
-        give = next((give for give in batch.gives if give.path == path), None)
-        if not isinstance(error, BadRequestError) or give is None or give.content is None:
+        step = next((step for step in batch.gives if step.path == path), None)
+        if not isinstance(error, BadRequestError) or step is None or step.content is None:
             return False
         is_new = path not in self._whole
         self._whole.add(path)
@@ -448,41 +448,41 @@ class _Push:
 
     def _take_reply(self, reply: CommitReply) -> None:
         """Take the cursor from the response, if this commit was the only remote change."""
-        work = self._work
-        is_all = not any(work.scope.relative(path) for path in reply.above)
+        context = self._work
+        is_all = not any(context.scope.relative(path) for path in reply.above)
         self._cursor = (reply.root_hash or None) if is_all else None
         if self._cursor is not None:
             return
         # The cursor lies before this commit, so an older copy of the server, which lacks the
         # commit, accepts it, too. By `Journal.made` the next pass finds out what is missing.
-        work.remaining.has_remote_changes = True
+        context.remaining.has_remote_changes = True
         # Conflicts are looked at again: if an earlier run was killed before it recorded the same
         # version, nothing has changed on the server, and it reports nothing.
         for done in (*reply.files, *reply.links, *reply.deletes):
-            if done.conflict and (path := work.scope.relative(done.path)) is not None:
-                work.remaining.retry_paths.add(path)
-                work.conflict_updates.add(path)
+            if done.conflict and (path := context.scope.relative(done.path)) is not None:
+                context.remaining.retry_paths.add(path)
+                context.conflict_updates.add(path)
 
     def _tell(self, batch: Batch) -> None:
-        work, stats = self._work, self._work.stats
+        context, stats = self._work, self._work.stats
         moved: set[str] = set()
-        for give in batch.gives:
-            source = batch.moves.get(give.path)
+        for step in batch.gives:
+            source = batch.moves.get(step.path)
             stats.uploaded += 1
             if source is None:
-                size = give.fingerprint.size if give.fingerprint.kind is Kind.FILE else 0
-                work.report(Uploaded(give.path, size, give.synced is None))
+                size = step.fingerprint.size if step.fingerprint.kind is Kind.FILE else 0
+                context.report(Uploaded(step.path, size, step.synced is None))
             else:
                 stats.moved += 1
                 moved.add(source)
-                work.report(Moved(source, give.path, Side.REMOTE))
-            if abs(give.fingerprint.mtime_ns) == MAX_TIME:
-                work.report(Noted(give.path, _FAR_DATE))
-        given = {give.path for give in batch.gives}
-        for drop in batch.drops:
-            stats.deleted_remote += drop.path not in given
-            if drop.path not in moved and drop.path not in given:
-                work.report(Deleted(drop.path, Side.REMOTE))
+                context.report(Moved(source, step.path, Side.REMOTE))
+            if abs(step.fingerprint.mtime_ns) == MAX_TIME:
+                context.report(Noted(step.path, _FAR_DATE))
+        given = {step.path for step in batch.gives}
+        for step_ in batch.drops:
+            stats.deleted_remote += step_.path not in given
+            if step_.path not in moved and step_.path not in given:
+                context.report(Deleted(step_.path, Side.REMOTE))
         self._progress.add(batch.count, batch.size)
 
     def _take_back(self, paths: Iterable[str]) -> None:
@@ -497,16 +497,16 @@ class _Push:
 
     def _refuse(self, batch: Batch, path: str, error: AeorError) -> None:
         self._refused += 1
-        drop = batch.drop_at(path)
+        step_ = batch.drop_at(path)
         self._work.remaining.has_remote_changes = True
-        if drop and drop.kind is Kind.DIRECTORY and isinstance(error, BadRequestError):
+        if step_ and step_.kind is Kind.DIRECTORY and isinstance(error, BadRequestError):
             # The remote directory is not empty. If a retry changes nothing, it stays.
             self._work.remaining.retry_paths.add(path)
             if path in self._work.tries:
                 self._denied.add(path)
                 self._work.report(Noted(path, _HOLDS_MORE))
             return
-        if drop and isinstance(error, NotFoundError | DeniedError):
+        if step_ and isinstance(error, NotFoundError | DeniedError):
             self._denied.add(path)
             self._work.report(Noted(path, _COMES_AGAIN))
         stats = self._work.stats
@@ -522,7 +522,7 @@ class _Push:
 
     def _give_up(self, batch: Batch) -> None:
         text = f"it was not sent: the server refused {MAX_REFUSED} others before it"
-        for path in (*(give.path for give in batch.gives), *(drop.path for drop in batch.drops)):
+        for path in (*(step.path for step in batch.gives), *(step_.path for step_ in batch.drops)):
             self._work.report_problem(path, ProblemReason.REFUSED, text)
 
 
@@ -531,35 +531,35 @@ def _changes(
 ) -> Iterator[Batch]:
     """Yield what belongs into the same commit: a deletion, an upload, or both for a moved file."""
     blocking, drops = _drops(plan)
-    yield from (Batch([drop]) for drop in blocking)
-    gone = {drop.path for drop in blocking}
-    for give in plan.uploads:
-        was = moves.get(give.path)
+    yield from (Batch([step_]) for step_ in blocking)
+    gone = {step_.path for step_ in blocking}
+    for step in plan.uploads:
+        was = moves.get(step.path)
         if was is not None:
-            yield Batch([] if was.path in gone else [was], [give], moves={give.path: was.path})
+            yield Batch([] if was.path in gone else [was], [step], moves={step.path: was.path})
             continue
         # If only times or the executable bit changed, there are no bytes to send.
-        is_sent = give.is_unread or give.content is not None
-        size = give.fingerprint.size if give.fingerprint.kind is Kind.FILE and is_sent else 0
-        if not (size and large.is_large(give.path, size)):
-            yield Batch(gives=[give], size=size)
-        elif (there := large.arrived(give)) is not None:
+        is_sent = step.is_unread or step.content is not None
+        size = step.fingerprint.size if step.fingerprint.kind is Kind.FILE and is_sent else 0
+        if not (size and large.is_large(step.path, size)):
+            yield Batch(gives=[step], size=size)
+        elif (there := large.arrived(step)) is not None:
             yield Batch(gives=[there])
     gone.update(was.path for was in moves.values())
-    yield from (Batch([drop]) for drop in drops if drop.path not in gone)
+    yield from (Batch([step_]) for step_ in drops if step_.path not in gone)
 
 
 def _drops(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]]:
     """Return the deletions, deepest first: those that are in the way, and all of them."""
     drops, turned = list(plan.remote_deletes), set[str]()
-    for give in plan.uploads:
-        was = give.synced
-        if was and (was.kind is Kind.DIRECTORY) != (give.fingerprint.kind is Kind.DIRECTORY):
-            drops.append(DeleteRemote(give.path, was, was.base))
-            turned.add(give.path)
-    drops.sort(key=lambda drop: drop.path.split("/"), reverse=True)
+    for step in plan.uploads:
+        was = step.synced
+        if was and (was.kind is Kind.DIRECTORY) != (step.fingerprint.kind is Kind.DIRECTORY):
+            drops.append(DeleteRemote(step.path, was, was.base))
+            turned.add(step.path)
+    drops.sort(key=lambda step_: step_.path.split("/"), reverse=True)
     blocking = [
-        drop for drop in drops if turned and not turned.isdisjoint(path_and_ancestors(drop.path))
+        step_ for step_ in drops if turned and not turned.isdisjoint(path_and_ancestors(step_.path))
     ]
     return blocking, drops
 
@@ -575,52 +575,52 @@ def _request(
     absolute = scope.absolute
     bits = modes or {}
     files, links, folders = [], [], []
-    for give in batch.gives:
-        path, here, shown = absolute(give.path), give.fingerprint, give.visible_version
-        match here.kind:
+    for step in batch.gives:
+        path, fingerprint, visible = absolute(step.path), step.fingerprint, step.visible_version
+        match fingerprint.kind:
             case Kind.DIRECTORY:
                 mode = print_mode(
-                    is_executable=True, closed=give.restricted_bits(bits.get(give.path, RUN))
+                    is_executable=True, closed=step.restricted_bits(bits.get(step.path, RUN))
                 )
                 folders.append(CommitFolder(path=path, mode=mode))
             case Kind.SYMLINK:
-                links.append(_link(path, give.target, give.base, here.mtime_ns))
+                links.append(_link(path, step.target, step.base, fingerprint.mtime_ns))
             case Kind.FILE:
-                files.append(commit_file(path, give, bits.get(give.path)))
+                files.append(commit_file(path, step, bits.get(step.path)))
         # Written last, so that it stays the visible version.
-        if shown is not None and shown.kind == Kind.FILE:
-            files.append(_file_again(path, shown))
-        elif shown is not None:
-            links.append(_link(path, shown.content.decode(), shown.base, shown.mtime_ns))
-    deletes = [_delete(absolute(drop.path), drop) for drop in batch.drops]
+        if visible is not None and visible.kind == Kind.FILE:
+            files.append(_file_again(path, visible))
+        elif visible is not None:
+            links.append(_link(path, visible.content.decode(), visible.base, visible.mtime_ns))
+    deletes = [_delete(absolute(step_.path), step_) for step_ in batch.drops]
     return CommitRequest(
         deletes=deletes,
         folders=folders,
         files=files,
         links=links,
-        on_conflict="refuse" if any(give.fails_on_conflict for give in batch.gives) else "keep",
+        on_conflict="refuse" if any(step.fails_on_conflict for step in batch.gives) else "keep",
         op=op,
         since_root_hash=since,
     )
 
 
-def commit_file(path: str, give: Upload, mode: int | None) -> CommitFile:
+def commit_file(path: str, step: Upload, mode: int | None) -> CommitFile:
     """Return a file's part of the request; without permission bits where the disk has none."""
     # No content means that only the times or the executable bit changed.
-    content = give.content or (give.synced.file_content if give.synced else None)
+    content = step.content or (step.synced.file_content if step.synced else None)
     if content is None:
         raise StaleError(f"{path} has not been read")
     return CommitFile(
         path=path,
         chunks=[name.hex() for name in chunk_ids(content.chunks)],
-        content_type=give.media_type,
+        content_type=step.media_type,
         content_hash=content.hash.hex(),
         size=content.size,
-        base=give.base,
-        mtime_ns=give.fingerprint.mtime_ns,
-        executable=None if mode is None else give.fingerprint.executable,
-        mode=_print_closed(give.restricted_bits(PLAIN if mode is None else mode)),
-        exact_mode=give.widens_access,
+        base=step.base,
+        mtime_ns=step.fingerprint.mtime_ns,
+        executable=None if mode is None else step.fingerprint.executable,
+        mode=_print_closed(step.restricted_bits(PLAIN if mode is None else mode)),
+        exact_mode=step.widens_access,
     )
 
 
@@ -628,16 +628,16 @@ def _link(path: str, target: str, base: str | None, mtime_ns: int) -> CommitLink
     return CommitLink(path=path, target=target, base=base, mtime_ns=mtime_ns)
 
 
-def _file_again(path: str, shown: RemoteState) -> CommitFile:
+def _file_again(path: str, visible: RemoteState) -> CommitFile:
     return CommitFile(
         path=path,
-        chunk_ids=shown.chunks,
-        content_hash=shown.content.hex(),
-        size=shown.size,
-        base=shown.base,
-        mtime_ns=shown.mtime_ns,
-        executable=shown.executable,
-        mode=print_mode(is_executable=False, closed=shown.closed),
+        chunk_ids=visible.chunks,
+        content_hash=visible.content.hex(),
+        size=visible.size,
+        base=visible.base,
+        mtime_ns=visible.mtime_ns,
+        executable=visible.executable,
+        mode=print_mode(is_executable=False, closed=visible.closed),
     )
 
 
@@ -647,12 +647,12 @@ def _print_closed(closed: int) -> str:
     return print_mode(is_executable=False, closed=closed)
 
 
-def _may_be_key(give: Upload, batch: Batch) -> bool:
+def _may_be_key(step: Upload, batch: Batch) -> bool:
     """Whether an already hashed file must be checked for keys before it is uploaded."""
     return (
-        give.content is not None
-        and give.fingerprint.size <= _SMALL
-        and give.path not in batch.moves
+        step.content is not None
+        and step.fingerprint.size <= _SMALL
+        and step.path not in batch.moves
     )
 
 
@@ -668,34 +668,34 @@ def _is_refusal(error: AeorError) -> bool:
 def _sent(batch: Batch) -> list[SentChange]:
     """Return the state to record for each path of a batch if its commit succeeds."""
     return [
-        *(SentChange(drop.path, None) for drop in batch.drops),
+        *(SentChange(step_.path, None) for step_ in batch.drops),
         *(
             SentChange(
-                give.path,
-                give.fingerprint,
-                give.fingerprint.mtime_ns,
-                *_held(give),
-                give.synced is None,
-                give.permissions,
+                step.path,
+                step.fingerprint,
+                step.fingerprint.mtime_ns,
+                *_held(step),
+                step.synced is None,
+                step.permissions,
             )
-            for give in batch.gives
+            for step in batch.gives
         ),
     ]
 
 
-def _held(give: Upload) -> tuple[bytes, bytes]:
+def _held(step: Upload) -> tuple[bytes, bytes]:
     """Return the content hash and chunk list to record after an upload."""
-    if give.content is not None:
-        return give.content.hash, give.content.chunks
-    if give.fingerprint.kind is Kind.SYMLINK:
-        return give.target.encode(), b""
-    if give.synced is not None and give.fingerprint.kind is Kind.FILE:
-        return give.synced.content, give.synced.chunks
+    if step.content is not None:
+        return step.content.hash, step.content.chunks
+    if step.fingerprint.kind is Kind.SYMLINK:
+        return step.target.encode(), b""
+    if step.synced is not None and step.fingerprint.kind is Kind.FILE:
+        return step.synced.content, step.synced.chunks
     return b"", b""
 
 
-def _delete(path: str, drop: DeleteRemote) -> CommitDelete:
-    if drop.kind is Kind.DIRECTORY:
+def _delete(path: str, step_: DeleteRemote) -> CommitDelete:
+    if step_.kind is Kind.DIRECTORY:
         # Folders have no version to name: the server deletes one if it is still an empty folder.
         return CommitDelete(path=path, folder=True)
-    return CommitDelete(path=path, base=drop.base, confirmed=drop.is_confirmed)
+    return CommitDelete(path=path, base=step_.base, confirmed=step_.is_confirmed)
