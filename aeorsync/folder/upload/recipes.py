@@ -26,14 +26,14 @@ MIN_SIZE: Final = 16 * 1024
 class Recipes:
     """Sends recipes as long as they save bytes. For one file, or one batch."""
 
-    def __init__(self, work: PassContext) -> None:
-        self._work = work
+    def __init__(self, context: PassContext) -> None:
+        self._work = context
         self._is_vain = False
 
-    async def send(self, gives: Iterable[Upload], chunks: Sequence[Chunk]) -> list[Chunk]:
+    async def send(self, uploads: Iterable[Upload], chunks: Sequence[Chunk]) -> list[Chunk]:
         """Send recipes for some chunks, and return the chunks that must be sent whole."""
         large = {chunk.id for chunk in chunks if len(chunk.stored) >= MIN_SIZE}
-        bases = {} if self._is_vain else await bridge.run(_bases, gives, large)
+        bases = {} if self._is_vain else await bridge.run(_bases, uploads, large)
         if not bases or not await self._work.server.knows_deltas():
             return list(chunks)
         asked = list(dict.fromkeys(base for some in bases.values() for base in some))
@@ -48,37 +48,37 @@ class Recipes:
         return [chunk for chunk in chunks if chunk.id not in made]
 
 
-async def lacking(work: PassContext, gives: Iterable[Upload]) -> set[bytes]:
+async def lacking(context: PassContext, uploads: Iterable[Upload]) -> set[bytes]:
     """Return the IDs of the chunks that must be uploaded.
 
     The client does not query chunks of the synced version or of a renamed file. The server most
     likely has them, and a key that may not query chunks may still refer to these. If they are
     missing, the commit reports it.
     """
-    names = await bridge.run(_unknown, work, list(gives))
-    return await work.server.check(sorted(names)) if names else names
+    names = await bridge.run(_unknown, context, list(uploads))
+    return await context.server.check(sorted(names)) if names else names
 
 
-def _unknown(work: PassContext, gives: Iterable[Upload]) -> set[bytes]:
+def _unknown(context: PassContext, uploads: Iterable[Upload]) -> set[bytes]:
     """Return the IDs of the chunks that are not part of a synced version."""
     names: set[bytes] = set()
-    for give in gives:
-        content, was = give.content, give.synced
+    for upload in uploads:
+        content, synced = upload.content, upload.synced
         if content is None:
             continue
-        if was is None and content.size >= MIN_TWIN:
-            was = next((twin for _, twin in work.ledger.by_content(content.hash, limit=1)), None)
+        if synced is None and content.size >= MIN_TWIN:
+            synced = next((duplicate for _, duplicate in context.ledger.by_content(content.hash, limit=1)), None)
         own = chunk_ids(content.chunks)
-        names.update(own if was is None else set(own).difference(chunk_ids(was.chunks)))
+        names.update(own if synced is None else set(own).difference(chunk_ids(synced.chunks)))
     return names
 
 
-def _bases(gives: Iterable[Upload], wanted: set[bytes]) -> Bases:
+def _bases(uploads: Iterable[Upload], wanted: set[bytes]) -> Bases:
     found: dict[bytes, tuple[bytes, ...]] = {}
-    for give in gives if wanted else ():
-        if give.content is not None and give.synced is not None:
-            old = list(REFERENCE.iter_unpack(give.synced.chunks))
-            new = list(REFERENCE.iter_unpack(give.content.chunks))
+    for upload in uploads if wanted else ():
+        if upload.content is not None and upload.synced is not None:
+            old = list(REFERENCE.iter_unpack(upload.synced.chunks))
+            new = list(REFERENCE.iter_unpack(upload.content.chunks))
             found.update(find_replaced(old, new, wanted))
     return found
 
