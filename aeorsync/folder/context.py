@@ -235,7 +235,7 @@ class PassContext(msgspec.Struct):
             synced_states_after_commit(sent, reply, self.scope, is_racy=is_racy),
         )
         # If a power failure undoes this, the next pass queries the result of the commit.
-        with self.ledger.transaction(lasts=False):
+        with self.ledger.transaction(durable=False):
             made = self._expected_changes(sent, reply, states) if cursor is None else {}
             journal.made.update({path: made.get(path) for path in states})
             self.record_scanned(states)
@@ -277,7 +277,7 @@ class PassContext(msgspec.Struct):
             return
         confirm = self.root.confirm_permissions
         states = {path: one and confirm(path, one) for path, one in states.items()}
-        with self.ledger.transaction(lasts=False):
+        with self.ledger.transaction(durable=False):
             self.stats.synced_paths.update(states)
             for path in self.stats.problems.keys() & states.keys():
                 # The directory may be in sync while the problem concerns its local contents.

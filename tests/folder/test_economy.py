@@ -258,7 +258,7 @@ def test_a_commit_waits_for_the_ledger_once(a: Person, monkeypatch: pytest.Monke
     def count(ledger: Ledger, *, lasts: bool = True) -> object:
         with ledger.lock:
             lasting[-1] += lasts and not ledger._db.in_transaction
-        return whole(ledger, lasts=lasts)
+        return whole(ledger, durable=lasts)
 
     monkeypatch.setattr(Ledger, "transaction", count)
     monkeypatch.setattr(push, "MAX_CHANGES", 2)

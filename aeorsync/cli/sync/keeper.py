@@ -436,7 +436,7 @@ def prepare_dry_run(root: Path, ledger: Path, scratch: Path) -> tuple[Path, Path
             ):
                 old.backup(new)
         except sqlite3.Error as error:
-            LedgerFile(ledger, only_reads=True).close()  # raises if the ledger itself is at fault
+            LedgerFile(ledger, read_only=True).close()  # raises if the ledger itself is at fault
             text = f"cannot copy {ledger} to {scratch} for the dry run: {error}"
             raise StartupError(text, Exit.DATA_UNUSABLE) from error
     elif not root.exists():

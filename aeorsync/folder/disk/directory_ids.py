@@ -65,7 +65,7 @@ def with_ids(
 
 def store_ids(ledger: Ledger, ids: Mapping[str, int]) -> None:
     """Store the ids of those paths that are agreed directories."""
-    with ledger.transaction(lasts=False):
+    with ledger.transaction(durable=False):
         rows = ((path, ledger.agreed(path)) for path in ids)
         known = [(path, was) for path, was in rows if was and was.kind is Kind.DIRECTORY]
         ledger.record((path, replace(was, mtime_ns=ids[path])) for path, was in known)

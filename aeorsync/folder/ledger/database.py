@@ -121,7 +121,7 @@ class LedgerFile:
         cache_epoch: Incremented whenever cached data may be outdated.
     """
 
-    def __init__(self, path: Path, *, only_reads: bool = False) -> None:
+    def __init__(self, path: Path, *, read_only: bool = False) -> None:
         """Open the file, creating it if necessary. Its directory must exist.
 
         With ``read_only`` the file is neither created nor written, as for another folder's ledger.
@@ -137,10 +137,10 @@ class LedgerFile:
         self.moment = 0
         self._lasts = True
         try:
-            self._db = _open(path, only_reads=only_reads)
-            permissions.add_table(self._db, only_reads=only_reads)
+            self._db = _open(path, read_only=read_only)
+            permissions.add_table(self._db, only_reads=read_only)
             text = "SELECT 1 FROM sqlite_master WHERE name = 'recent_deletions'"
-            if not (only_reads or self.select(text)):
+            if not (read_only or self.select(text)):
                 self._db.executescript(_RECENT)
             self._others = self.select("PRAGMA data_version")
             self._inode = path.stat().st_ino if path.exists() else 0  # it may be in memory
@@ -191,7 +191,7 @@ class LedgerFile:
         self.close()
 
     @contextmanager
-    def transaction(self, *, lasts: bool = True) -> Iterator[None]:
+    def transaction(self, *, durable: bool = True) -> Iterator[None]:
         """Write all changes of the block atomically. Transactions may be nested.
 
         With ``durable`` these and all earlier changes are durable on return. Otherwise a power
@@ -206,9 +206,9 @@ class LedgerFile:
                 yield
                 return
             try:
-                if lasts is not self._lasts:
-                    self._db.execute(f"PRAGMA synchronous={'FULL' if lasts else 'NORMAL'}")
-                    self._lasts = lasts
+                if durable is not self._lasts:
+                    self._db.execute(f"PRAGMA synchronous={'FULL' if durable else 'NORMAL'}")
+                    self._lasts = durable
                 self._db.execute("BEGIN IMMEDIATE")
                 yield
                 self._db.execute("COMMIT")
@@ -237,20 +237,20 @@ class LedgerFile:
                 self._db.executemany(text, some)
 
 
-def _open(path: Path, *, only_reads: bool) -> sqlite3.Connection:
+def _open(path: Path, *, read_only: bool) -> sqlite3.Connection:
     """Open the file of a ledger, and create it when it does not exist; its writes are durable."""
     db = sqlite3.connect(
-        f"{path.absolute().as_uri()}?mode=ro" if only_reads else path,
+        f"{path.absolute().as_uri()}?mode=ro" if read_only else path,
         timeout=_BUSY_S,
         isolation_level=None,
         check_same_thread=False,
-        uri=only_reads,
+        uri=read_only,
     )
     with ExitStack() as on_error:
         on_error.callback(db.close)
         db.execute("PRAGMA synchronous=FULL")
         version = db.execute("PRAGMA user_version").fetchone()[0]
-        if version == 0 and not only_reads:
+        if version == 0 and not read_only:
             db.execute("PRAGMA journal_mode=WAL")
             db.executescript(
                 f"BEGIN IMMEDIATE; {SCHEMA} PRAGMA user_version={SCHEMA_VERSION}; COMMIT;"

@@ -235,7 +235,7 @@ class Tombstones:
         ]
         if not rows:
             return
-        with self._file.transaction(lasts=False):
+        with self._file.transaction(durable=False):
             self._file.write("INSERT OR REPLACE INTO notes (name, value) VALUES (?,?)", rows)
             if self._texts.get("graves ", "swept") != str(day):
                 # A text begins with its day, and SQLite reads it as that number.

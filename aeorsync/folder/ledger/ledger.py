@@ -72,7 +72,7 @@ class Ledger(LedgerFile):
     """The state database of one synced folder."""
 
     def __init__(self, path: Path, *, only_reads: bool = False) -> None:
-        super().__init__(path, only_reads=only_reads)
+        super().__init__(path, read_only=only_reads)
         self.journal = Journal(self)
         self.recent = RecentChanges(self)
         self._numbers: OrderedDict[str, int] = OrderedDict()

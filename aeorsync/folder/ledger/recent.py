@@ -95,6 +95,6 @@ class RecentChanges:
     def expire(self, now_ms: int) -> None:
         """Delete the rows that are a day old, or a day ahead because the clock was set back."""
         limits = [(now_ms, DAY_MS)]
-        with self._file.transaction(lasts=False):
+        with self._file.transaction(durable=False):
             self._file.write("DELETE FROM recent_additions WHERE abs(added - ?) > ?", limits)
             self._file.write("DELETE FROM recent_deletions WHERE abs(deleted - ?) > ?", limits)

@@ -191,7 +191,7 @@ class RemoteChangeReader:
         new_changes: dict[str, bytes] = {}
         unchanged: list[str] = []
         # A power failure that undoes this also undoes the cursor, so the page is read again.
-        with self._ledger.transaction(lasts=False):
+        with self._ledger.transaction(durable=False):
             # Only a pending deletion can be reverted (`_is_recreated`).
             has_pending = self._ledger.has_pending()
             self._journal.made.remove(found)

@@ -176,7 +176,7 @@ def _record_forged(
 ) -> set[str]:
     """Record which paths are forged, and return the newly recorded ones. Blocking."""
     notes = ledger.journal.forged
-    with ledger.transaction(lasts=False):
+    with ledger.transaction(durable=False):
         ledger.hear_others()
         before, now = notes.all().keys(), set(forged) - released
         ended = {path for path in before if ledger.change_of(path) is None}

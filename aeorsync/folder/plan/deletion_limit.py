@@ -623,7 +623,7 @@ class DeletionGuard:
     def _record(self, decisions: list[_Decision], summaries: list[Hold], *, stops: bool) -> None:
         """Store the holds and, unless the pass ``stops``, what it is about to do. Blocking."""
         journal, recent = self._journal, self._ledger.recent
-        with self._ledger.transaction(lasts=bool(summaries) or any(self._held.values())):
+        with self._ledger.transaction(durable=bool(summaries) or any(self._held.values())):
             self._record_held(decisions, stops=stops)
             waiting = holds.held_paths(self._ledger)
             kept = {side: hold for side, hold in self._summaries.items() if waiting[side]}

@@ -330,7 +330,7 @@ class StaleCopyFinder:
                 context.stats.deleted_local += 1
             return
         deletions = dict.fromkeys(stale, b"")
-        with context.ledger.transaction(lasts=bool(stale)):
+        with context.ledger.transaction(durable=bool(stale)):
             context.ledger.record(synced)
             context.ledger.postpone(deletions)
             self._journal.stale.update(stale)

@@ -335,7 +335,7 @@ class Scan:
     def _flush(self, least: int = 1) -> None:
         if len(self._seen) + len(self.fresh) < least:
             return
-        with self.ledger.transaction(lasts=False):
+        with self.ledger.transaction(durable=False):
             for path, fingerprint, is_racy in self.fresh:
                 self.ledger.refresh(path, fingerprint, is_racy=is_racy)
             self.ledger.see(self._seen)

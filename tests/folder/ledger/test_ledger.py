@@ -63,9 +63,9 @@ def test_a_transaction_is_whole_or_nothing(ledger: Ledger) -> None:
 
 
 def test_what_lasts_later_is_all_or_nothing_and_what_lasts_takes_it_along(ledger: Ledger) -> None:
-    with ledger.transaction(lasts=False):
+    with ledger.transaction(durable=False):
         ledger.record([("a", file())])
-    with suppress(RuntimeError), ledger.transaction(lasts=False):
+    with suppress(RuntimeError), ledger.transaction(durable=False):
         ledger.record([("b", file())])
         raise RuntimeError
     assert ledger._db.execute("PRAGMA synchronous").fetchone() == (1,)
