@@ -97,15 +97,15 @@ class _Texts:
         """Write notes; None removes one. Where nothing changes, nothing is written."""
         with self._file.lock:
             known = self._read()[kind]
-            news = [(key, text) for key, text in texts.items() if known.get(key) != text]
-            if not news:
+            changed = [(key, text) for key, text in texts.items() if known.get(key) != text]
+            if not changed:
                 return
-            gone = [(kind + key,) for key, text in news if text is None]
-            kept = [(kind + key, text) for key, text in news if text is not None]
+            gone = [(kind + key,) for key, text in changed if text is None]
+            kept = [(kind + key, text) for key, text in changed if text is not None]
             with self._file.transaction():
                 self._file.write("DELETE FROM notes WHERE name = ?", gone)
                 self._file.write("INSERT OR REPLACE INTO notes (name, value) VALUES (?,?)", kept)
-                for key, text in news:
+                for key, text in changed:
                     if text is None:
                         del known[key]
                     else:
@@ -135,9 +135,9 @@ def _split(name: str) -> tuple[str, str]:
 class Value(Generic[T]):
     """A descriptor for a single named record of the journal."""
 
-    def __init__(self, name: str, form: Form[T]) -> None:
+    def __init__(self, name: str, codec: Form[T]) -> None:
         self._kind, self._key = _split(name)
-        self._form = form
+        self._form = codec
 
     def __get__(self, journal: "Journal", _: type) -> T | None:
         text = journal.texts.get(self._kind, self._key)
@@ -151,10 +151,10 @@ class Value(Generic[T]):
 class Notes(Generic[T]):
     """The records of one kind, keyed by path."""
 
-    def __init__(self, texts: _Texts, kind: str, form: Form[T]) -> None:
+    def __init__(self, texts: _Texts, kind: str, codec: Form[T]) -> None:
         self._texts = texts
         self._kind = f"{kind} "
-        self._form = form
+        self._form = codec
 
     def __contains__(self, path: str) -> bool:
         return self._texts.get(self._kind, path) is not None
@@ -229,9 +229,9 @@ class Tombstones:
         day = now_ns // _DAY_NS
         rows = [
             # The slash hides a folder, which has no version, from released clients.
-            (_GONE + path + "/" * is_folder(was), f"{day} {was.version} {was.base}")
-            for path, was in gone
-            if (was.version and was.base) or is_folder(was)
+            (_GONE + path + "/" * is_folder(synced), f"{day} {synced.version} {synced.base}")
+            for path, synced in gone
+            if (synced.version and synced.base) or is_folder(synced)
         ]
         if not rows:
             return
