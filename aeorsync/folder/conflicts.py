@@ -189,7 +189,7 @@ def _copies_of_other_pairs(context: PassContext) -> set[tuple[str, int]]:
         if ledger == ours:
             continue
         # Skip ledgers that are damaged or have another format version.
-        with suppress(AeorError), Ledger(ledger, only_reads=True) as other:
+        with suppress(AeorError), Ledger(ledger, read_only=True) as other:
             is_same = other.journal.root == str(context.root.id)
             found.update(
                 (local.name(path), _ANY if is_same else one.fingerprint.inode)

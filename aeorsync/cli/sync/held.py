@@ -16,7 +16,7 @@ _COMMAND: Final = re.compile(r" `(aeorsync .+?)`(?:\.? |\.?\Z)")
 def held_facts(place: FolderRecord, note: Note) -> list[dict[str, Any]]:
     """Return one JSON object for each side of a folder on which deletions are held."""
     root = Path(note.local)
-    with suppress(AeorError), Ledger(place.ledger, only_reads=True) as ledger:
+    with suppress(AeorError), Ledger(place.ledger, read_only=True) as ledger:
         return [
             {
                 "side": hold.side.value,

@@ -35,7 +35,7 @@ def _earlier_uploads(local: Path, registry: FolderRegistry) -> Iterator[str]:
         if note.is_private or not real.is_relative_to(outer) or not record.ledger.exists():
             continue
         inner = "/".join(real.relative_to(outer).parts)
-        with suppress(AeorError), Ledger(record.ledger, only_reads=True) as ledger:
+        with suppress(AeorError), Ledger(record.ledger, read_only=True) as ledger:
             if next(ledger.below(inner), None) is not None:
                 url = f"{note.url}{note.path.rstrip('/')}/{inner}".rstrip("/")
                 yield (

@@ -71,8 +71,8 @@ class Part(msgspec.Struct, frozen=True):
 class Ledger(LedgerFile):
     """The state database of one synced folder."""
 
-    def __init__(self, path: Path, *, only_reads: bool = False) -> None:
-        super().__init__(path, read_only=only_reads)
+    def __init__(self, path: Path, *, read_only: bool = False) -> None:
+        super().__init__(path, read_only=read_only)
         self.journal = Journal(self)
         self.recent = RecentChanges(self)
         self._numbers: OrderedDict[str, int] = OrderedDict()
@@ -81,12 +81,12 @@ class Ledger(LedgerFile):
 
     # Synced state
 
-    def record(self, agreed: Iterable[tuple[str, SyncedState]]) -> None:
+    def record(self, synced: Iterable[tuple[str, SyncedState]]) -> None:
         """Store the synced states of the given paths."""
         with self.transaction():
             parent, folder = "", -1
             rows, bits = [], []
-            for path, entry in agreed:
+            for path, entry in synced:
                 above, _, name = path.rpartition("/")
                 if above != parent or folder < 0:
                     parent, folder = above, self._folder(above, make=True)
@@ -97,10 +97,10 @@ class Ledger(LedgerFile):
             self.write(text, rows)
             self.write(_ADD_PERMISSIONS, bits)
 
-    def add_permissions(self, path: str, agreed: SyncedState) -> None:
+    def add_permissions(self, path: str, synced: SyncedState) -> None:
         """Store only the permissions of an entry, which a running scan may be refreshing."""
-        if agreed.permissions is not None:
-            row = (*self._place(path), agreed.permissions.shared, agreed.permissions.local)
+        if synced.permissions is not None:
+            row = (*self._place(path), synced.permissions.shared, synced.permissions.local)
             self.write(_ADD_PERMISSIONS, [row])
 
     def refresh(self, path: str, fingerprint: Fingerprint, *, is_racy: bool) -> None:
@@ -116,17 +116,17 @@ class Ledger(LedgerFile):
     def doubt(self, paths: Iterable[str]) -> None:
         """Make the next scan read these files, even if their fingerprints are unchanged."""
         with self.transaction():
-            places = [self._place(path) for path in paths]
+            keys = [self._place(path) for path in paths]
             text = "UPDATE entries SET racy = 1 WHERE kind = 2 AND folder = ? AND name = ?"
-            self.write(text, places)
-            self._unsee(folder for folder, _ in places)
+            self.write(text, keys)
+            self._unsee(folder for folder, _ in keys)
 
     def forget(self, paths: Iterable[str]) -> None:
         """Drop the synced state of the given paths, but not of their contents."""
         with self.transaction():
-            places = [self._place(path) for path in paths]
-            self.write("DELETE FROM entries WHERE folder = ? AND name = ?", places)
-            self._unsee(folder for folder, _ in places)
+            keys = [self._place(path) for path in paths]
+            self.write("DELETE FROM entries WHERE folder = ? AND name = ?", keys)
+            self._unsee(folder for folder, _ in keys)
 
     def forget_below(self, path: str) -> None:
         """Drop the synced state and conflicts of a path and everything below it."""
@@ -366,15 +366,15 @@ def _columns(entry: SyncedState) -> tuple[object, ...]:
     """Return the columns of a path, after folder and name."""
     kind, size, disk_mtime, ctime, inode, executable = entry.fingerprint
     # SQLite takes plain numbers at once, and asks about members of an enum and booleans.
-    look = int(kind), size, disk_mtime, ctime, inode, int(executable), int(entry.is_racy)
-    return *look, entry.mtime_ns, entry.content, entry.base, entry.version, entry.chunks
+    fingerprint = int(kind), size, disk_mtime, ctime, inode, int(executable), int(entry.is_racy)
+    return *fingerprint, entry.mtime_ns, entry.content, entry.base, entry.version, entry.chunks
 
 
 def _to_agreed(row: tuple[Any, ...]) -> SyncedState:
     """Return the synced state from a row, starting at its name column."""
     _, *print_, racy, mtime, content, base, version, chunks, shared, on_disk = row
-    look, bits = _to_fingerprint(*print_), None if shared is None else Permissions(shared, on_disk)
-    return SyncedState(look, mtime, content, chunks, base, version, bool(racy), bits)
+    fingerprint, bits = _to_fingerprint(*print_), None if shared is None else Permissions(shared, on_disk)
+    return SyncedState(fingerprint, mtime, content, chunks, base, version, bool(racy), bits)
 
 
 def _to_copies(rows: Iterable[tuple[Any, ...]]) -> dict[str, ConflictCopy]:

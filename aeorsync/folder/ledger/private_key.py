@@ -58,7 +58,7 @@ def state_code(key: PrivateKey, ledger: Path) -> str:
     folder. Users detect that by comparing this code with that of another device.
     """
     state = blake3(key.secret, derive_key_context="aeorsync private 1 state")
-    with Ledger(ledger, only_reads=True) as opened:
+    with Ledger(ledger, read_only=True) as opened:
         for path, agreed in opened.below():
             if agreed.kind is not Kind.DIRECTORY:
                 state.update(msgspec.msgpack.encode((path, agreed.kind, agreed.content)))

@@ -110,7 +110,7 @@ def _read(record: FolderRecord) -> _Recorded | None:
         return None
     folder_id = None
     if record.ledger.exists():
-        with suppress(AeorError), Ledger(record.ledger, only_reads=True) as ledger:
+        with suppress(AeorError), Ledger(record.ledger, read_only=True) as ledger:
             folder_id = ledger.journal.folder_id
     return _Recorded(Path(note.local), folder_id or "")
 

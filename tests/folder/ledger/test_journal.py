@@ -196,6 +196,6 @@ def test_memory_has_what_the_disk_has_whatever_was_undone(
                             ledger.journal.made.clear()
                 if is_undone:
                     raise ZeroDivisionError
-            with Ledger(ledger.path, only_reads=True) as disk:
+            with Ledger(ledger.path, read_only=True) as disk:
                 assert ledger.journal.cursor == disk.journal.cursor
                 assert ledger.journal.made.all() == disk.journal.made.all()
