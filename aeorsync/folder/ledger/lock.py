@@ -76,18 +76,18 @@ class KeeperLock:
     without such locks, only `PairLock` applies.
     """
 
-    def __init__(self, folder: Path, place: str) -> None:
+    def __init__(self, folder: Path, target: str) -> None:
         """Acquire the lock or raise `BusyError`. ``target`` names the cluster and path."""
         self._handle = -1
-        digest = content_hash(place.encode(errors="surrogateescape"))
+        digest = content_hash(target.encode(errors="surrogateescape"))
         self._start = int.from_bytes(digest[:8]) % _PLACES * _SPACE
         with suppress(OSError, AttributeError):
             self._handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-            keeper = self._take()
-            if keeper is not None:
+            holder = self._take()
+            if holder is not None:
                 self.release()
                 raise BusyError(
-                    f"{_name(keeper)} this folder with the same path on the server already, "
+                    f"{_name(holder)} this folder with the same path on the server already, "
                     "possibly under another local name"
                 )
 
