@@ -138,7 +138,7 @@ class LedgerFile:
         self._lasts = True
         try:
             self._db = _open(path, read_only=read_only)
-            permissions.add_table(self._db, only_reads=read_only)
+            permissions.add_table(self._db, read_only=read_only)
             text = "SELECT 1 FROM sqlite_master WHERE name = 'recent_deletions'"
             if not (read_only or self.select(text)):
                 self._db.executescript(_RECENT)

@@ -27,7 +27,7 @@ COMMIT;
 """  # noqa: S608 - nothing in it comes from outside
 
 
-def add_table(db: sqlite3.Connection, *, only_reads: bool) -> None:
+def add_table(db: sqlite3.Connection, *, read_only: bool) -> None:
     """Add the table to a ledger that lacks it, as a temporary table if ``read_only``."""
     if not db.execute("SELECT 1 FROM sqlite_master WHERE name = 'permissions'").fetchall():
-        db.executescript(f"CREATE TEMP {_TABLE}" if only_reads else _CREATE)
+        db.executescript(f"CREATE TEMP {_TABLE}" if read_only else _CREATE)
