@@ -59,8 +59,8 @@ def state_code(key: PrivateKey, ledger: Path) -> str:
     """
     state = blake3(key.secret, derive_key_context="aeorsync private 1 state")
     with Ledger(ledger, read_only=True) as opened:
-        for path, agreed in opened.below():
-            if agreed.kind is not Kind.DIRECTORY:
-                state.update(msgspec.msgpack.encode((path, agreed.kind, agreed.content)))
+        for path, synced in opened.below():
+            if synced.kind is not Kind.DIRECTORY:
+                state.update(msgspec.msgpack.encode((path, synced.kind, synced.content)))
     digits = state.hexdigest(8)
     return "-".join(digits[at : at + 4] for at in range(0, len(digits), 4))
