@@ -269,7 +269,7 @@ class FolderRegistry:
 
     def place(self, local: Path, url: str, path: str) -> FolderRecord:
         """Return the record of a folder for a server address, or a new record."""
-        found = (place for place, note in self.of(local, path) if note.is_at(url))
+        found = (record for record, note in self.of(local, path) if note.is_at(url))
         return next(found, self.new(local, url, path))
 
     def new(self, local: Path, name: str, path: str) -> FolderRecord:
@@ -278,13 +278,13 @@ class FolderRegistry:
         But if the folder that was there has another path now, its record stays. ``name`` is that
         of the cluster, or the address of a server that does not name it.
         """
-        three = "\0".join((str(local), name, path)).encode(errors="surrogateescape")
+        key = "\0".join((str(local), name, path)).encode(errors="surrogateescape")
         while True:
-            record = FolderRecord(self._home / blake3.blake3(three).hexdigest()[:24])
+            record = FolderRecord(self._home / blake3.blake3(key).hexdigest()[:24])
             note = record.read()
             if note is None or note.local == str(local):
                 return record
-            three += b"\0"
+            key += b"\0"
 
     def of(self, local: Path, path: str) -> list[tuple[FolderRecord, Note]]:
         """Return the records of a folder and a path on any server; the latest pass first."""
@@ -299,26 +299,26 @@ class FolderRegistry:
         These are records of an address that never responded, and of another address that turned
         out to belong to the same cluster.
         """
-        for place, note in self.all():
-            if place.folder == kept.folder or note.local != known.local:
+        for record, note in self.all():
+            if record.folder == kept.folder or note.local != known.local:
                 continue
             is_same = note.cluster == known.cluster if note.cluster else known.is_at(note.url)
-            if not place.ledger.exists() or (is_same and note.path == known.path):
+            if not record.ledger.exists() or (is_same and note.path == known.path):
                 with suppress(BusyError, OSError):
-                    place.forget()
+                    record.forget()
 
     def all(self) -> list[tuple[FolderRecord, Note]]:
         """Return every record that has a note, ordered by folder."""
         try:
-            places = [FolderRecord(folder) for folder in self._home.iterdir()]
+            records = [FolderRecord(folder) for folder in self._home.iterdir()]
         except OSError as error:
             if error.errno in _NO_DESCRIPTORS:
                 raise
             return []
-        noted = [(place, note) for place in places if (note := place.read()) is not None]
+        noted = [(record, note) for record in records if (note := record.read()) is not None]
         return sorted(noted, key=lambda pair: (pair[1].local, pair[1].url, pair[1].path))
 
     def around(self, path: Path) -> list[tuple[FolderRecord, Note]]:
         """Return the records of the folders that contain a path, innermost first."""
-        found = [(place, note) for place, note in self.all() if path.is_relative_to(note.local)]
+        found = [(record, note) for record, note in self.all() if path.is_relative_to(note.local)]
         return sorted(found, key=lambda pair: -len(Path(pair[1].local).parts))
