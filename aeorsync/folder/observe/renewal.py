@@ -77,7 +77,7 @@ class Renewal(msgspec.Struct, frozen=True):
     """
 
     age: Age = Age.SAME
-    sends: bool = False
+    local_deletes_enabled: bool = False
     takes: bool = False
 
     @property
@@ -120,7 +120,7 @@ def forget(ledger: Ledger, reasons: Renewal, local_changes: Iterable[LocalChange
     is_old = reasons.age is not Age.SAME
     known = [found for found in local_changes if found.synced is not None or found.copy is not None]
     gone = [found for found in known if found.fingerprint is None]
-    lost = known if reasons.age is Age.FOLDER_OLDER else gone if is_old or reasons.sends else []
+    lost = known if reasons.age is Age.FOLDER_OLDER else gone if is_old or reasons.local_deletes_enabled else []
     journal = ledger.journal
     with ledger.transaction():
         if reasons.takes:
