@@ -78,7 +78,7 @@ class Renewal(msgspec.Struct, frozen=True):
 
     age: Age = Age.SAME
     local_deletes_enabled: bool = False
-    takes: bool = False
+    remote_deletes_enabled: bool = False
 
     @property
     def is_needed(self) -> bool:
@@ -123,7 +123,7 @@ def forget(ledger: Ledger, reasons: Renewal, local_changes: Iterable[LocalChange
     lost = known if reasons.age is Age.FOLDER_OLDER else gone if is_old or reasons.local_deletes_enabled else []
     journal = ledger.journal
     with ledger.transaction():
-        if reasons.takes:
+        if reasons.remote_deletes_enabled:
             ledger.forget(path for path, change in ledger.pending() if not change)
         ledger.forget(found.path for found in lost)
         for found in lost:
@@ -133,7 +133,7 @@ def forget(ledger: Ledger, reasons: Renewal, local_changes: Iterable[LocalChange
             journal.sent.clear()
             journal.conflicts.clear()
             journal.tombstones.clear()
-        if is_old or reasons.takes:
+        if is_old or reasons.remote_deletes_enabled:
             begin_fresh_start(ledger, trusts_dates=not is_old)
         journal.made.clear()
         ledger.clear_pending(path for path, _ in ledger.pending())
