@@ -603,7 +603,7 @@ class SyncPass:
                 )
             ):
                 is_selected = False
-            if is_selected and not elsewhere.keep_out(path, state):
+            if is_selected and not elsewhere.blocks_change(path, state):
                 is_unseen = path in response.unseen
                 if is_unseen and synced is not None:
                     found = found or as_found(self._context, path, synced, response)

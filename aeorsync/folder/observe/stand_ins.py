@@ -39,7 +39,7 @@ class StandIns:
         self._odd: dict[str, frozenset[str]] = {}
         """The names in folders that may be in another encoding."""
 
-    def keep_out(self, path: str, state: RemoteState | None) -> bool:
+    def blocks_change(self, path: str, state: RemoteState | None) -> bool:
         """Whether a remote change concerns a placeholder, or a path that has one."""
         parent, _, name = path.rpartition("/")
         may_be_one = program_files.is_stand_in(name, 0)
