@@ -52,9 +52,9 @@ class StandIns:
             sizes = (self._root.size(path), remote_size)
             if any(size is not None and program_files.is_stand_in(name, size) for size in sizes):
                 return True
-        return self.have(path)
+        return self.has_placeholder(path)
 
-    def have(self, path: str) -> bool:
+    def has_placeholder(self, path: str) -> bool:
         """Whether a missing path or one of its parent directories has a placeholder."""
         missing, parent = [], local.parent(path)
         for folder in local.path_and_ancestors(parent):
@@ -101,7 +101,7 @@ def set_aside(root: SafeRoot, ledger: Ledger, local_changes: dict[str, LocalChan
             is_new_file = change.synced is None and now.kind is Kind.FILE
             if is_new_file and program_files.is_stand_in(local.name(path), now.size):
                 del local_changes[path]
-        elif change.copy is None and placeholders.have(path):
+        elif change.copy is None and placeholders.has_placeholder(path):
             away.add(path)
         elif path in noted:
             lost.add(path)
