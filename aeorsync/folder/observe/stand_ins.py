@@ -63,11 +63,11 @@ class StandIns:
             missing.append(folder)
         for folder in reversed(missing):
             above = self._missing.get(local.parent(folder))
-            self._missing[folder] = self._has_one(folder) if above is None else above
+            self._missing[folder] = self._has_own_placeholder(folder) if above is None else above
         above = self._missing.get(parent)
-        return self._has_one(path) if above is None else above
+        return self._has_own_placeholder(path) if above is None else above
 
-    def _has_one(self, path: str) -> bool:
+    def _has_own_placeholder(self, path: str) -> bool:
         if self._root.is_there(path):
             return False
         for name in program_files.stand_ins_of(local.name(path)):
