@@ -564,13 +564,13 @@ class SyncPass:
         # While the server's identity is in doubt, the user must decide first. Until then, versions
         # that the server has never seen are not uploaded again.
         if self._ledger.journal.doubt:
-            response = SeenAnswer(response.stands, late=response.late, hidden=response.hidden)
+            response = SeenAnswer(response.current, late=response.late, hidden=response.hidden)
         aside = response.late | response.hidden
         remote_changes = [(path, row) for path, row in remote_changes if path not in aside]
         left = self._postpone_recognised(local_changes)
         left |= (
             read_files_changed_remotely(self._context, local_changes, remote_changes)
-            | response.stands
+            | response.current
         )
         left |= deleted_directories.in_moved_stores(
             local_changes, (path for path, _ in remote_changes)

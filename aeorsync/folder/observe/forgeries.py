@@ -102,7 +102,7 @@ def _exempt_paths(
         return is_deleted_again or context.root.look(path) is not None
 
     unseen = () if context.ledger.journal.doubt else filter(is_sent_again, response.unseen)
-    return response.late.union(response.hidden, response.stands, unseen)
+    return response.late.union(response.hidden, response.current, unseen)
 
 
 def _find_forged(

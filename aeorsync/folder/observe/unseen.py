@@ -69,7 +69,7 @@ class SeenAnswer(msgspec.Struct, frozen=True):
         confirmed: Paths that were deleted with someone's confirmation.
     """
 
-    stands: frozenset[str] = frozenset()
+    current: frozenset[str] = frozenset()
     unseen: frozenset[str] = frozenset()
     late: frozenset[str] = frozenset()
     ended: Mapping[str, SyncedState] = {}
