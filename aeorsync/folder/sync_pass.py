@@ -593,7 +593,7 @@ class SyncPass:
             synced = (
                 None if is_new else self._ledger.agreed(path) if found is None else found.synced
             )
-            synced = synced or response.ended.get(path)
+            synced = synced or response.resurrected.get(path)
             state = remote.decode(row)
             is_selected = selection.takes(path, is_folder=remote.is_folder(state or synced))
             if (
@@ -612,7 +612,7 @@ class SyncPass:
                 self._skipped.add(path)
         self._pair.waiting -= self._skipped
         for path, found in local_changes.items():
-            planner.add(path, found.synced or response.ended.get(path), found, UNCHANGED)
+            planner.add(path, found.synced or response.resurrected.get(path), found, UNCHANGED)
         plan = self._finish(planner)
         if not self._context.remaining.needs_full_pass:  # else the next pass reports them
             withheld.report(

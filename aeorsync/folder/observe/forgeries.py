@@ -96,7 +96,7 @@ def _exempt_paths(
     """Return the paths that will not change locally, according to the response. Blocking."""
 
     def is_sent_again(path: str) -> bool:
-        state, ended = remote_states.get(path), response.ended.get(path)
+        state, ended = remote_states.get(path), response.resurrected.get(path)
         # Where the user has deleted another version, the one that is shown would be fetched.
         is_deleted_again = state is None or (ended is not None and ended.version == state.version)
         return is_deleted_again or context.root.look(path) is not None

@@ -72,7 +72,7 @@ class SeenAnswer(msgspec.Struct, frozen=True):
     current: frozenset[str] = frozenset()
     unseen: frozenset[str] = frozenset()
     late: frozenset[str] = frozenset()
-    ended: Mapping[str, SyncedState] = {}
+    resurrected: Mapping[str, SyncedState] = {}
     hidden: frozenset[str] = frozenset()
     confirmed: frozenset[str] = frozenset()
 
@@ -208,7 +208,7 @@ def as_found(
     Returns None if the entry is changing. The next pass then checks it again.
     """
     fingerprint = synced.fingerprint
-    if path in status.ended:
+    if path in status.resurrected:
         return LocalChange(path, None, synced, was_looked_up=True)
     if fingerprint.kind is not Kind.FILE:
         return LocalChange(path, fingerprint, synced, None, synced.content.decode())
