@@ -74,7 +74,7 @@ class _Writing:
 
     file: Staged
     whole: blake3 = field(default_factory=hasher)
-    places: list[tuple[bytes, int]] = field(default_factory=list)
+    chunks: list[tuple[bytes, int]] = field(default_factory=list)
 
     def take(self, found: _Parts, limit: int) -> None:
         """Append some chunks. The file may have ``limit`` bytes in all."""
@@ -86,7 +86,7 @@ class _Writing:
                 raise CorruptError("the server lists more chunk data than the size of the file")
             self.whole.update(plain)
             self.file.write(plain)
-            self.places.append((name, len(plain)))
+            self.chunks.append((name, len(plain)))
         # Start writeback now, so that the final sync only waits for the last piece.
         durable.start_writing(self.file.handle, before, self.file.size - before)
 
@@ -165,7 +165,7 @@ class _Download:
             finish(folder, step, file)
             file.sync()
             interrupted.log_replacements(self.work.ledger, [step])
-            synced = placer.place(folder, step, file, local.pack(writing.places))
+            synced = placer.place(folder, step, file, local.pack(writing.chunks))
             self._folders.sync()
         return synced
 
@@ -260,7 +260,7 @@ class LargeDownload(_Download):
         except BaseException:
             writing.file.close()
             raise
-        self.done, self._next = writing.file.size, len(writing.places)
+        self.done, self._next = writing.file.size, len(writing.chunks)
         return writing
 
     def _put_away(self, file: Staged) -> None:
@@ -306,5 +306,5 @@ def _recognise(writing: _Writing, ids: list[bytes], chunking: Chunking) -> None:
             if name != next(expected, None):
                 return
             writing.whole.update(bytes(chunk))
-            writing.places.append((name, len(chunk)))
+            writing.chunks.append((name, len(chunk)))
             writing.file.size += len(chunk)
