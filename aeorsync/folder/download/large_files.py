@@ -102,7 +102,7 @@ class _Download:
     def __init__(self, context: PassContext, step: Download) -> None:
         self.take = step
         self.done = 0
-        self.work = context
+        self.context = context
         self._folders = Folders(context.root)
         self._ids = chunk_ids(step.remote.chunks)
         self._on_disk: ChunkLocations = {}
@@ -134,7 +134,7 @@ class _Download:
                     lambda: self._is_broken or self._begun - self._written < AHEAD
                 )
             number, at = self._begun, self._next
-            ids = self._ids[at : at + max(1, self.work.request_sizer.request_bytes // _CHUNK)]
+            ids = self._ids[at : at + max(1, self.context.request_sizer.request_bytes // _CHUNK)]
             self._begun += 1
             self._next += len(ids)
         if not ids or self._is_broken:
@@ -164,7 +164,7 @@ class _Download:
         with disk_errors(step.path):
             finish(folder, step, file)
             file.sync()
-            interrupted.log_replacements(self.work.ledger, [step])
+            interrupted.log_replacements(self.context.ledger, [step])
             synced = placer.place(folder, step, file, local.pack(writing.chunks))
             self._folders.sync()
         return synced
@@ -175,7 +175,7 @@ class _Download:
 
     async def _bring(self, ids: list[bytes]) -> _Parts:
         """Return the bytes of some chunks; several pieces are checked and decrypted at once."""
-        context, on_disk = self.work, self._on_disk
+        context, on_disk = self.context, self._on_disk
         chunks = await fetch(context, ids, on_disk, self._bases)
         # Fetch the chunks that were expected on the disk but are no longer there.
         if expected := [one for one in ids if one in on_disk]:
@@ -200,7 +200,7 @@ class _Download:
     # Methods that run in worker threads
 
     def _begin(self) -> _Writing:
-        self._on_disk = find_sources(self.work.ledger, self.take)
+        self._on_disk = find_sources(self.context.ledger, self.take)
         self._bases = bases_of(self.take, self._on_disk)
         with disk_errors(self.path):
             # Store it here, so that `close` finds the file even if the caller is cancelled.
@@ -208,15 +208,15 @@ class _Download:
         return writing
 
     def _open(self, folder: Directory) -> _Writing:
-        self.work.root.require_room(self.path, self.size)
+        self.context.root.require_room(self.path, self.size)
         return _Writing(folder.stage())
 
     def _parts_of(self, ids: list[bytes], chunks: list[Chunk]) -> _Parts:
-        with ChunkSources(self.work.root, chunks, self._on_disk) as sources:
+        with ChunkSources(self.context.root, chunks, self._on_disk) as sources:
             return [(name, sources.get(name)) for name in ids]
 
     def _gone(self, names: list[bytes]) -> list[bytes]:
-        with ChunkSources(self.work.root, (), self._on_disk) as sources:
+        with ChunkSources(self.context.root, (), self._on_disk) as sources:
             return [name for name in names if sources.get(name) is None]
 
     def _check(self) -> None:
@@ -244,7 +244,7 @@ class LargeDownload(_Download):
     """A resumable background download. See `transfers.Transfer`."""
 
     def _open(self, folder: Directory) -> _Writing:
-        ledger, content = self.work.ledger, self.take.remote.content
+        ledger, content = self.context.ledger, self.take.remote.content
         part = next((part for part in ledger.parts() if part.path == self.path), None)
         file = folder.restage(part.temp) if part else None
         writing = super()._open(folder) if file is None else _Writing(file)
@@ -254,7 +254,7 @@ class LargeDownload(_Download):
             else:
                 file.size = 0
                 if part.content == content:
-                    _recognise(writing, self._ids, self.work.root.chunking)
+                    _recognise(writing, self._ids, self.context.root.chunking)
                 os.ftruncate(file.handle, file.size)
                 os.lseek(file.handle, file.size, os.SEEK_SET)
         except BaseException:
@@ -270,11 +270,11 @@ class LargeDownload(_Download):
         else:
             file.close()
             with suppress(AeorError):
-                self.work.ledger.end_part(self.path)
+                self.context.ledger.end_part(self.path)
 
     def _is_awaited(self) -> bool:
         """Whether the server still has this content, so another download can resume it."""
-        shown = decode(self.work.ledger.change_of(self.path) or b"")
+        shown = decode(self.context.ledger.change_of(self.path) or b"")
         return shown is not None and shown.content == self.take.remote.content
 
 

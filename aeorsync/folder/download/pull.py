@@ -211,7 +211,7 @@ class _Pull:
             self._placer.failed(step.path, error)
             return
         if done is not None:
-            context.stats.bytes_received += done.work.stats.bytes_received
+            context.stats.bytes_received += done.context.stats.bytes_received
             if done.take.remote.content == step.remote.content:
                 await self._place_large(done, step)
                 return
