@@ -110,7 +110,7 @@ class _Download:
         self._writing: _Writing | None = None
         self._begun = self._written = self._next = 0
         self._is_broken = False
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._order = asyncio.Condition()
 
     @property
@@ -125,7 +125,7 @@ class _Download:
 
     async def piece(self) -> bool:
         """Fetch and write the next piece; return False when none is left."""
-        async with self._turn:
+        async with self._lock:
             writing = self._writing
             if writing is None:
                 writing = await bridge.run(self._begin)
