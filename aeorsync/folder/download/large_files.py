@@ -140,7 +140,7 @@ class _Download:
         if not ids or self._is_broken:
             return False
         try:
-            await self._append(writing, number, await self._bring(ids))
+            await self._append(writing, number, await self._fetch_piece(ids))
         except BaseException:
             async with self._order:
                 self._is_broken = True
@@ -173,7 +173,7 @@ class _Download:
         """Close the file."""
         await bridge.run_surely(self._close)
 
-    async def _bring(self, ids: list[bytes]) -> _Parts:
+    async def _fetch_piece(self, ids: list[bytes]) -> _Parts:
         """Return the bytes of some chunks; several pieces are checked and decrypted at once."""
         context, on_disk = self.context, self._on_disk
         chunks = await fetch(context, ids, on_disk, self._bases)
