@@ -179,7 +179,7 @@ class _Download:
         chunks = await fetch(context, ids, on_disk, self._bases)
         # Fetch the chunks that were expected on the disk but are no longer there.
         if expected := [one for one in ids if one in on_disk]:
-            chunks += await fetch(context, await bridge.run(self._gone, expected))
+            chunks += await fetch(context, await bridge.run(self._missing_locally, expected))
         try:
             return await bridge.run(self._parts_of, ids, chunks)
         except DamagedError:
@@ -215,7 +215,7 @@ class _Download:
         with ChunkSources(self.context.root, chunks, self._on_disk) as sources:
             return [(name, sources.get(name)) for name in ids]
 
-    def _gone(self, names: list[bytes]) -> list[bytes]:
+    def _missing_locally(self, names: list[bytes]) -> list[bytes]:
         with ChunkSources(self.context.root, (), self._on_disk) as sources:
             return [name for name in names if sources.get(name) is None]
 
