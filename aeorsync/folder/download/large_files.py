@@ -233,10 +233,10 @@ class _Download:
     def _close(self) -> None:
         writing, self._writing = self._writing, None
         if writing is not None:
-            self._put_away(writing.file)
+            self._close_file(writing.file)
         self._folders.close()
 
-    def _put_away(self, file: Staged) -> None:
+    def _close_file(self, file: Staged) -> None:
         file.close()
 
 
@@ -263,7 +263,7 @@ class LargeDownload(_Download):
         self.done, self._next = writing.file.size, len(writing.chunks)
         return writing
 
-    def _put_away(self, file: Staged) -> None:
+    def _close_file(self, file: Staged) -> None:
         if file.name and file.handle >= 0 and file.size and self._is_awaited():
             os.close(file.handle)
             file.handle = -1
