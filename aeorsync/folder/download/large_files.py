@@ -264,7 +264,7 @@ class LargeDownload(_Download):
         return writing
 
     def _close_file(self, file: Staged) -> None:
-        if file.name and file.handle >= 0 and file.size and self._is_awaited():
+        if file.name and file.handle >= 0 and file.size and self._is_still_needed():
             os.close(file.handle)
             file.handle = -1
         else:
@@ -272,7 +272,7 @@ class LargeDownload(_Download):
             with suppress(AeorError):
                 self.context.ledger.end_part(self.path)
 
-    def _is_awaited(self) -> bool:
+    def _is_still_needed(self) -> bool:
         """Whether the server still has this content, so another download can resume it."""
         shown = decode(self.context.ledger.change_of(self.path) or b"")
         return shown is not None and shown.content == self.take.remote.content
