@@ -160,7 +160,7 @@ class _Download:
         writing = self._writing
         if writing is None or writing.file.handle < 0:
             raise StaleError("it is fetched again")
-        file, folder = writing.file, self._folders.of(step.path)
+        file, folder = writing.file, self._folders.parent_of(step.path)
         with disk_errors(step.path):
             finish(folder, step, file)
             file.sync()
@@ -204,7 +204,7 @@ class _Download:
         self._bases = bases_of(self.take, self._on_disk)
         with disk_errors(self.path):
             # Store it here, so that `close` finds the file even if the caller is cancelled.
-            self._writing = writing = self._open(self._folders.of(self.path))
+            self._writing = writing = self._open(self._folders.parent_of(self.path))
         return writing
 
     def _open(self, folder: Directory) -> _Writing:

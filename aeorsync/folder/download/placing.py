@@ -87,7 +87,7 @@ class Folders:
         self._held: dict[str, Directory] = {}
         self._are_many = are_many
 
-    def of(self, path: str, *, makes: bool = True) -> Directory:
+    def parent_of(self, path: str, *, makes: bool = True) -> Directory:
         """Return the parent directory of a path, creating it if it does not exist.
 
         Without ``makes`` it is not created, as for an entry that is deleted or moved away.
@@ -121,7 +121,7 @@ class Folders:
                 folder.sync()
 
     def close(self) -> None:
-        """Close all of them; `of` opens them again."""
+        """Close all of them; `parent_of` opens them again."""
         for folder in self._held.values():
             os.close(folder.handle)
         self._held.clear()
@@ -187,7 +187,7 @@ class Placer:
         """Create folders, the outer ones first, in place of files and symlinks."""
 
         def make(folders: Folders, download: Download) -> Settled:
-            folder, name = folders.of(download.path), local.name(download.path)
+            folder, name = folders.parent_of(download.path), local.name(download.path)
             if download.fingerprint is not None and download.fingerprint.kind is not Kind.DIRECTORY:
                 self._require_content(folder, download.path, download.fingerprint, download.local_content)
                 folder.remove(name, download.fingerprint)
@@ -204,7 +204,7 @@ class Placer:
         """Create symlinks, in place of what is there."""
 
         def make(folders: Folders, download: Download) -> Settled:
-            folder, remote_state = folders.of(download.path), download.remote
+            folder, remote_state = folders.parent_of(download.path), download.remote
             expected = self._make_room(folder, download)
             with closing(folder.stage_link(remote_state.content.decode(), remote_state.mtime_ns)) as staged:
                 fingerprint = folder.place(staged, local.name(download.path), expected)
@@ -218,7 +218,7 @@ class Placer:
         syncs = syncs_each(self._work.root, len(downloads))
 
         def touch(folders: Folders, download: Download) -> Settled:
-            folder = folders.of(download.path)
+            folder = folders.parent_of(download.path)
             if download.fingerprint is None or download.local_content is None:
                 raise StaleError("it is not there any more")
             return {
@@ -237,7 +237,7 @@ class Placer:
             source, download, chunks = step
             # The file keeps its permissions, so it also keeps their synced state.
             download = download._replace(synced=self._work.ledger.agreed(source.path))
-            old, new = folders.of(source.path, makes=False), folders.of(download.path)
+            old, new = folders.parent_of(source.path, makes=False), folders.parent_of(download.path)
             remote_state, name = download.remote, local.name(download.path)
             content = Content(remote_state.content, source.fingerprint.size, b"")
             self._require_content(old, source.path, source.fingerprint, content)
@@ -262,7 +262,7 @@ class Placer:
 
         def remove(folders: Folders, step: DeleteLocal) -> Settled:
             try:
-                folder, name = folders.of(step.path, makes=False), local.name(step.path)
+                folder, name = folders.parent_of(step.path, makes=False), local.name(step.path)
             except NoFolderError:
                 return {step.path: None}
             if step.fingerprint.kind is Kind.DIRECTORY:
@@ -423,7 +423,7 @@ class Writing:
         for download, file, chunks in self._ready:
             try:
                 with disk_errors(download.path):
-                    folder = self.folders.of(download.path)
+                    folder = self.folders.parent_of(download.path)
                     self.settled[download.path] = self._placer.place(folder, download, file, chunks)
             except AeorError as error:
                 self._placer.failed(download.path, error)
@@ -437,7 +437,7 @@ class Writing:
 
     def _stage(self, sources: ChunkSources, download: Download) -> None:
         data, packed = _assemble(download, sources)
-        folder = self.folders.of(download.path)
+        folder = self.folders.parent_of(download.path)
         with disk_errors(download.path):
             file = folder.stage()
             try:
