@@ -163,12 +163,12 @@ class Placer:
 
     def __init__(self, context: PassContext, clock: WallClock) -> None:
         self.replaced: set[str] = set()
-        self._work = context
+        self._context = context
         self._clock = clock
 
     def in_reach(self, downloads: list[Download]) -> list[Download]:
         """Report and skip downloads into directories whose names collide on this disk."""
-        context, refused = self._work, set[str]()
+        context, refused = self._context, set[str]()
         for path in sorted(local.folders_above(download.path for download in downloads)):
             if context.ledger.agreed(path) is None and context.root.is_there(path):
                 try:
@@ -215,7 +215,7 @@ class Placer:
 
     def touch(self, downloads: Sequence[Download]) -> Settled:
         """Set the times and the executable bit of files whose content is already correct."""
-        syncs = syncs_each(self._work.root, len(downloads))
+        syncs = syncs_each(self._context.root, len(downloads))
 
         def touch(folders: Folders, download: Download) -> Settled:
             folder = folders.parent_of(download.path)
@@ -231,12 +231,12 @@ class Placer:
 
     def move(self, moves: Sequence["Move"]) -> Settled:
         """Move deleted files to the paths of new ones; a file that changed stays where it is."""
-        syncs = syncs_each(self._work.root, len(moves))
+        syncs = syncs_each(self._context.root, len(moves))
 
         def move(folders: Folders, step: Move) -> Settled:
             source, download, chunks = step
             # The file keeps its permissions, so it also keeps their synced state.
-            download = download._replace(synced=self._work.ledger.agreed(source.path))
+            download = download._replace(synced=self._context.ledger.agreed(source.path))
             old, new = folders.parent_of(source.path, makes=False), folders.parent_of(download.path)
             remote_state, name = download.remote, local.name(download.path)
             content = Content(remote_state.content, source.fingerprint.size, b"")
@@ -268,10 +268,10 @@ class Placer:
             if step.fingerprint.kind is Kind.DIRECTORY:
                 if not folder.remove_folder(name):
                     text = "it was deleted on the server, but is kept here because it is not empty"
-                    self._work.report_problem(step.path, ProblemReason.NOT_EMPTY, text)
+                    self._context.report_problem(step.path, ProblemReason.NOT_EMPTY, text)
                     return {}
             elif folder.look(name) is not None:
-                synced = self._work.ledger.agreed(step.path)
+                synced = self._context.ledger.agreed(step.path)
                 self._require_content(
                     folder, step.path, step.fingerprint, synced.file_content if synced else None
                 )
@@ -290,7 +290,7 @@ class Placer:
     ) -> Settled:
         """Run ``act`` for each step, continuing after errors, then sync the directories."""
         updates: Settled = {}
-        with closing(Folders(self._work.root, are_many=are_many)) as folders:
+        with closing(Folders(self._context.root, are_many=are_many)) as folders:
             for step in steps:
                 try:
                     with disk_errors(step.path):
@@ -303,17 +303,17 @@ class Placer:
     def failed(self, path: str, error: AeorError) -> None:
         """Report why a path was not updated, or schedule a retry if it has changed."""
         if isinstance(error, StaleError):
-            self._work.remaining.retry_paths.add(path)
+            self._context.remaining.retry_paths.add(path)
             if isinstance(error, ReplacedError):
                 self.replaced.add(path)
         elif isinstance(error, CorruptError):
-            self._work.report_problem(path, ProblemReason.MISSING_CONTENT, error.message)
+            self._context.report_problem(path, ProblemReason.MISSING_CONTENT, error.message)
         elif isinstance(error, NameTakenError | NoFolderError):
-            self._work.report_problem(path, ProblemReason.CLASH, error.message)
+            self._context.report_problem(path, ProblemReason.CLASH, error.message)
         elif isinstance(error, BadNameError):
-            self._work.report_problem(path, ProblemReason.NAME, error.message)
+            self._context.report_problem(path, ProblemReason.NAME, error.message)
         else:
-            self._work.report_problem(path, ProblemReason.DISK, error.message)
+            self._context.report_problem(path, ProblemReason.DISK, error.message)
 
     def _make_room(self, folder: Directory, download: Download) -> Fingerprint | None:
         """Return the fingerprint to expect at a target path. Remove an empty directory."""
@@ -333,7 +333,7 @@ class Placer:
         self, folder: Directory, download: Download, fingerprint: Fingerprint, chunks: bytes, *, syncs: bool
     ) -> SyncedState:
         remote_state, name = download.remote, local.name(download.path)
-        closed = remote_state.closed if self._work.root.has_modes else 0
+        closed = remote_state.closed if self._context.root.has_modes else 0
         fingerprint = folder.touch(
             name,
             fingerprint,
@@ -350,10 +350,10 @@ class Placer:
         self, folder: Directory, path: str, fingerprint: Fingerprint, content: Content | None
     ) -> None:
         """Verify a file's content before it is removed, if timestamps are unreliable."""
-        if fingerprint.kind is not Kind.FILE or content is None or self._work.root.has_sure_dates:
+        if fingerprint.kind is not Kind.FILE or content is None or self._context.root.has_sure_dates:
             return
         if file_content.content_of(folder, local.name(path), Kind.FILE) != content.hash:
-            self._work.ledger.doubt([path])
+            self._context.ledger.doubt([path])
             raise ChangedError(f"{local.printable(path)} was edited meanwhile; it is kept")
 
     def _agreed(self, fingerprint: Fingerprint, download: Download, chunks: bytes) -> SyncedState:
