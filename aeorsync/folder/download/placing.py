@@ -166,7 +166,7 @@ class Placer:
         self._context = context
         self._clock = clock
 
-    def in_reach(self, downloads: list[Download]) -> list[Download]:
+    def skip_name_collisions(self, downloads: list[Download]) -> list[Download]:
         """Report and skip downloads into directories whose names collide on this disk."""
         context, refused = self._context, set[str]()
         for path in sorted(local.folders_above(download.path for download in downloads)):

@@ -94,7 +94,7 @@ class _Pull:
         return error_text is None
 
     async def _in_reach(self, downloads: list[Download]) -> list[Download]:
-        return await bridge.run(self._placer.in_reach, downloads) if downloads else downloads
+        return await bridge.run(self._placer.skip_name_collisions, downloads) if downloads else downloads
 
     async def _place_leaves(self, downloads: list[Download]) -> None:
         downloads = await self._in_reach(downloads)
