@@ -198,7 +198,7 @@ class Placer:
                 )
             }
 
-        return self._each(downloads, make)
+        return self._apply_each(downloads, make)
 
     def make_links(self, downloads: Iterable[Download]) -> Settled:
         """Create symlinks, in place of what is there."""
@@ -211,7 +211,7 @@ class Placer:
             return {download.path: self._agreed(fingerprint, download, b"")}
 
         # The times of a symlink become durable only with a sync of the whole file system.
-        return self._each(downloads, make, are_many=True)
+        return self._apply_each(downloads, make, are_many=True)
 
     def touch(self, downloads: Sequence[Download]) -> Settled:
         """Set the times and the executable bit of files whose content is already correct."""
@@ -227,7 +227,7 @@ class Placer:
                 )
             }
 
-        return self._each(downloads, touch, are_many=not syncs)
+        return self._apply_each(downloads, touch, are_many=not syncs)
 
     def move(self, moves: Sequence["Move"]) -> Settled:
         """Move deleted files to the paths of new ones; a file that changed stays where it is."""
@@ -252,7 +252,7 @@ class Placer:
                 synced = self._agreed(fingerprint, download, chunks)
             return {source.path: None, download.path: synced}
 
-        return self._each(moves, move, are_many=not syncs)
+        return self._apply_each(moves, move, are_many=not syncs)
 
     def remove(self, removes: Sequence[DeleteLocal]) -> Settled:
         """Delete files and symlinks, then the folders that are empty by then, deepest first."""
@@ -278,14 +278,14 @@ class Placer:
                 folder.remove(name, step.fingerprint)
             return {step.path: None}
 
-        return self._each([*leaves, *inner], remove)
+        return self._apply_each([*leaves, *inner], remove)
 
     def place(self, folder: Directory, download: Download, file: Staged, chunks: bytes) -> SyncedState:
         """Rename a complete file into place. The caller syncs the directory."""
         fingerprint = folder.place(file, local.name(download.path), self._make_room(folder, download))
         return self._agreed(fingerprint, download, chunks)
 
-    def _each(
+    def _apply_each(
         self, steps: Iterable[S], act: Callable[[Folders, S], Settled], *, are_many: bool = False
     ) -> Settled:
         """Run ``act`` for each step, continuing after errors, then sync the directories."""
