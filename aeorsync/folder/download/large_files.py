@@ -288,7 +288,7 @@ async def fetch_file(context: PassContext, placer: Placer, step: Download) -> Sy
         await download.finish()
         return await bridge.run(download.place, placer, step)
     except OF_ONE_FILE as error:
-        placer.failed(step.path, error)
+        placer.report_failure(step.path, error)
         return None
     finally:
         await download.close()

@@ -296,11 +296,11 @@ class Placer:
                     with disk_errors(step.path):
                         updates |= act(folders, step)
                 except AeorError as error:
-                    self.failed(step.path, error)
+                    self.report_failure(step.path, error)
             folders.sync()
         return updates
 
-    def failed(self, path: str, error: AeorError) -> None:
+    def report_failure(self, path: str, error: AeorError) -> None:
         """Report why a path was not updated, or schedule a retry if it has changed."""
         if isinstance(error, StaleError):
             self._context.remaining.retry_paths.add(path)
@@ -416,7 +416,7 @@ class Writing:
                 except DamagedError:
                     self.lacking.append(download)
                 except AeorError as error:
-                    self._placer.failed(download.path, error)
+                    self._placer.report_failure(download.path, error)
 
     def place(self) -> None:
         """Rename the staged files into place."""
@@ -426,7 +426,7 @@ class Writing:
                     folder = self.folders.parent_of(download.path)
                     self.settled[download.path] = self._placer.place(folder, download, file, chunks)
             except AeorError as error:
-                self._placer.failed(download.path, error)
+                self._placer.report_failure(download.path, error)
 
     def close(self) -> None:
         """Delete the files that were not placed, and close the folders."""

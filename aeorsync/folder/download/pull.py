@@ -208,7 +208,7 @@ class _Pull:
         try:
             done: LargeDownload | None = queue.claim(step.path)
         except OF_ONE_FILE as error:
-            self._placer.failed(step.path, error)
+            self._placer.report_failure(step.path, error)
             return
         if done is not None:
             context.stats.bytes_received += done.context.stats.bytes_received
@@ -229,7 +229,7 @@ class _Pull:
             try:
                 updates[step.path] = download.place(self._placer, step)
             except AeorError as error:
-                self._placer.failed(step.path, error)
+                self._placer.report_failure(step.path, error)
 
         try:
             await bridge.run(place)
@@ -294,7 +294,7 @@ class _Pull:
             try:
                 self._work.root.require_room(step.path, size + step.remote.size)
             except AeorError as error:
-                self._placer.failed(step.path, error)
+                self._placer.report_failure(step.path, error)
             else:
                 size += step.remote.size
                 fitting.append(step)
