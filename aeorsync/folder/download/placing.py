@@ -205,7 +205,7 @@ class Placer:
 
         def make(folders: Folders, download: Download) -> Settled:
             folder, remote_state = folders.parent_of(download.path), download.remote
-            expected = self._make_room(folder, download)
+            expected = self._prepare_target(folder, download)
             with closing(folder.stage_link(remote_state.content.decode(), remote_state.mtime_ns)) as staged:
                 fingerprint = folder.place(staged, local.name(download.path), expected)
             return {download.path: self._agreed(fingerprint, download, b"")}
@@ -282,7 +282,7 @@ class Placer:
 
     def place(self, folder: Directory, download: Download, file: Staged, chunks: bytes) -> SyncedState:
         """Rename a complete file into place. The caller syncs the directory."""
-        fingerprint = folder.place(file, local.name(download.path), self._make_room(folder, download))
+        fingerprint = folder.place(file, local.name(download.path), self._prepare_target(folder, download))
         return self._agreed(fingerprint, download, chunks)
 
     def _apply_each(
@@ -315,7 +315,7 @@ class Placer:
         else:
             self._context.report_problem(path, ProblemReason.DISK, error.message)
 
-    def _make_room(self, folder: Directory, download: Download) -> Fingerprint | None:
+    def _prepare_target(self, folder: Directory, download: Download) -> Fingerprint | None:
         """Return the fingerprint to expect at a target path. Remove an empty directory."""
         if download.fingerprint is None:
             return None
