@@ -208,7 +208,7 @@ class Placer:
             expected = self._prepare_target(folder, download)
             with closing(folder.stage_link(remote_state.content.decode(), remote_state.mtime_ns)) as staged:
                 fingerprint = folder.place(staged, local.name(download.path), expected)
-            return {download.path: self._agreed(fingerprint, download, b"")}
+            return {download.path: self._synced_state(fingerprint, download, b"")}
 
         # The times of a symlink become durable only with a sync of the whole file system.
         return self._apply_each(downloads, make, are_many=True)
@@ -249,7 +249,7 @@ class Placer:
             if is_touched or remote_state.closed or download.granted_bits:
                 synced = self._touch(new, download, fingerprint, chunks, syncs=syncs)
             else:
-                synced = self._agreed(fingerprint, download, chunks)
+                synced = self._synced_state(fingerprint, download, chunks)
             return {source.path: None, download.path: synced}
 
         return self._apply_each(moves, move, are_many=not syncs)
@@ -283,7 +283,7 @@ class Placer:
     def place(self, folder: Directory, download: Download, file: Staged, chunks: bytes) -> SyncedState:
         """Rename a complete file into place. The caller syncs the directory."""
         fingerprint = folder.place(file, local.name(download.path), self._prepare_target(folder, download))
-        return self._agreed(fingerprint, download, chunks)
+        return self._synced_state(fingerprint, download, chunks)
 
     def _apply_each(
         self, steps: Iterable[S], act: Callable[[Folders, S], Settled], *, are_many: bool = False
@@ -344,7 +344,7 @@ class Placer:
             syncs=syncs,
         )
         # Setting the time hides a write just before it, so the next scan reads the file.
-        return replace(self._agreed(fingerprint, download, chunks), is_racy=True)
+        return replace(self._synced_state(fingerprint, download, chunks), is_racy=True)
 
     def _require_content(
         self, folder: Directory, path: str, fingerprint: Fingerprint, content: Content | None
@@ -356,7 +356,7 @@ class Placer:
             self._context.ledger.doubt([path])
             raise ChangedError(f"{local.printable(path)} was edited meanwhile; it is kept")
 
-    def _agreed(self, fingerprint: Fingerprint, download: Download, chunks: bytes) -> SyncedState:
+    def _synced_state(self, fingerprint: Fingerprint, download: Download, chunks: bytes) -> SyncedState:
         """Return the synced state of an entry that was just installed."""
         # A program that writes to the file changes its mtime. So the file is racy only when the
         # mtime is too recent; the ctime, which the placing itself changed, does not count.
