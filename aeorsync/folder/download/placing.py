@@ -398,7 +398,7 @@ class Writing:
 
     def __init__(self, context: PassContext, writer: Placer, downloads: Sequence[Download]) -> None:
         """Prepare; the caller calls `close`."""
-        self.takes = downloads
+        self.downloads = downloads
         self.are_few = syncs_each(context.root, len(downloads))
         self.settled: Settled = {}
         self.lacking: list[Download] = []
@@ -410,7 +410,7 @@ class Writing:
     def stage(self, chunks: Sequence[Chunk], on_disk: ChunkLocations) -> None:
         """Write all files whose chunks are available, under temporary names."""
         with ChunkSources(self._root, chunks, on_disk) as sources:
-            for download in self.takes:
+            for download in self.downloads:
                 try:
                     self._stage(sources, download)
                 except DamagedError:

@@ -280,7 +280,7 @@ class _Pull:
 
     async def _record_writing(self, writing: Writing) -> None:
         lacking = {step.path for step in writing.lacking}
-        downloads = [step for step in writing.takes if step.path not in lacking]
+        downloads = [step for step in writing.downloads if step.path not in lacking]
         await self._record(downloads, writing.settled)
 
     def _find_fitting(self, batch: list[Download]) -> list[Download]:
