@@ -400,7 +400,7 @@ class Writing:
         """Prepare; the caller calls `close`."""
         self.downloads = downloads
         self.are_few = syncs_each(context.root, len(downloads))
-        self.settled: Settled = {}
+        self.state_updates: Settled = {}
         self.lacking: list[Download] = []
         self._root = context.root
         self._placer = writer
@@ -424,7 +424,7 @@ class Writing:
             try:
                 with disk_errors(download.path):
                     folder = self.folders.parent_of(download.path)
-                    self.settled[download.path] = self._placer.place(folder, download, file, chunks)
+                    self.state_updates[download.path] = self._placer.place(folder, download, file, chunks)
             except AeorError as error:
                 self._placer.report_failure(download.path, error)
 

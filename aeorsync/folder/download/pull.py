@@ -281,7 +281,7 @@ class _Pull:
     async def _record_writing(self, writing: Writing) -> None:
         lacking = {step.path for step in writing.lacking}
         downloads = [step for step in writing.downloads if step.path not in lacking]
-        await self._record(downloads, writing.settled)
+        await self._record(downloads, writing.state_updates)
 
     def _find_fitting(self, batch: list[Download]) -> list[Download]:
         """Return the files for which the disk has room; report the others."""
