@@ -60,7 +60,7 @@ async def pull(context: PassContext, plan: Plan, clock: WallClock) -> None:
 
 class _Pull:
     def __init__(self, context: PassContext, plan: Plan, clock: WallClock) -> None:
-        self._work = context
+        self._context = context
         self._placer = Placer(context, clock)
         self._removes = {step.path: step for step in plan.local_deletes}
         self._takes = [step for step in plan.downloads if self._can_hold(step)]
@@ -73,7 +73,7 @@ class _Pull:
         self._large: list[Download] = []
 
     async def run(self) -> None:
-        touched = self._work.urgency.touched
+        touched = self._context.urgency.touched
         touched.update(step.path for step in self._takes)
         touched.update(self._removes)
         for some in _twins_last([step for step in self._takes if is_folder(step.remote)]):
@@ -88,7 +88,7 @@ class _Pull:
         if error_text is None and step.remote.kind == Kind.SYMLINK:
             error_text = names.target_flaw(step.remote.content.decode())
         if error_text is not None:
-            self._work.report_problem(
+            self._context.report_problem(
                 step.path, ProblemReason.NAME, f"{error_text} It stays on the server."
             )
         return error_text is None
@@ -110,18 +110,18 @@ class _Pull:
     async def _step(self, act: Callable[[list[Download]], Settled], downloads: list[Download]) -> None:
         for at in range(0, len(downloads), MAX_FILES):
             some = downloads[at : at + MAX_FILES]
-            await bridge.run(interrupted.log_replacements, self._work.ledger, some)
+            await bridge.run(interrupted.log_replacements, self._context.ledger, some)
             await self._record(some, await bridge.run(act, some))
 
     # Moves
 
     async def _move(self, downloads: list[Download]) -> list[Download]:
         """Move the files that need not be fetched, and return the rest."""
-        moves, stats = await bridge.run(self._find_moves, downloads), self._work.stats
+        moves, stats = await bridge.run(self._find_moves, downloads), self._context.stats
         for at in range(0, len(moves), MAX_FILES):
             some = moves[at : at + MAX_FILES]
             updates = await bridge.run(self._placer.move, some)
-            await bridge.run(self._work.record_synced, updates)
+            await bridge.run(self._context.record_synced, updates)
             # If a move fails, the file is fetched, and the old one deleted.
             here = [step for step in some if step.path in updates]
             for step in here:
@@ -129,7 +129,7 @@ class _Pull:
                 stats.moved += 1
                 stats.downloaded += 1
                 stats.deleted_local += 1
-                self._work.report(Moved(step.source.path, step.path, Side.LOCAL))
+                self._context.report(Moved(step.source.path, step.path, Side.LOCAL))
             if here:
                 self._progress.add(2 * len(here), sum(step.take.remote.size for step in here))
         moved = {step.path for step in moves if step.source.path not in self._removes}
@@ -144,7 +144,7 @@ class _Pull:
             return []
         moves = []
         for source in self._removes.values():
-            synced = self._work.ledger.agreed(source.path)
+            synced = self._context.ledger.agreed(source.path)
             if (
                 synced
                 and source.fingerprint.kind is Kind.FILE
@@ -162,10 +162,10 @@ class _Pull:
             for batch in waiting:
                 if fitting := await bridge.run(self._find_fitting, batch):
                     await self._bulk(fitting)
-                if self._work.urgency.is_set:
+                if self._context.urgency.is_set:
                     # Later passes fetch these: the server's changes wait in the ledger.
                     left = (step.path for some in waiting for step in some)
-                    self._work.remaining.deferred += left
+                    self._context.remaining.deferred += left
 
         try:
             await task_group(*(work() for _ in range(IN_FLIGHT)))
@@ -186,9 +186,9 @@ class _Pull:
         folders: set[str] = set()
         size = 0
         for step in downloads:
-            portion = self._work.request_sizer.request_bytes
+            portion = self._context.request_sizer.request_bytes
             # A running transfer continues, even if the file would now fit into a batch.
-            if step.remote.size > portion or step.path in self._work.traffic.downloads:
+            if step.remote.size > portion or step.path in self._context.traffic.downloads:
                 self._large.append(step)
                 continue
             folders.add(local.parent(step.path))
@@ -203,7 +203,7 @@ class _Pull:
 
     async def _take_large(self, step: Download) -> None:
         """Install a large file if its download is complete, or else start the download."""
-        context, queue = self._work, self._work.traffic.downloads
+        context, queue = self._context, self._context.traffic.downloads
         self._progress.leave_out(step.remote.size)
         try:
             done: LargeDownload | None = queue.claim(step.path)
@@ -238,11 +238,11 @@ class _Pull:
         await self._record([step], updates)
 
     async def _bulk(self, batch: list[Download], *, is_retry: bool = False) -> None:
-        context = self._work
+        context = self._context
         on_disk, bases = ({}, {}) if is_retry else await bridge.run(self._find_local_chunks, batch)
         ids = chunk_ids(b"".join([step.remote.chunks for step in batch]))
         chunks = await fetch(context, ids, on_disk, bases, checked=is_retry)
-        writing = Writing(self._work, self._placer, batch)
+        writing = Writing(self._context, self._placer, batch)
         try:
             # One batch at a time: threads that write small files only wait for each other.
             async with self._stages:
@@ -257,7 +257,7 @@ class _Pull:
             return
         text = "the server does not have all of it (any more); it will be retried"
         for step in writing.lacking:
-            self._work.report_problem(step.path, ProblemReason.MISSING_CONTENT, text)
+            self._context.report_problem(step.path, ProblemReason.MISSING_CONTENT, text)
 
     async def _put(self, writing: Writing) -> None:
         """Rename staged files into place. A large batch is recorded with the next one."""
@@ -274,7 +274,7 @@ class _Pull:
 
     async def _sync_placed(self) -> None:
         """Make staged bytes and the names of placed files durable, then record these files."""
-        await bridge.run(self._work.root.sync)
+        await bridge.run(self._context.root.sync)
         while self._placed:
             await self._record_writing(self._placed.pop())
 
@@ -286,13 +286,13 @@ class _Pull:
     def _find_fitting(self, batch: list[Download]) -> list[Download]:
         """Return the files for which the disk has room; report the others."""
         with suppress(DiskError):
-            self._work.root.require_room("", sum(step.remote.size for step in batch))
+            self._context.root.require_room("", sum(step.remote.size for step in batch))
             return batch
         fitting: list[Download] = []
         size = 0
         for step in batch:
             try:
-                self._work.root.require_room(step.path, size + step.remote.size)
+                self._context.root.require_room(step.path, size + step.remote.size)
             except AeorError as error:
                 self._placer.report_failure(step.path, error)
             else:
@@ -304,7 +304,7 @@ class _Pull:
         found: ChunkLocations = {}
         for step in batch:
             if step.synced is not None or step.remote.size >= MIN_TWIN:
-                found |= find_sources(self._work.ledger, step)
+                found |= find_sources(self._context.ledger, step)
         bases: dict[bytes, tuple[bytes, ...]] = {}
         for step in batch if found else ():
             bases |= bases_of(step, found)
@@ -315,10 +315,10 @@ class _Pull:
     async def _remove(self) -> None:
         removes = list(self._removes.values())
         updates = await bridge.run(self._placer.remove, removes)
-        await bridge.run(self._work.record_synced, updates)
+        await bridge.run(self._context.record_synced, updates)
         for path in updates:
-            self._work.stats.deleted_local += 1
-            self._work.report(Deleted(path, Side.LOCAL))
+            self._context.stats.deleted_local += 1
+            self._context.report(Deleted(path, Side.LOCAL))
         if removes:
             self._progress.add(len(removes))
 
@@ -330,17 +330,17 @@ class _Pull:
         for step in downloads:
             size += 0 if step.has_same_content else step.remote.size
             if step.path in updates:
-                self._work.stats.downloaded += 1
-                self._work.report(Downloaded(step.path, step.remote.size, step.synced is None))
+                self._context.stats.downloaded += 1
+                self._context.report(Downloaded(step.path, step.remote.size, step.synced is None))
         if downloads:
             self._progress.add(len(downloads), size)
 
     def _record_done(self, downloads: list[Download], updates: Settled) -> None:
-        with self._work.ledger.transaction():
-            self._work.record_synced(updates)
+        with self._context.ledger.transaction():
+            self._context.record_synced(updates)
             # Keep the log entry of a file that was replaced immediately, so its state is dropped.
             ended = {step.path for step in downloads} - self._placer.replaced
-            self._work.ledger.journal.placing.remove(ended)
+            self._context.ledger.journal.placing.remove(ended)
 
 
 def _twins_last(folders: list[Download]) -> tuple[list[Download], list[Download]]:
