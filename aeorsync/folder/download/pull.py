@@ -61,7 +61,7 @@ async def pull(context: PassContext, plan: Plan, clock: WallClock) -> None:
 class _Pull:
     def __init__(self, context: PassContext, plan: Plan, clock: WallClock) -> None:
         self._context = context
-        self._placer = Placer(context, clock)
+        self._writer = Placer(context, clock)
         self._removes = {step.path: step for step in plan.local_deletes}
         self._takes = [step for step in plan.downloads if self._can_hold(step)]
         size = sum(step.remote.size for step in self._takes if not step.has_same_content)
@@ -77,7 +77,7 @@ class _Pull:
         touched.update(step.path for step in self._takes)
         touched.update(self._removes)
         for some in _twins_last([step for step in self._takes if is_folder(step.remote)]):
-            await self._step(self._placer.make_folders, await self._in_reach(some))
+            await self._step(self._writer.make_folders, await self._in_reach(some))
         leaves = [step for step in self._takes if not is_folder(step.remote)]
         await self._place_leaves([step for step in leaves if not is_folder(step.fingerprint)])
         await self._remove()
@@ -94,17 +94,17 @@ class _Pull:
         return error_text is None
 
     async def _in_reach(self, downloads: list[Download]) -> list[Download]:
-        return await bridge.run(self._placer.skip_name_collisions, downloads) if downloads else downloads
+        return await bridge.run(self._writer.skip_name_collisions, downloads) if downloads else downloads
 
     async def _place_leaves(self, downloads: list[Download]) -> None:
         downloads = await self._in_reach(downloads)
         right = [step for step in downloads if step.has_same_content]
-        await self._step(self._placer.touch, right)
+        await self._step(self._writer.touch, right)
         downloads = await self._move(
             [step for step in downloads if not step.has_same_content] if right else downloads
         )
         links = [step for step in downloads if step.remote.kind == Kind.SYMLINK]
-        await self._step(self._placer.make_links, links)
+        await self._step(self._writer.make_links, links)
         await self._files([step for step in downloads if step.remote.kind == Kind.FILE])
 
     async def _step(self, act: Callable[[list[Download]], Settled], downloads: list[Download]) -> None:
@@ -120,7 +120,7 @@ class _Pull:
         moves, stats = await bridge.run(self._find_moves, downloads), self._context.stats
         for at in range(0, len(moves), MAX_FILES):
             some = moves[at : at + MAX_FILES]
-            updates = await bridge.run(self._placer.move, some)
+            updates = await bridge.run(self._writer.move, some)
             await bridge.run(self._context.record_synced, updates)
             # If a move fails, the file is fetched, and the old one deleted.
             here = [step for step in some if step.path in updates]
@@ -208,7 +208,7 @@ class _Pull:
         try:
             done: LargeDownload | None = queue.claim(step.path)
         except OF_ONE_FILE as error:
-            self._placer.report_failure(step.path, error)
+            self._writer.report_failure(step.path, error)
             return
         if done is not None:
             context.stats.bytes_received += done.context.stats.bytes_received
@@ -227,9 +227,9 @@ class _Pull:
 
         def place() -> None:
             try:
-                updates[step.path] = download.place(self._placer, step)
+                updates[step.path] = download.place(self._writer, step)
             except AeorError as error:
-                self._placer.report_failure(step.path, error)
+                self._writer.report_failure(step.path, error)
 
         try:
             await bridge.run(place)
@@ -242,7 +242,7 @@ class _Pull:
         on_disk, bases = ({}, {}) if is_retry else await bridge.run(self._find_local_chunks, batch)
         ids = chunk_ids(b"".join([step.remote.chunks for step in batch]))
         chunks = await fetch(context, ids, on_disk, bases, checked=is_retry)
-        writing = Writing(self._context, self._placer, batch)
+        writing = Writing(self._context, self._writer, batch)
         try:
             # One batch at a time: threads that write small files only wait for each other.
             async with self._stages:
@@ -294,7 +294,7 @@ class _Pull:
             try:
                 self._context.root.require_room(step.path, size + step.remote.size)
             except AeorError as error:
-                self._placer.report_failure(step.path, error)
+                self._writer.report_failure(step.path, error)
             else:
                 size += step.remote.size
                 fitting.append(step)
@@ -314,7 +314,7 @@ class _Pull:
 
     async def _remove(self) -> None:
         removes = list(self._removes.values())
-        updates = await bridge.run(self._placer.remove, removes)
+        updates = await bridge.run(self._writer.remove, removes)
         await bridge.run(self._context.record_synced, updates)
         for path in updates:
             self._context.stats.deleted_local += 1
@@ -339,7 +339,7 @@ class _Pull:
         with self._context.ledger.transaction():
             self._context.record_synced(updates)
             # Keep the log entry of a file that was replaced immediately, so its state is dropped.
-            ended = {step.path for step in downloads} - self._placer.replaced
+            ended = {step.path for step in downloads} - self._writer.replaced
             self._context.ledger.journal.placing.remove(ended)
 
 
