@@ -63,9 +63,9 @@ class _Pull:
         self._context = context
         self._writer = Placer(context, clock)
         self._removes = {step.path: step for step in plan.local_deletes}
-        self._takes = [step for step in plan.downloads if self._can_hold(step)]
-        size = sum(step.remote.size for step in self._takes if not step.has_same_content)
-        count = len(self._takes) + len(self._removes)
+        self._downloads = [step for step in plan.downloads if self._can_hold(step)]
+        size = sum(step.remote.size for step in self._downloads if not step.has_same_content)
+        count = len(self._downloads) + len(self._removes)
         self._progress = ProgressCount(Phase.PULL, context.report, count, size)
         self._stages = asyncio.Lock()
         self._writes = asyncio.Lock()
@@ -74,11 +74,11 @@ class _Pull:
 
     async def run(self) -> None:
         touched = self._context.urgency.touched
-        touched.update(step.path for step in self._takes)
+        touched.update(step.path for step in self._downloads)
         touched.update(self._removes)
-        for some in _twins_last([step for step in self._takes if is_folder(step.remote)]):
+        for some in _twins_last([step for step in self._downloads if is_folder(step.remote)]):
             await self._step(self._writer.make_folders, await self._in_reach(some))
-        leaves = [step for step in self._takes if not is_folder(step.remote)]
+        leaves = [step for step in self._downloads if not is_folder(step.remote)]
         await self._place_leaves([step for step in leaves if not is_folder(step.fingerprint)])
         await self._remove()
         await self._place_leaves([step for step in leaves if is_folder(step.fingerprint)])
