@@ -62,10 +62,10 @@ class _Pull:
     def __init__(self, context: PassContext, plan: Plan, clock: WallClock) -> None:
         self._context = context
         self._writer = Placer(context, clock)
-        self._removes = {step.path: step for step in plan.local_deletes}
+        self._deletes = {step.path: step for step in plan.local_deletes}
         self._downloads = [step for step in plan.downloads if self._can_hold(step)]
         size = sum(step.remote.size for step in self._downloads if not step.has_same_content)
-        count = len(self._downloads) + len(self._removes)
+        count = len(self._downloads) + len(self._deletes)
         self._progress = ProgressCount(Phase.PULL, context.report, count, size)
         self._stages = asyncio.Lock()
         self._writes = asyncio.Lock()
@@ -75,7 +75,7 @@ class _Pull:
     async def run(self) -> None:
         touched = self._context.urgency.touched
         touched.update(step.path for step in self._downloads)
-        touched.update(self._removes)
+        touched.update(self._deletes)
         for some in _twins_last([step for step in self._downloads if is_folder(step.remote)]):
             await self._step(self._writer.make_folders, await self._in_reach(some))
         leaves = [step for step in self._downloads if not is_folder(step.remote)]
@@ -125,14 +125,14 @@ class _Pull:
             # If a move fails, the file is fetched, and the old one deleted.
             here = [step for step in some if step.path in updates]
             for step in here:
-                del self._removes[step.source.path]
+                del self._deletes[step.source.path]
                 stats.moved += 1
                 stats.downloaded += 1
                 stats.deleted_local += 1
                 self._context.report(Moved(step.source.path, step.path, Side.LOCAL))
             if here:
                 self._progress.add(2 * len(here), sum(step.take.remote.size for step in here))
-        moved = {step.path for step in moves if step.source.path not in self._removes}
+        moved = {step.path for step in moves if step.source.path not in self._deletes}
         return [step for step in downloads if step.path not in moved]
 
     def _find_moves(self, downloads: list[Download]) -> list[Move]:
@@ -140,10 +140,10 @@ class _Pull:
         for step in downloads:
             if step.fingerprint is None and step.remote.kind == Kind.FILE and step.remote.size:
                 wanted[step.remote.content].append(step)
-        if not wanted or not self._removes:
+        if not wanted or not self._deletes:
             return []
         moves = []
-        for source in self._removes.values():
+        for source in self._deletes.values():
             synced = self._context.ledger.agreed(source.path)
             if (
                 synced
@@ -313,7 +313,7 @@ class _Pull:
     # Deletions
 
     async def _remove(self) -> None:
-        removes = list(self._removes.values())
+        removes = list(self._deletes.values())
         updates = await bridge.run(self._writer.remove, removes)
         await bridge.run(self._context.record_synced, updates)
         for path in updates:
