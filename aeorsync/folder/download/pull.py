@@ -63,7 +63,7 @@ class _Pull:
         self._context = context
         self._writer = Placer(context, clock)
         self._deletes = {step.path: step for step in plan.local_deletes}
-        self._downloads = [step for step in plan.downloads if self._can_hold(step)]
+        self._downloads = [step for step in plan.downloads if self._has_valid_name(step)]
         size = sum(step.remote.size for step in self._downloads if not step.has_same_content)
         count = len(self._downloads) + len(self._deletes)
         self._progress = ProgressCount(Phase.PULL, context.report, count, size)
@@ -83,7 +83,7 @@ class _Pull:
         await self._remove()
         await self._place_leaves([step for step in leaves if is_folder(step.fingerprint)])
 
-    def _can_hold(self, step: Download) -> bool:
+    def _has_valid_name(self, step: Download) -> bool:
         error_text = names.flaw(step.path)
         if error_text is None and step.remote.kind == Kind.SYMLINK:
             error_text = names.target_flaw(step.remote.content.decode())
