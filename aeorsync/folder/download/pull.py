@@ -77,7 +77,7 @@ class _Pull:
         touched.update(step.path for step in self._downloads)
         touched.update(self._deletes)
         for some in _twins_last([step for step in self._downloads if is_folder(step.remote)]):
-            await self._step(self._writer.make_folders, await self._in_reach(some))
+            await self._step(self._writer.make_folders, await self._skip_name_collisions(some))
         leaves = [step for step in self._downloads if not is_folder(step.remote)]
         await self._place_leaves([step for step in leaves if not is_folder(step.fingerprint)])
         await self._remove()
@@ -93,11 +93,11 @@ class _Pull:
             )
         return error_text is None
 
-    async def _in_reach(self, downloads: list[Download]) -> list[Download]:
+    async def _skip_name_collisions(self, downloads: list[Download]) -> list[Download]:
         return await bridge.run(self._writer.skip_name_collisions, downloads) if downloads else downloads
 
     async def _place_leaves(self, downloads: list[Download]) -> None:
-        downloads = await self._in_reach(downloads)
+        downloads = await self._skip_name_collisions(downloads)
         right = [step for step in downloads if step.has_same_content]
         await self._step(self._writer.touch, right)
         downloads = await self._move(
