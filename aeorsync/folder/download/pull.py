@@ -174,7 +174,7 @@ class _Pull:
             if self._placed:
                 await self._sync_placed()
         for step in self._large:
-            await self._take_large(step)
+            await self._download_large(step)
         self._large.clear()
 
     def _batches(self, downloads: list[Download]) -> Iterator[list[Download]]:
@@ -201,7 +201,7 @@ class _Pull:
         if batch:
             yield batch
 
-    async def _take_large(self, step: Download) -> None:
+    async def _download_large(self, step: Download) -> None:
         """Install a large file if its download is complete, or else start the download."""
         context, queue = self._context, self._context.traffic.downloads
         self._progress.leave_out(step.remote.size)
