@@ -161,7 +161,7 @@ class _Pull:
         async def work() -> None:
             for batch in waiting:
                 if fitting := await bridge.run(self._find_fitting, batch):
-                    await self._bulk(fitting)
+                    await self._download_batch(fitting)
                 if self._context.urgency.is_set:
                     # Later passes fetch these: the server's changes wait in the ledger.
                     left = (step.path for some in waiting for step in some)
@@ -237,7 +237,7 @@ class _Pull:
             await download.close()
         await self._record([step], updates)
 
-    async def _bulk(self, batch: list[Download], *, is_retry: bool = False) -> None:
+    async def _download_batch(self, batch: list[Download], *, is_retry: bool = False) -> None:
         context = self._context
         on_disk, bases = ({}, {}) if is_retry else await bridge.run(self._find_local_chunks, batch)
         ids = chunk_ids(b"".join([step.remote.chunks for step in batch]))
@@ -253,7 +253,7 @@ class _Pull:
         finally:
             await bridge.run_surely(writing.close)
         if writing.lacking and not is_retry:
-            await self._bulk(writing.lacking, is_retry=True)
+            await self._download_batch(writing.lacking, is_retry=True)
             return
         text = "the server does not have all of it (any more); it will be retried"
         for step in writing.lacking:
