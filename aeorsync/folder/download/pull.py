@@ -249,7 +249,7 @@ class _Pull:
                 await bridge.run(writing.stage, chunks, on_disk)
             async with self._writes:
                 await bridge.run(interrupted.log_replacements, context.ledger, batch)
-                await self._put(writing)
+                await self._install_batch(writing)
         finally:
             await bridge.run_surely(writing.close)
         if writing.lacking and not is_retry:
@@ -259,7 +259,7 @@ class _Pull:
         for step in writing.lacking:
             self._context.report_problem(step.path, ProblemReason.MISSING_CONTENT, text)
 
-    async def _put(self, writing: Writing) -> None:
+    async def _install_batch(self, writing: Writing) -> None:
         """Rename staged files into place. A large batch is recorded with the next one."""
         if writing.are_few:
             await bridge.run(writing.place)
