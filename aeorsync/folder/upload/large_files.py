@@ -108,7 +108,7 @@ class LargeUpload:
         """Prepare the upload without reading anything. For ``durable`` see `send_file`."""
         self.give = step
         self.done = 0
-        self.work = context
+        self.context = context
         self._at_once = durable
         self._turn = asyncio.Lock()
         self._unsynced = 0
@@ -133,7 +133,7 @@ class LargeUpload:
             some = self._next(self._missing)
         if not some:
             return False
-        chunks = await bridge.run(read_some, self.work.root, self.give, some)
+        chunks = await bridge.run(read_some, self.context.root, self.give, some)
         chunks = await self._recipes.send([self.give], chunks)
         await self._send(chunks, self.size - self.done)
         self.done += sum(chunk_range.size for chunk_range in some)
@@ -155,19 +155,19 @@ class LargeUpload:
         is_due = self._at_once or self._unsynced >= UNSYNCED
         if is_due:
             self._unsynced = 0
-        began = self.work.request_sizer.start_time()
-        await self.work.server.send_chunks(chunks, volatile=not is_due, coming=coming)
-        self.work.request_sizer.record_request(size, began)
-        self.work.stats.bytes_sent += size
+        began = self.context.request_sizer.start_time()
+        await self.context.server.send_chunks(chunks, volatile=not is_due, coming=coming)
+        self.context.request_sizer.record_request(size, began)
+        self.context.stats.bytes_sent += size
 
     async def _look(self) -> deque[ChunkRange]:
         """Read the file if that was not done, and return the chunks that the server lacks."""
         if self.give.is_unread:
-            may_grow = self.work.keeps_changing(self.path)
-            content = await bridge.run(read_edited, self.work.root, self.give, may_grow=may_grow)
+            may_grow = self.context.keeps_changing(self.path)
+            content = await bridge.run(read_edited, self.context.root, self.give, may_grow=may_grow)
             self.give = self.give.with_content(content)
         first = {chunk_range.id: chunk_range for chunk_range in _places(self.give)}
-        needed = await lacking(self.work, [self.give])
+        needed = await lacking(self.context, [self.give])
         missing = deque(chunk_range for one, chunk_range in first.items() if one in needed)
         self.done = self.size - sum(chunk_range.size for chunk_range in missing)
         return missing
@@ -175,7 +175,7 @@ class LargeUpload:
     def _next(self, missing: deque[ChunkRange]) -> list[ChunkRange]:
         some: list[ChunkRange] = []
         size = 0
-        while missing and size < self.work.request_sizer.request_bytes:
+        while missing and size < self.context.request_sizer.request_bytes:
             some.append(missing.popleft())
             size += some[-1].size
         return some
@@ -201,7 +201,7 @@ class NewUpload(LargeUpload):
             window = await bridge.run(self._window)
             size = self._read - before
         if window:
-            needed = await self.work.server.check(list(window))
+            needed = await self.context.server.check(list(window))
             some = [(one, view) for one, view in window.items() if one in needed]
             # If the server has some of these chunks, it may have later ones, too: announce none.
             coming = self.size - before if len(some) == len(window) else 0
@@ -230,13 +230,13 @@ class NewUpload(LargeUpload):
     def _window(self) -> dict[bytes, memoryview | bytes]:
         """Read about one request's worth of chunks, skipping duplicates. Blocking."""
         if self._cutting is None:
-            self._may_grow = self.work.keeps_changing(self.path)
-            with self.work.root.at(self.path) as (folder, name):
+            self._may_grow = self.context.keeps_changing(self.path)
+            with self.context.root.at(self.path) as (folder, name):
                 self._handle = folder.open_whole(name)
-            self._cutting = Cutting(self._handle, self.work.root.chunking, self.size)
+            self._cutting = Cutting(self._handle, self.context.root.chunking, self.size)
             self._chunks = self._cutting.chunks()
         found: dict[bytes, memoryview | bytes] = {}
-        stop = self._read + self.work.request_sizer.request_bytes
+        stop = self._read + self.context.request_sizer.request_bytes
         with disk_errors(self.path):
             seen = os.fstat(self._handle)
             if not seen.st_nlink or seen.st_size < self.size:
@@ -278,7 +278,7 @@ class LargeUploads:
         done = self._claim(step)
         if done is None:
             return None
-        self._work.stats.bytes_sent += done.work.stats.bytes_sent
+        self._work.stats.bytes_sent += done.context.stats.bytes_sent
         fingerprint, content, was = done.give.fingerprint, done.give.content, step.synced
         is_same = was and content and content.hash == was.content and not step.has_new_mode
         if was and is_same and is_untouched(was, fingerprint):
