@@ -109,7 +109,7 @@ class LargeUpload:
         self.give = step
         self.done = 0
         self.context = context
-        self._at_once = durable
+        self._durable = durable
         self._turn = asyncio.Lock()
         self._unsynced = 0
         self._recipes = Recipes(context)
@@ -152,7 +152,7 @@ class LargeUpload:
         """
         size = sum(len(chunk.stored) for chunk in chunks)
         self._unsynced += size
-        is_due = self._at_once or self._unsynced >= UNSYNCED
+        is_due = self._durable or self._unsynced >= UNSYNCED
         if is_due:
             self._unsynced = 0
         began = self.context.request_sizer.start_time()
