@@ -110,7 +110,7 @@ class LargeUpload:
         self.done = 0
         self.context = context
         self._durable = durable
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._unsynced = 0
         self._recipes = Recipes(context)
         self._missing: deque[ChunkRange] | None = None
@@ -127,7 +127,7 @@ class LargeUpload:
 
     async def piece(self) -> bool:
         """Send the next piece of what the server lacks; return False when none is left."""
-        async with self._turn:
+        async with self._lock:
             if self._missing is None:
                 self._missing = await self._look()
             some = self._next(self._missing)
@@ -196,7 +196,7 @@ class NewUpload(LargeUpload):
 
     async def piece(self) -> bool:
         """Read the next piece, and send what the server lacks of it; return False at the end."""
-        async with self._turn:
+        async with self._lock:
             before = self._read
             window = await bridge.run(self._window)
             size = self._read - before
