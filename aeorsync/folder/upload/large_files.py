@@ -129,7 +129,7 @@ class LargeUpload:
         """Send the next piece of what the server lacks; return False when none is left."""
         async with self._lock:
             if self._missing is None:
-                self._missing = await self._look()
+                self._missing = await self._find_missing_chunks()
             some = self._next(self._missing)
         if not some:
             return False
@@ -160,7 +160,7 @@ class LargeUpload:
         self.context.request_sizer.record_request(size, began)
         self.context.stats.bytes_sent += size
 
-    async def _look(self) -> deque[ChunkRange]:
+    async def _find_missing_chunks(self) -> deque[ChunkRange]:
         """Read the file if that was not done, and return the chunks that the server lacks."""
         if self.give.is_unread:
             may_grow = self.context.keeps_changing(self.path)
