@@ -190,7 +190,7 @@ class NewUpload(LargeUpload):
         self._may_grow = False
         self._cutting: Cutting | None = None
         self._chunks: Iterator[Cut] = iter(())
-        self._met: set[bytes] = set()
+        self._seen_ids: set[bytes] = set()
         self._cut: list[bytes] = []
         self._read = 0
 
@@ -246,8 +246,8 @@ class NewUpload(LargeUpload):
             for chunk, size, view in self._chunks:
                 self._cut.append(REFERENCE.pack(chunk, size))
                 self._read += size
-                if chunk not in self._met:
-                    self._met.add(chunk)
+                if chunk not in self._seen_ids:
+                    self._seen_ids.add(chunk)
                     found[chunk] = view
                 if self._read >= stop:
                     break
