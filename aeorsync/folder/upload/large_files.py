@@ -198,7 +198,7 @@ class NewUpload(LargeUpload):
         """Read the next piece, and send what the server lacks of it; return False at the end."""
         async with self._lock:
             before = self._read
-            window = await bridge.run(self._window)
+            window = await bridge.run(self._read_next_chunks)
             size = self._read - before
         if window:
             needed = await self.context.server.check(list(window))
@@ -227,7 +227,7 @@ class NewUpload(LargeUpload):
         if handle >= 0:
             await bridge.run_surely(os.close, handle)
 
-    def _window(self) -> dict[bytes, memoryview | bytes]:
+    def _read_next_chunks(self) -> dict[bytes, memoryview | bytes]:
         """Read about one request's worth of chunks, skipping duplicates. Blocking."""
         if self._cutting is None:
             self._may_grow = self.context.keeps_changing(self.path)
