@@ -263,7 +263,7 @@ class LargeUploads:
     """
 
     def __init__(self, context: PassContext, progress: ProgressCount) -> None:
-        self.there: dict[str, LargeUpload] = {}
+        self.completed: dict[str, LargeUpload] = {}
         self.untouched: dict[str, SyncedState | None] = {}
         self._work = context
         self._progress = progress
@@ -285,7 +285,7 @@ class LargeUploads:
             # Only the fingerprint changed, as after the disk was remounted.
             self.untouched[step.path] = replace(was, fingerprint=fingerprint)
             return None
-        self.there[step.path] = done
+        self.completed[step.path] = done
         if fingerprint != step.fingerprint:
             # It has changed since: this pass commits what was sent, the next one the new content.
             self._work.remaining.retry_paths.add(step.path)
@@ -293,8 +293,8 @@ class LargeUploads:
 
     def put_back(self, paths: Iterable[str]) -> None:
         """Keep the transfers of files that were not committed for the next pass."""
-        for path in self.there.keys() & set(paths):
-            self._work.traffic.uploads.put_back(self.there[path])
+        for path in self.completed.keys() & set(paths):
+            self._work.traffic.uploads.put_back(self.completed[path])
 
     def _claim(self, step: Upload) -> LargeUpload | None:
         """Return a finished upload, or make sure that one is running."""

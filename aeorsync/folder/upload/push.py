@@ -203,7 +203,7 @@ class _Push:
             # This applies to every path, but downloads still work.
             self._refuse_rest(error)
         except AeorError:
-            self._large.put_back(self._large.there.keys() - self._work.stats.synced_paths)
+            self._large.put_back(self._large.completed.keys() - self._work.stats.synced_paths)
             raise
         finally:
             await end(ahead)
@@ -277,7 +277,7 @@ class _Push:
         files = [step for step in batch.gives if step.content is not None]
         if not files:
             return batch, []
-        there = self._large.there.keys() | batch.moves.keys()
+        there = self._large.completed.keys() | batch.moves.keys()
         new = [step for step in files if step.path not in there]
         if batch.size > UNASKED:
             wanted = await lacking(self._work, new)
