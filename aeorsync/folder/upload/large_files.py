@@ -265,20 +265,20 @@ class LargeUploads:
     def __init__(self, context: PassContext, progress: ProgressCount) -> None:
         self.completed: dict[str, LargeUpload] = {}
         self.untouched: dict[str, SyncedState | None] = {}
-        self._work = context
+        self._context = context
         self._progress = progress
 
     def is_large(self, path: str, size: int) -> bool:
         """Return whether a file is transferred in the background."""
         # A running transfer continues, even if the file would now fit into a commit.
-        return size > self._work.request_sizer.request_bytes or path in self._work.traffic.uploads
+        return size > self._context.request_sizer.request_bytes or path in self._context.traffic.uploads
 
     def arrived(self, step: Upload) -> Upload | None:
         """Return the step to commit if its transfer is done. Otherwise start the transfer."""
         done = self._claim(step)
         if done is None:
             return None
-        self._work.stats.bytes_sent += done.context.stats.bytes_sent
+        self._context.stats.bytes_sent += done.context.stats.bytes_sent
         fingerprint, content, was = done.give.fingerprint, done.give.content, step.synced
         is_same = was and content and content.hash == was.content and not step.has_new_mode
         if was and is_same and is_untouched(was, fingerprint):
@@ -288,17 +288,17 @@ class LargeUploads:
         self.completed[step.path] = done
         if fingerprint != step.fingerprint:
             # It has changed since: this pass commits what was sent, the next one the new content.
-            self._work.remaining.retry_paths.add(step.path)
+            self._context.remaining.retry_paths.add(step.path)
         return step._replace(fingerprint=fingerprint).with_content(content)
 
     def put_back(self, paths: Iterable[str]) -> None:
         """Keep the transfers of files that were not committed for the next pass."""
         for path in self.completed.keys() & set(paths):
-            self._work.traffic.uploads.put_back(self.completed[path])
+            self._context.traffic.uploads.put_back(self.completed[path])
 
     def _claim(self, step: Upload) -> LargeUpload | None:
         """Return a finished upload, or make sure that one is running."""
-        context, queue = self._work, self._work.traffic.uploads
+        context, queue = self._context, self._context.traffic.uploads
         try:
             done: LargeUpload | None = queue.claim(step.path)
         except StaleError:
