@@ -273,7 +273,7 @@ class LargeUploads:
         # A running transfer continues, even if the file would now fit into a commit.
         return size > self._context.request_sizer.request_bytes or path in self._context.traffic.uploads
 
-    def arrived(self, step: Upload) -> Upload | None:
+    def collect_or_start(self, step: Upload) -> Upload | None:
         """Return the step to commit if its transfer is done. Otherwise start the transfer."""
         done = self._claim(step)
         if done is None:

@@ -543,7 +543,7 @@ def _changes(
         size = step.fingerprint.size if step.fingerprint.kind is Kind.FILE and is_sent else 0
         if not (size and large.is_large(step.path, size)):
             yield Batch(gives=[step], size=size)
-        elif (there := large.arrived(step)) is not None:
+        elif (there := large.collect_or_start(step)) is not None:
             yield Batch(gives=[there])
     gone.update(was.path for was in moves.values())
     yield from (Batch([step_]) for step_ in drops if step_.path not in gone)
