@@ -35,7 +35,7 @@ class Source(NamedTuple):
     """The former path of a moved entry, with its synced state and ETag."""
 
     path: str
-    was: SyncedState
+    synced: SyncedState
     base: str | None = None
 
 
@@ -102,14 +102,14 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
 
 def _moved_files(root: SafeRoot, plan: Plan, files: list[Upload]) -> dict[str, Source]:
     """Return where files and symlinks were moved from, by their new paths."""
-    left = {source.was.fingerprint.inode: source for source in _left(plan.remote_deletes, files)}
+    left = {source.synced.fingerprint.inode: source for source in _left(plan.remote_deletes, files)}
     moved: dict[str, Source] = {}
     if not left:
         return moved
     with root.folder() as top:
         for upload in files:
             source = left.get(upload.fingerprint.inode)
-            if source is not None and _is_same_file(top.handle, upload, source.was.fingerprint):
+            if source is not None and _is_same_file(top.handle, upload, source.synced.fingerprint):
                 moved[upload.path] = left.pop(upload.fingerprint.inode)
     # Some file systems give a renamed file another inode number.
     used, fingerprints = (
@@ -212,5 +212,5 @@ def _by_id(directories: Iterable[Source]) -> dict[int, Source]:
     """Return directories by their ids, without those whose id is unknown or ambiguous."""
     found: dict[int, Source | None] = {UNKNOWN: None}
     for source in directories:
-        found[id_of(source.was)] = None if id_of(source.was) in found else source
+        found[id_of(source.synced)] = None if id_of(source.synced) in found else source
     return {key: source for key, source in found.items() if source is not None}
