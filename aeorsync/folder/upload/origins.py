@@ -51,7 +51,7 @@ class Origins:
         """Return an empty set of origins."""
         return cls({}, {})
 
-    def of(self, paths: Collection[str], uploads: Iterable[str]) -> list[str]:
+    def paths_for_commit(self, paths: Collection[str], uploads: Iterable[str]) -> list[str]:
         """Return the paths whose origins go with a commit that changes ``paths``."""
         if not self._sources:
             return []

@@ -313,7 +313,7 @@ class _Push:
             self._work.urgency.touched.update(row.path for row in rows)
             op = await bridge.run(interrupted.log_commit, self._work, rows)
             whole = [step for step in batch.gives if step.path in self._whole]
-            stated = self._origins.of([row.path for row in rows], (g.path for g in batch.gives))
+            stated = self._origins.paths_for_commit([row.path for row in rows], (g.path for g in batch.gives))
             origins = self._origins.for_request(stated, self._work.scope)
             try:
                 began = self._work.request_sizer.start_time()
