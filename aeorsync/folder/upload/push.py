@@ -105,7 +105,7 @@ class Batch(msgspec.Struct):
         moves: The old paths of moved files, which are deleted, by new path.
     """
 
-    drops: list[DeleteRemote] = msgspec.field(default_factory=list)
+    deletes: list[DeleteRemote] = msgspec.field(default_factory=list)
     gives: list[Upload] = msgspec.field(default_factory=list)
     size: int = 0
     moves: dict[str, str] = msgspec.field(default_factory=dict)
@@ -113,15 +113,15 @@ class Batch(msgspec.Struct):
     @property
     def count(self) -> int:
         """How many changes the commit has."""
-        return len(self.drops) + len(self.gives)
+        return len(self.deletes) + len(self.gives)
 
     def drop_at(self, path: str) -> DeleteRemote | None:
         """Return the deletion of a path, if it has one."""
-        return next((step_ for step_ in self.drops if step_.path == path), None)
+        return next((step_ for step_ in self.deletes if step_.path == path), None)
 
     def add(self, other: "Batch") -> None:
         """Add the changes of another one."""
-        self.drops += other.drops
+        self.deletes += other.deletes
         self.gives += other.gives
         self.size += other.size
         self.moves |= other.moves
@@ -130,7 +130,7 @@ class Batch(msgspec.Struct):
         """Return the batch without some paths; a file that moves to one stays where it was."""
         gone = {*paths, *(self.moves[path] for path in paths if path in self.moves)}
         return Batch(
-            [step_ for step_ in self.drops if step_.path not in gone],
+            [step_ for step_ in self.deletes if step_.path not in gone],
             [step for step in self.gives if step.path not in gone],
             self.size,
             {path: was for path, was in self.moves.items() if was not in paths},
@@ -139,7 +139,7 @@ class Batch(msgspec.Struct):
     def having(self, contents: Mapping[str, Content]) -> "Batch":
         """Return the batch with the contents of files that were read meanwhile."""
         uploads = [step.with_content(contents.get(step.path)) for step in self.gives]
-        return Batch(self.drops, uploads, self.size, self.moves)
+        return Batch(self.deletes, uploads, self.size, self.moves)
 
 
 _Ready = tuple[Batch, list[Chunk]]
@@ -245,7 +245,7 @@ class _Push:
                 left.append(step.path)
                 if step.path in batch.moves:
                     left.append(batch.moves[step.path])
-            left += [step_.path for step_ in batch.drops]
+            left += [step_.path for step_ in batch.deletes]
         self._large.put_back(left)
 
     def _read_ledger(self) -> None:
@@ -375,7 +375,7 @@ class _Push:
 
         Without its folder, a later scan would not find out that it is missing here.
         """
-        needed = self._needed.intersection(step_.path for step_ in batch.drops)
+        needed = self._needed.intersection(step_.path for step_ in batch.deletes)
         return batch.without(*needed) if needed else batch
 
     def _without_files(self, batch: Batch, error: FullError) -> Batch:
@@ -479,7 +479,7 @@ class _Push:
             if abs(step.fingerprint.mtime_ns) == MAX_TIME:
                 context.report(Noted(step.path, _FAR_DATE))
         given = {step.path for step in batch.gives}
-        for step_ in batch.drops:
+        for step_ in batch.deletes:
             stats.deleted_remote += step_.path not in given
             if step_.path not in moved and step_.path not in given:
                 context.report(Deleted(step_.path, Side.REMOTE))
@@ -522,7 +522,7 @@ class _Push:
 
     def _give_up(self, batch: Batch) -> None:
         text = f"it was not sent: the server refused {MAX_REFUSED} others before it"
-        for path in (*(step.path for step in batch.gives), *(step_.path for step_ in batch.drops)):
+        for path in (*(step.path for step in batch.gives), *(step_.path for step_ in batch.deletes)):
             self._work.report_problem(path, ProblemReason.REFUSED, text)
 
 
@@ -592,7 +592,7 @@ def _request(
             files.append(_file_again(path, visible))
         elif visible is not None:
             links.append(_link(path, visible.content.decode(), visible.base, visible.mtime_ns))
-    deletes = [_delete(absolute(step_.path), step_) for step_ in batch.drops]
+    deletes = [_delete(absolute(step_.path), step_) for step_ in batch.deletes]
     return CommitRequest(
         deletes=deletes,
         folders=folders,
@@ -668,7 +668,7 @@ def _is_refusal(error: AeorError) -> bool:
 def _sent(batch: Batch) -> list[SentChange]:
     """Return the state to record for each path of a batch if its commit succeeds."""
     return [
-        *(SentChange(step_.path, None) for step_ in batch.drops),
+        *(SentChange(step_.path, None) for step_ in batch.deletes),
         *(
             SentChange(
                 step.path,
