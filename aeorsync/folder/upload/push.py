@@ -106,14 +106,14 @@ class Batch(msgspec.Struct):
     """
 
     deletes: list[DeleteRemote] = msgspec.field(default_factory=list)
-    gives: list[Upload] = msgspec.field(default_factory=list)
+    uploads: list[Upload] = msgspec.field(default_factory=list)
     size: int = 0
     moves: dict[str, str] = msgspec.field(default_factory=dict)
 
     @property
     def count(self) -> int:
         """How many changes the commit has."""
-        return len(self.deletes) + len(self.gives)
+        return len(self.deletes) + len(self.uploads)
 
     def drop_at(self, path: str) -> DeleteRemote | None:
         """Return the deletion of a path, if it has one."""
@@ -122,7 +122,7 @@ class Batch(msgspec.Struct):
     def add(self, other: "Batch") -> None:
         """Add the changes of another one."""
         self.deletes += other.deletes
-        self.gives += other.gives
+        self.uploads += other.uploads
         self.size += other.size
         self.moves |= other.moves
 
@@ -131,14 +131,14 @@ class Batch(msgspec.Struct):
         gone = {*paths, *(self.moves[path] for path in paths if path in self.moves)}
         return Batch(
             [step_ for step_ in self.deletes if step_.path not in gone],
-            [step for step in self.gives if step.path not in gone],
+            [step for step in self.uploads if step.path not in gone],
             self.size,
             {path: was for path, was in self.moves.items() if was not in paths},
         )
 
     def having(self, contents: Mapping[str, Content]) -> "Batch":
         """Return the batch with the contents of files that were read meanwhile."""
-        uploads = [step.with_content(contents.get(step.path)) for step in self.gives]
+        uploads = [step.with_content(contents.get(step.path)) for step in self.uploads]
         return Batch(self.deletes, uploads, self.size, self.moves)
 
 
@@ -241,7 +241,7 @@ class _Push:
         """Leave the rest to later passes; a moved file is left together with its old path."""
         left = self._work.remaining.deferred
         for batch in (*self._begun, *waiting):
-            for step in batch.gives:
+            for step in batch.uploads:
                 left.append(step.path)
                 if step.path in batch.moves:
                     left.append(batch.moves[step.path])
@@ -263,7 +263,7 @@ class _Push:
     # Reading
 
     async def _prepare(self, batch: Batch) -> _Ready:
-        unread = [step for step in batch.gives if step.is_unread or _may_be_key(step, batch)]
+        unread = [step for step in batch.uploads if step.is_unread or _may_be_key(step, batch)]
         fresh = Fresh()
         # Threads that read small files only wait for each other, and pay for each turn.
         turn = self._reads if batch.size < len(unread) * _SMALL else nullcontext()
@@ -274,7 +274,7 @@ class _Push:
             self._work.report_problems(keys)
             batch = batch.without(*(key.path for key in keys))
             batch = self._without(batch, fresh.spoiled).having(fresh.contents)
-        files = [step for step in batch.gives if step.content is not None]
+        files = [step for step in batch.uploads if step.content is not None]
         if not files:
             return batch, []
         there = self._large.completed.keys() | batch.moves.keys()
@@ -312,8 +312,8 @@ class _Push:
             rows = _sent(batch)
             self._work.urgency.touched.update(row.path for row in rows)
             op = await bridge.run(interrupted.log_commit, self._work, rows)
-            whole = [step for step in batch.gives if step.path in self._whole]
-            stated = self._origins.paths_for_commit([row.path for row in rows], (g.path for g in batch.gives))
+            whole = [step for step in batch.uploads if step.path in self._whole]
+            stated = self._origins.paths_for_commit([row.path for row in rows], (g.path for g in batch.uploads))
             origins = self._origins.for_request(stated, self._work.scope)
             try:
                 began = self._work.request_sizer.start_time()
@@ -352,15 +352,15 @@ class _Push:
             raise error
         if self._bring_whole(batch, path, error):
             return batch
-        is_restated = any(step.path == path and step.visible_version for step in batch.gives)
+        is_restated = any(step.path == path and step.visible_version for step in batch.uploads)
         if is_restated and isinstance(error, BadRequestError):
             # The node may lack the other version's content, which is placed on another node.
             # Both versions are kept without restating that one; only the winner differs.
             uploads = [
                 one._replace(visible_version=None) if one.path == path else one
-                for one in batch.gives
+                for one in batch.uploads
             ]
-            return msgspec.structs.replace(batch, gives=uploads)
+            return msgspec.structs.replace(batch, uploads=uploads)
         self._refuse(batch, path, error)
         if batch.drop_at(path):
             self._needed |= folders_above([path])
@@ -380,7 +380,7 @@ class _Push:
 
     def _without_files(self, batch: Batch, error: FullError) -> Batch:
         """Report the files that the server has no room for; return the rest, which needs none."""
-        files = (step.path for step in batch.gives if step.content is not None)
+        files = (step.path for step in batch.uploads if step.content is not None)
         paths = [path for path in files if path not in batch.moves]
         if not paths:
             raise error
@@ -393,7 +393,7 @@ class _Push:
 
         Without them the commit cannot say who may read or run a file that may be created again.
         """
-        known, paths = self._modes, [step.path for step in batch.gives]
+        known, paths = self._modes, [step.path for step in batch.uploads]
         read = {path: known.pop(path) for path in paths if path in known}
         paths = [path for path in paths if path not in read]
         modes = await bridge.run(modes_of, self._work.root, paths)
@@ -401,15 +401,15 @@ class _Push:
             return batch, None
         gone = dict.fromkeys(set(paths) - modes.keys(), StaleError("it is gone"))
         modes |= read
-        closed = [step for step in batch.gives if step.was_restricted]
+        closed = [step for step in batch.uploads if step.was_restricted]
         replaced = await bridge.run(self._replaced, closed) if closed else set()
         uploads = [
             one.with_mode(
                 modes.get(one.path), self._sources.get(one.path), is_replaced=one.path in replaced
             )
-            for one in batch.gives
+            for one in batch.uploads
         ]
-        return self._without(msgspec.structs.replace(batch, gives=uploads), gone), modes
+        return self._without(msgspec.structs.replace(batch, uploads=uploads), gone), modes
 
     def _replaced(self, uploads: list[Upload]) -> set[str]:
         """Return the paths where another file has replaced the synced one. Blocking."""
@@ -439,7 +439,7 @@ class _Push:
         The server may have lost chunks that it had, or may not let this key refer to them. Behind
         a load balancer, the next commit may reach a node that never had them.
         """
-        step = next((step for step in batch.gives if step.path == path), None)
+        step = next((step for step in batch.uploads if step.path == path), None)
         if not isinstance(error, BadRequestError) or step is None or step.content is None:
             return False
         is_new = path not in self._whole
@@ -466,7 +466,7 @@ class _Push:
     def _tell(self, batch: Batch) -> None:
         context, stats = self._work, self._work.stats
         moved: set[str] = set()
-        for step in batch.gives:
+        for step in batch.uploads:
             source = batch.moves.get(step.path)
             stats.uploaded += 1
             if source is None:
@@ -478,7 +478,7 @@ class _Push:
                 context.report(Moved(source, step.path, Side.REMOTE))
             if abs(step.fingerprint.mtime_ns) == MAX_TIME:
                 context.report(Noted(step.path, _FAR_DATE))
-        given = {step.path for step in batch.gives}
+        given = {step.path for step in batch.uploads}
         for step_ in batch.deletes:
             stats.deleted_remote += step_.path not in given
             if step_.path not in moved and step_.path not in given:
@@ -522,7 +522,7 @@ class _Push:
 
     def _give_up(self, batch: Batch) -> None:
         text = f"it was not sent: the server refused {MAX_REFUSED} others before it"
-        for path in (*(step.path for step in batch.gives), *(step_.path for step_ in batch.deletes)):
+        for path in (*(step.path for step in batch.uploads), *(step_.path for step_ in batch.deletes)):
             self._work.report_problem(path, ProblemReason.REFUSED, text)
 
 
@@ -542,9 +542,9 @@ def _changes(
         is_sent = step.is_unread or step.content is not None
         size = step.fingerprint.size if step.fingerprint.kind is Kind.FILE and is_sent else 0
         if not (size and large.is_large(step.path, size)):
-            yield Batch(gives=[step], size=size)
+            yield Batch(uploads=[step], size=size)
         elif (there := large.collect_or_start(step)) is not None:
-            yield Batch(gives=[there])
+            yield Batch(uploads=[there])
     gone.update(was.path for was in moves.values())
     yield from (Batch([step_]) for step_ in drops if step_.path not in gone)
 
@@ -575,7 +575,7 @@ def _request(
     absolute = scope.absolute
     bits = modes or {}
     files, links, folders = [], [], []
-    for step in batch.gives:
+    for step in batch.uploads:
         path, fingerprint, visible = absolute(step.path), step.fingerprint, step.visible_version
         match fingerprint.kind:
             case Kind.DIRECTORY:
@@ -598,7 +598,7 @@ def _request(
         folders=folders,
         files=files,
         links=links,
-        on_conflict="refuse" if any(step.fails_on_conflict for step in batch.gives) else "keep",
+        on_conflict="refuse" if any(step.fails_on_conflict for step in batch.uploads) else "keep",
         op=op,
         since_root_hash=since,
     )
@@ -678,7 +678,7 @@ def _sent(batch: Batch) -> list[SentChange]:
                 step.synced is None,
                 step.permissions,
             )
-            for step in batch.gives
+            for step in batch.uploads
         ),
     ]
 
