@@ -115,7 +115,7 @@ class Batch(msgspec.Struct):
         """How many changes the commit has."""
         return len(self.deletes) + len(self.uploads)
 
-    def drop_at(self, path: str) -> DeleteRemote | None:
+    def delete_at(self, path: str) -> DeleteRemote | None:
         """Return the deletion of a path, if it has one."""
         return next((step_ for step_ in self.deletes if step_.path == path), None)
 
@@ -362,7 +362,7 @@ class _Push:
             ]
             return msgspec.structs.replace(batch, uploads=uploads)
         self._refuse(batch, path, error)
-        if batch.drop_at(path):
+        if batch.delete_at(path):
             self._needed |= folders_above([path])
             left = self._without_needed(left)
         if self._refused < MAX_REFUSED:
@@ -497,7 +497,7 @@ class _Push:
 
     def _refuse(self, batch: Batch, path: str, error: AeorError) -> None:
         self._refused += 1
-        step_ = batch.drop_at(path)
+        step_ = batch.delete_at(path)
         self._work.remaining.has_remote_changes = True
         if step_ and step_.kind is Kind.DIRECTORY and isinstance(error, BadRequestError):
             # The remote directory is not empty. If a retry changes nothing, it stays.
