@@ -136,7 +136,7 @@ class Batch(msgspec.Struct):
             {path: was for path, was in self.moves.items() if was not in paths},
         )
 
-    def having(self, contents: Mapping[str, Content]) -> "Batch":
+    def with_contents(self, contents: Mapping[str, Content]) -> "Batch":
         """Return the batch with the contents of files that were read meanwhile."""
         uploads = [step.with_content(contents.get(step.path)) for step in self.uploads]
         return Batch(self.deletes, uploads, self.size, self.moves)
@@ -273,7 +273,7 @@ class _Push:
             self._modes |= fresh.modes
             self._work.report_problems(keys)
             batch = batch.without(*(key.path for key in keys))
-            batch = self._without(batch, fresh.spoiled).having(fresh.contents)
+            batch = self._without(batch, fresh.spoiled).with_contents(fresh.contents)
         files = [step for step in batch.uploads if step.content is not None]
         if not files:
             return batch, []
