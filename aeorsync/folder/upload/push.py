@@ -156,7 +156,7 @@ async def push(context: PassContext, plan: Plan) -> None:
 
 class _Push:
     def __init__(self, context: PassContext, plan: Plan) -> None:
-        self._work = context
+        self._context = context
         self._plan = plan
         self._refused = 0
         self._denied: set[str] = set()  # paths this client may not delete
@@ -196,14 +196,14 @@ class _Push:
                     await self._commit(batch, chunks)
                 else:
                     self._give_up(batch)
-                if self._work.urgency.is_set:
+                if self._context.urgency.is_set:
                     self._leave_rest(waiting)
                     return
         except ReadOnlyError as error:
             # This applies to every path, but downloads still work.
             self._refuse_rest(error)
         except AeorError:
-            self._large.put_back(self._large.completed.keys() - self._work.stats.synced_paths)
+            self._large.put_back(self._large.completed.keys() - self._context.stats.synced_paths)
             raise
         finally:
             await end(ahead)
@@ -211,26 +211,26 @@ class _Push:
             if self._denied:
                 await bridge.run(self._take_back, self._denied)
             if self._large.untouched:
-                await bridge.run(self._work.record_scanned, self._large.untouched)
+                await bridge.run(self._context.record_scanned, self._large.untouched)
 
     def _batches(self) -> Iterator[Batch]:
         """Yield the changes of the plan, commit by commit."""
-        batch, room = Batch(), self._work.request_sizer.request_bytes
+        batch, room = Batch(), self._context.request_sizer.request_bytes
         for change in _changes(self._plan, self._moves, self._large):
             is_much = change.size > 0 and batch.size + change.size > room
             if (is_much and batch.count) or batch.count >= MAX_CHANGES:
                 yield batch
-                batch, room = Batch(), self._work.request_sizer.request_bytes
+                batch, room = Batch(), self._context.request_sizer.request_bytes
             batch.add(change)
         if batch.count:
             yield batch
 
     def _refuse_rest(self, error: ReadOnlyError) -> None:
         """Report all unsent paths, because the server is read-only."""
-        left = self._paths - self._work.stats.synced_paths
+        left = self._paths - self._context.stats.synced_paths
         self._large.put_back(left)
         for path in sorted(left):
-            tell_refused(self._work, path, error)
+            tell_refused(self._context, path, error)
 
     def _read_ahead(self, ahead: deque[asyncio.Task[_Ready]], waiting: Iterator[Batch]) -> None:
         while len(ahead) < AHEAD and (batch := next(waiting, None)) is not None:
@@ -239,7 +239,7 @@ class _Push:
 
     def _leave_rest(self, waiting: Iterator[Batch]) -> None:
         """Leave the rest to later passes; a moved file is left together with its old path."""
-        left = self._work.remaining.deferred
+        left = self._context.remaining.deferred
         for batch in (*self._begun, *waiting):
             for step in batch.uploads:
                 left.append(step.path)
@@ -250,11 +250,11 @@ class _Push:
 
     def _read_ledger(self) -> None:
         self._cursor = self._known_cursor()
-        self._origins = find_origins(self._work.root, self._work.ledger, self._plan)
+        self._origins = find_origins(self._context.root, self._context.ledger, self._plan)
 
     def _known_cursor(self) -> str | None:
         """Return the cursor, if the server has only our next commits to report on these paths."""
-        ledger = self._work.ledger
+        ledger = self._context.ledger
         if ledger.journal.sent or not self._paths.isdisjoint(ledger.conflicted()):
             # A later cursor would skip the report of a commit that got no response.
             return None
@@ -271,7 +271,7 @@ class _Push:
             async with turn:
                 fresh, keys = await bridge.run(self._read, unread)
             self._modes |= fresh.modes
-            self._work.report_problems(keys)
+            self._context.report_problems(keys)
             batch = batch.without(*(key.path for key in keys))
             batch = self._without(batch, fresh.spoiled).with_contents(fresh.contents)
         files = [step for step in batch.uploads if step.content is not None]
@@ -280,28 +280,28 @@ class _Push:
         there = self._large.completed.keys() | batch.moves.keys()
         new = [step for step in files if step.path not in there]
         if batch.size > UNASKED:
-            wanted = await lacking(self._work, new)
+            wanted = await lacking(self._context, new)
         else:
             wanted = {
                 name for step in new if step.content for name in chunk_ids(step.content.chunks)
             }
         async with turn:
-            chunks, failed = await bridge.run(read_wanted, self._work.root, files, wanted, fresh)
+            chunks, failed = await bridge.run(read_wanted, self._context.root, files, wanted, fresh)
         if batch.size > UNASKED and any(step.synced for step in files):
-            chunks = await Recipes(self._work).send(files, chunks)
+            chunks = await Recipes(self._context).send(files, chunks)
         return self._without(batch, failed), chunks
 
     def _read(self, unread: list[Upload]) -> tuple[Fresh, list[Problem]]:
         """Read files, and find the key files among them that must not be uploaded."""
-        fresh = read_fresh(self._work.root, {step.path: step.fingerprint for step in unread})
-        return fresh, exclusions.exclude_key_files(self._work.ledger, fresh.data)
+        fresh = read_fresh(self._context.root, {step.path: step.fingerprint for step in unread})
+        return fresh, exclusions.exclude_key_files(self._context.ledger, fresh.data)
 
     def _without(self, batch: Batch, failed: Mapping[str, AeorError]) -> Batch:
         for path, error in failed.items():
             if isinstance(error, StaleError):
                 self._look_again(batch, path)
             else:
-                self._work.report_problem(path, ProblemReason.UNREADABLE, error.message)
+                self._context.report_problem(path, ProblemReason.UNREADABLE, error.message)
         return batch.without(*failed) if failed else batch
 
     # Committing
@@ -310,35 +310,35 @@ class _Push:
         batch, modes = await self._with_modes(self._without_needed(batch))
         while batch.count:
             rows = _sent(batch)
-            self._work.urgency.touched.update(row.path for row in rows)
-            op = await bridge.run(interrupted.log_commit, self._work, rows)
+            self._context.urgency.touched.update(row.path for row in rows)
+            op = await bridge.run(interrupted.log_commit, self._context, rows)
             whole = [step for step in batch.uploads if step.path in self._whole]
             stated = self._origins.paths_for_commit([row.path for row in rows], (g.path for g in batch.uploads))
-            origins = self._origins.for_request(stated, self._work.scope)
+            origins = self._origins.for_request(stated, self._context.scope)
             try:
-                began = self._work.request_sizer.start_time()
-                request = _request(batch, self._work.scope, op, self._cursor, modes)
-                reply = await self._work.server.commit(
+                began = self._context.request_sizer.start_time()
+                request = _request(batch, self._context.scope, op, self._cursor, modes)
+                reply = await self._context.server.commit(
                     msgspec.structs.replace(request, origins=origins),
                     chunks,
-                    partial(whole_files, self._work, whole) if whole else None,
+                    partial(whole_files, self._context, whole) if whole else None,
                 )
             except AeorError as error:
                 if not _is_refusal(error):
                     raise  # it may have succeeded; the next pass checks the log
-                await bridge.run(self._work.ledger.journal.sent.remove, [op])
+                await bridge.run(self._context.ledger.journal.sent.remove, [op])
                 if isinstance(error, FullError):
                     batch, chunks = self._without_files(batch, error), []
                 else:
                     batch = self._without_refused(batch, error)
             else:
                 size = sum(len(chunk.stored) for chunk in chunks)
-                self._work.request_sizer.record_request(size, began)
-                self._work.stats.bytes_sent += size
+                self._context.request_sizer.record_request(size, began)
+                self._context.stats.bytes_sent += size
                 self._take_reply(reply)
                 await self._recorded()
                 if ids := self._origins.confirm(stated):
-                    await bridge.run(directory_ids.store_ids, self._work.ledger, ids)
+                    await bridge.run(directory_ids.store_ids, self._context.ledger, ids)
                 recording = self._record(batch, op, rows, reply, self._cursor)
                 self._recording = asyncio.create_task(recording)
                 return
@@ -346,7 +346,7 @@ class _Push:
     def _without_refused(self, batch: Batch, error: AeorError) -> Batch:
         """Report the path that the server refused, and return the rest; raise if none is named."""
         named = None if isinstance(error, ReadOnlyError) else error.path
-        path = None if named is None else self._work.scope.relative(named)
+        path = None if named is None else self._context.scope.relative(named)
         left = batch if path is None else batch.without(path)
         if path is None or left.count == batch.count:
             raise error
@@ -385,7 +385,7 @@ class _Push:
         if not paths:
             raise error
         for path in paths:
-            tell_refused(self._work, path, error)
+            tell_refused(self._context, path, error)
         return batch.without(*paths)
 
     async def _with_modes(self, batch: Batch) -> tuple[Batch, Mapping[str, int] | None]:
@@ -396,7 +396,7 @@ class _Push:
         known, paths = self._modes, [step.path for step in batch.uploads]
         read = {path: known.pop(path) for path in paths if path in known}
         paths = [path for path in paths if path not in read]
-        modes = await bridge.run(modes_of, self._work.root, paths)
+        modes = await bridge.run(modes_of, self._context.root, paths)
         if modes is None:
             return batch, None
         gone = dict.fromkeys(set(paths) - modes.keys(), StaleError("it is gone"))
@@ -417,14 +417,14 @@ class _Push:
             step.path
             for step in uploads
             if step.synced
-            and self._work.root.is_replaced(step.path, step.synced.fingerprint, step.fingerprint)
+            and self._context.root.is_replaced(step.path, step.synced.fingerprint, step.fingerprint)
         }
 
     async def _record(
         self, batch: Batch, op: str, rows: list[SentChange], reply: CommitReply, since: str | None
     ) -> None:
         # `PassContext.mark_if_racy` still marks as racy what was saved just before the pass.
-        await bridge.run(self._work.record_commit, op, rows, reply, since, is_racy=False)
+        await bridge.run(self._context.record_commit, op, rows, reply, since, is_racy=False)
         self._tell(batch)
 
     async def _recorded(self) -> None:
@@ -448,7 +448,7 @@ class _Push:
 
     def _take_reply(self, reply: CommitReply) -> None:
         """Take the cursor from the response, if this commit was the only remote change."""
-        context = self._work
+        context = self._context
         is_all = not any(context.scope.relative(path) for path in reply.above)
         self._cursor = (reply.root_hash or None) if is_all else None
         if self._cursor is not None:
@@ -464,7 +464,7 @@ class _Push:
                 context.conflict_updates.add(path)
 
     def _tell(self, batch: Batch) -> None:
-        context, stats = self._work, self._work.stats
+        context, stats = self._context, self._context.stats
         moved: set[str] = set()
         for step in batch.uploads:
             source = batch.moves.get(step.path)
@@ -490,7 +490,7 @@ class _Push:
 
         Otherwise they would be deleted for everyone as soon as this key is allowed to.
         """
-        ledger = self._work.ledger
+        ledger = self._context.ledger
         with ledger.transaction():
             ledger.forget(paths)
             ledger.journal.cursor = None
@@ -498,32 +498,32 @@ class _Push:
     def _refuse(self, batch: Batch, path: str, error: AeorError) -> None:
         self._refused += 1
         step_ = batch.delete_at(path)
-        self._work.remaining.has_remote_changes = True
+        self._context.remaining.has_remote_changes = True
         if step_ and step_.kind is Kind.DIRECTORY and isinstance(error, BadRequestError):
             # The remote directory is not empty. If a retry changes nothing, it stays.
-            self._work.remaining.retry_paths.add(path)
-            if path in self._work.tries:
+            self._context.remaining.retry_paths.add(path)
+            if path in self._context.tries:
                 self._denied.add(path)
-                self._work.report(Noted(path, _HOLDS_MORE))
+                self._context.report(Noted(path, _HOLDS_MORE))
             return
         if step_ and isinstance(error, NotFoundError | DeniedError):
             self._denied.add(path)
-            self._work.report(Noted(path, _COMES_AGAIN))
-        stats = self._work.stats
+            self._context.report(Noted(path, _COMES_AGAIN))
+        stats = self._context.stats
         if path not in stats.retried:
             # The obstacle may be gone in the next pass, such as versions in conflict in a folder.
             stats.retried.add(path)
             self._look_again(batch, path)
-        tell_refused(self._work, path, error)
+        tell_refused(self._context, path, error)
 
     def _look_again(self, batch: Batch, path: str) -> None:
         """Retry a path in the next pass, together with the path it was moved from."""
-        self._work.remaining.retry_paths |= {path, batch.moves.get(path, path)}
+        self._context.remaining.retry_paths |= {path, batch.moves.get(path, path)}
 
     def _give_up(self, batch: Batch) -> None:
         text = f"it was not sent: the server refused {MAX_REFUSED} others before it"
         for path in (*(step.path for step in batch.uploads), *(step_.path for step_ in batch.deletes)):
-            self._work.report_problem(path, ProblemReason.REFUSED, text)
+            self._context.report_problem(path, ProblemReason.REFUSED, text)
 
 
 def _changes(
