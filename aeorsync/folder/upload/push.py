@@ -197,7 +197,7 @@ class _Push:
                 else:
                     self._give_up(batch)
                 if self._context.urgency.is_set:
-                    self._leave_rest(waiting)
+                    self._defer_rest(waiting)
                     return
         except ReadOnlyError as error:
             # This applies to every path, but downloads still work.
@@ -237,7 +237,7 @@ class _Push:
             self._begun.append(batch)
             ahead.append(asyncio.create_task(self._prepare(batch)))
 
-    def _leave_rest(self, waiting: Iterator[Batch]) -> None:
+    def _defer_rest(self, waiting: Iterator[Batch]) -> None:
         """Leave the rest to later passes; a moved file is left together with its old path."""
         left = self._context.remaining.deferred
         for batch in (*self._begun, *waiting):
