@@ -350,7 +350,7 @@ class _Push:
         left = batch if path is None else batch.without(path)
         if path is None or left.count == batch.count:
             raise error
-        if self._bring_whole(batch, path, error):
+        if self._resend_all_chunks(batch, path, error):
             return batch
         is_restated = any(step.path == path and step.visible_version for step in batch.uploads)
         if is_restated and isinstance(error, BadRequestError):
@@ -433,7 +433,7 @@ class _Push:
         if recording is not None:
             await recording
 
-    def _bring_whole(self, batch: Batch, path: str, error: AeorError) -> bool:
+    def _resend_all_chunks(self, batch: Batch, path: str, error: AeorError) -> bool:
         """Have the next commit send a file's chunks whole; return False if one has.
 
         The server may have lost chunks that it had, or may not let this key refer to them. Behind
