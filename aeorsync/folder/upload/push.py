@@ -335,7 +335,7 @@ class _Push:
                 size = sum(len(chunk.stored) for chunk in chunks)
                 self._context.request_sizer.record_request(size, began)
                 self._context.stats.bytes_sent += size
-                self._take_reply(reply)
+                self._update_cursor(reply)
                 await self._recorded()
                 if ids := self._origins.confirm(stated):
                     await bridge.run(directory_ids.store_ids, self._context.ledger, ids)
@@ -446,7 +446,7 @@ class _Push:
         self._whole.add(path)
         return is_new
 
-    def _take_reply(self, reply: CommitReply) -> None:
+    def _update_cursor(self, reply: CommitReply) -> None:
         """Take the cursor from the response, if this commit was the only remote change."""
         context = self._context
         is_all = not any(context.scope.relative(path) for path in reply.above)
