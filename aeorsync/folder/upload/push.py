@@ -425,7 +425,7 @@ class _Push:
     ) -> None:
         # `PassContext.mark_if_racy` still marks as racy what was saved just before the pass.
         await bridge.run(self._context.record_commit, op, rows, reply, since, is_racy=False)
-        self._tell(batch)
+        self._report_committed(batch)
 
     async def _recorded(self) -> None:
         """Wait until the last commit is recorded."""
@@ -463,7 +463,7 @@ class _Push:
                 context.remaining.retry_paths.add(path)
                 context.conflict_updates.add(path)
 
-    def _tell(self, batch: Batch) -> None:
+    def _report_committed(self, batch: Batch) -> None:
         context, stats = self._context, self._context.stats
         moved: set[str] = set()
         for step in batch.uploads:
