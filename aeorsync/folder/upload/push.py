@@ -209,7 +209,7 @@ class _Push:
             await end(ahead)
             await self._recorded()
             if self._denied:
-                await bridge.run(self._take_back, self._denied)
+                await bridge.run(self._undo_local_deletions, self._denied)
             if self._large.untouched:
                 await bridge.run(self._context.record_scanned, self._large.untouched)
 
@@ -485,7 +485,7 @@ class _Push:
                 context.report(Deleted(step_.path, Side.REMOTE))
         self._progress.add(batch.count, batch.size)
 
-    def _take_back(self, paths: Iterable[str]) -> None:
+    def _undo_local_deletions(self, paths: Iterable[str]) -> None:
         """Download files again that were deleted locally but may not be deleted remotely.
 
         Otherwise they would be deleted for everyone as soon as this key is allowed to.
