@@ -299,7 +299,7 @@ class _Push:
     def _without(self, batch: Batch, failed: Mapping[str, AeorError]) -> Batch:
         for path, error in failed.items():
             if isinstance(error, StaleError):
-                self._look_again(batch, path)
+                self._retry_later(batch, path)
             else:
                 self._context.report_problem(path, ProblemReason.UNREADABLE, error.message)
         return batch.without(*failed) if failed else batch
@@ -513,10 +513,10 @@ class _Push:
         if path not in stats.retried:
             # The obstacle may be gone in the next pass, such as versions in conflict in a folder.
             stats.retried.add(path)
-            self._look_again(batch, path)
+            self._retry_later(batch, path)
         tell_refused(self._context, path, error)
 
-    def _look_again(self, batch: Batch, path: str) -> None:
+    def _retry_later(self, batch: Batch, path: str) -> None:
         """Retry a path in the next pass, together with the path it was moved from."""
         self._context.remaining.retry_paths |= {path, batch.moves.get(path, path)}
 
