@@ -195,7 +195,7 @@ class _Push:
                 if self._refused < MAX_REFUSED:
                     await self._commit(batch, chunks)
                 else:
-                    self._give_up(batch)
+                    self._report_unsent(batch)
                 if self._context.urgency.is_set:
                     self._defer_rest(waiting)
                     return
@@ -367,7 +367,7 @@ class _Push:
             left = self._without_needed(left)
         if self._refused < MAX_REFUSED:
             return left
-        self._give_up(left)
+        self._report_unsent(left)
         return Batch()
 
     def _without_needed(self, batch: Batch) -> Batch:
@@ -520,7 +520,7 @@ class _Push:
         """Retry a path in the next pass, together with the path it was moved from."""
         self._context.remaining.retry_paths |= {path, batch.moves.get(path, path)}
 
-    def _give_up(self, batch: Batch) -> None:
+    def _report_unsent(self, batch: Batch) -> None:
         text = f"it was not sent: the server refused {MAX_REFUSED} others before it"
         for path in (*(step.path for step in batch.uploads), *(step_.path for step_ in batch.deletes)):
             self._context.report_problem(path, ProblemReason.REFUSED, text)
