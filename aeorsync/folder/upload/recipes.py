@@ -27,23 +27,23 @@ class Recipes:
     """Sends recipes as long as they save bytes. For one file, or one batch."""
 
     def __init__(self, context: PassContext) -> None:
-        self._work = context
+        self._context = context
         self._is_vain = False
 
     async def send(self, uploads: Iterable[Upload], chunks: Sequence[Chunk]) -> list[Chunk]:
         """Send recipes for some chunks, and return the chunks that must be sent whole."""
         large = {chunk.id for chunk in chunks if len(chunk.stored) >= MIN_SIZE}
         bases = {} if self._is_vain else await bridge.run(_bases, uploads, large)
-        if not bases or not await self._work.server.knows_deltas():
+        if not bases or not await self._context.server.knows_deltas():
             return list(chunks)
         asked = list(dict.fromkeys(base for some in bases.values() for base in some))
-        described = await self._work.server.parts(asked[:MAX_DESCRIBED])
+        described = await self._context.server.parts(asked[:MAX_DESCRIBED])
         recipes = await bridge.run(_write, chunks, bases, described)
         if not recipes:
             self._is_vain = True
             return list(chunks)
-        refused = await self._work.server.send_recipes(recipes)
-        self._work.stats.bytes_sent += sum(len(recipe.stored) for recipe in recipes)
+        refused = await self._context.server.send_recipes(recipes)
+        self._context.stats.bytes_sent += sum(len(recipe.stored) for recipe in recipes)
         made = {recipe.id for recipe in recipes} - refused
         return [chunk for chunk in chunks if chunk.id not in made]
 
