@@ -28,19 +28,19 @@ class Recipes:
 
     def __init__(self, context: PassContext) -> None:
         self._context = context
-        self._is_vain = False
+        self._is_disabled = False
 
     async def send(self, uploads: Iterable[Upload], chunks: Sequence[Chunk]) -> list[Chunk]:
         """Send recipes for some chunks, and return the chunks that must be sent whole."""
         large = {chunk.id for chunk in chunks if len(chunk.stored) >= MIN_SIZE}
-        bases = {} if self._is_vain else await bridge.run(_bases, uploads, large)
+        bases = {} if self._is_disabled else await bridge.run(_bases, uploads, large)
         if not bases or not await self._context.server.knows_deltas():
             return list(chunks)
         asked = list(dict.fromkeys(base for some in bases.values() for base in some))
         described = await self._context.server.parts(asked[:MAX_DESCRIBED])
         recipes = await bridge.run(_write, chunks, bases, described)
         if not recipes:
-            self._is_vain = True
+            self._is_disabled = True
             return list(chunks)
         refused = await self._context.server.send_recipes(recipes)
         self._context.stats.bytes_sent += sum(len(recipe.stored) for recipe in recipes)
