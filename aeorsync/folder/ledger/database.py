@@ -134,7 +134,7 @@ class LedgerFile:
         """
         self.path = path
         self.lock = threading.RLock()
-        self.moment = 0
+        self.cache_epoch = 0
         self._lasts = True
         try:
             self._db = _open(path, read_only=read_only)
@@ -176,7 +176,7 @@ class LedgerFile:
         """Invalidate the caches if another process has written to the database."""
         with self.lock:
             others = self.select("PRAGMA data_version")
-            self.moment += others != self._others
+            self.cache_epoch += others != self._others
             self._others = others
 
     def close(self) -> None:
@@ -215,7 +215,7 @@ class LedgerFile:
             except BaseException as error:
                 if self._db.in_transaction:
                     self._db.execute("ROLLBACK")
-                self.moment += 1
+                self.cache_epoch += 1
                 if isinstance(error, sqlite3.OperationalError):
                     raise RecordsError(self.path, error) from error
                 if isinstance(error, sqlite3.DatabaseError):

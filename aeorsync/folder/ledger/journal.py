@@ -113,7 +113,7 @@ class _Texts:
 
     def _read(self) -> defaultdict[str, dict[str, str]]:
         """Return what is in memory, if that is right; else read it again."""
-        if self._moment != self._file.moment:
+        if self._moment != self._file.cache_epoch:
             self._known.clear()
             for name, text in self._file.select(
                 "SELECT name, value FROM notes WHERE name < ?"
@@ -122,7 +122,7 @@ class _Texts:
             ):
                 kind, key = _split(name)
                 self._known[kind][key] = text
-            self._moment = self._file.moment
+            self._moment = self._file.cache_epoch
         return self._known
 
 

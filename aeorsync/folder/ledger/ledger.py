@@ -77,7 +77,7 @@ class Ledger(LedgerFile):
         self.recent = RecentChanges(self)
         self._numbers: OrderedDict[str, int] = OrderedDict()
         self._copies: dict[str, ConflictCopy] | None = None
-        self._read_at = self.moment
+        self._read_at = self.cache_epoch
 
     # Synced state
 
@@ -316,10 +316,10 @@ class Ledger(LedgerFile):
 
     def _refresh(self) -> None:
         """Clear the caches if they may be outdated. The caller must hold the lock."""
-        if self._read_at != self.moment:
+        if self._read_at != self.cache_epoch:
             self._numbers.clear()
             self._copies = None
-            self._read_at = self.moment
+            self._read_at = self.cache_epoch
 
     def _folder(self, path: str, *, make: bool = False) -> int:
         """Return the number of a folder; -1 when it has none.
