@@ -135,7 +135,7 @@ class LedgerFile:
         self.path = path
         self.lock = threading.RLock()
         self.cache_epoch = 0
-        self._lasts = True
+        self._is_durable = True
         try:
             self._db = _open(path, read_only=read_only)
             permissions.add_table(self._db, read_only=read_only)
@@ -206,9 +206,9 @@ class LedgerFile:
                 yield
                 return
             try:
-                if durable is not self._lasts:
+                if durable is not self._is_durable:
                     self._db.execute(f"PRAGMA synchronous={'FULL' if durable else 'NORMAL'}")
-                    self._lasts = durable
+                    self._is_durable = durable
                 self._db.execute("BEGIN IMMEDIATE")
                 yield
                 self._db.execute("COMMIT")
