@@ -142,7 +142,7 @@ class LedgerFile:
             text = "SELECT 1 FROM sqlite_master WHERE name = 'recent_deletions'"
             if not (read_only or self.select(text)):
                 self._db.executescript(_RECENT)
-            self._others = self.select("PRAGMA data_version")
+            self._data_version = self.select("PRAGMA data_version")
             self._inode = path.stat().st_ino if path.exists() else 0  # it may be in memory
         except sqlite3.OperationalError as error:
             raise UnavailableError(f"{path} cannot be opened: {error}") from error
@@ -176,8 +176,8 @@ class LedgerFile:
         """Invalidate the caches if another process has written to the database."""
         with self.lock:
             others = self.select("PRAGMA data_version")
-            self.cache_epoch += others != self._others
-            self._others = others
+            self.cache_epoch += others != self._data_version
+            self._data_version = others
 
     def close(self) -> None:
         """Close the file."""
