@@ -322,7 +322,7 @@ class FolderSync:
             # The kernel reports neither a lazy unmount nor that a parent directory was renamed.
             self._opened.root.check()
             ledger.require_file()
-            ledger.hear_others()
+            ledger.detect_external_writes()
             rescan, ledger.journal.rescan = ledger.journal.rescan, None
             return bool(rescan or ledger.journal.released)
 

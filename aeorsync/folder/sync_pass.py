@@ -417,7 +417,7 @@ class SyncPass:
         With different patterns other paths are synced, so the server must list everything again.
         """
         self._context.began_ns = self._pair.clock.now_ns()
-        self._ledger.hear_others()
+        self._ledger.detect_external_writes()
         private_folders = self._pair.private_folders
         private_folders.refresh()
         if self._pair.private is None:

@@ -251,7 +251,7 @@ async def test_too_many_deletions_wait_while_all_else_goes_on_until_a_person_rel
 
 def waiting(ledger: Ledger) -> int:
     """How many deletions wait in the ledger of a running client."""
-    ledger.hear_others()
+    ledger.detect_external_writes()
     return len(ledger.journal.held)
 
 

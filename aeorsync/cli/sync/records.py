@@ -80,7 +80,7 @@ def release(text: str | None, sides: Sequence[Side] = (), *, as_json: bool) -> i
         raise StartupError(f"{name} has never completed a sync; nothing is held", Exit.USAGE)
     # A process that syncs the folder checks the ledger for this every second.
     with Ledger(place.ledger) as ledger, ledger.transaction():
-        ledger.hear_others()
+        ledger.detect_external_writes()
         # Release one kind at a time: replacing forged files must not confirm a mass deletion.
         forged = 0 if sides else holds.release_forged(ledger)
         chosen = () if forged else sides or _only_held_side(ledger, Path(note.local))

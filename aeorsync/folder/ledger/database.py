@@ -172,7 +172,7 @@ class LedgerFile:
         with self.transaction():
             self._db.execute(f"PRAGMA user_version={PRIVATE_VERSION}")
 
-    def hear_others(self) -> None:
+    def detect_external_writes(self) -> None:
         """Invalidate the caches if another process has written to the database."""
         with self.lock:
             others = self.select("PRAGMA data_version")

@@ -177,7 +177,7 @@ def _record_forged(
     """Record which paths are forged, and return the newly recorded ones. Blocking."""
     notes = ledger.journal.forged
     with ledger.transaction(durable=False):
-        ledger.hear_others()
+        ledger.detect_external_writes()
         before, now = notes.all().keys(), set(forged) - released
         ended = {path for path in before if ledger.change_of(path) is None}
         notes.remove(ended | (before & set(remote_states)) - now)

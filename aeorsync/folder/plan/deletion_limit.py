@@ -278,7 +278,7 @@ class DeletionGuard:
 
     def _decide_both(self, by_git: set[str]) -> list[_Decision] | None:
         """Return the decision for each side; None if the pass has to stop. Blocking."""
-        self._ledger.hear_others()  # the user may have released something just now
+        self._ledger.detect_external_writes()  # the user may have released something just now
         self._held = holds.held_paths(self._ledger)
         self._stored = self._held[Side.LOCAL] | self._held[Side.REMOTE]
         self._summaries = {hold.side: hold for hold in self._journal.holds or []}
@@ -643,7 +643,7 @@ class DeletionGuard:
     def _record_held(self, decisions: list[_Decision], *, stops: bool) -> None:
         """Bring `Journal.held` up to date; a release that came during the pass stays."""
         journal, stored = self._journal, self._stored
-        self._ledger.hear_others()
+        self._ledger.detect_external_writes()
         released_since = {x for x, now in journal.held.all().items() if now and not stored.get(x)}
         held_flags: dict[str, bool | None] = dict.fromkeys(stored)
         for decision in decisions:

@@ -62,7 +62,7 @@ def synced_versions(ledger: Ledger, scope: RemoteScope, paths: Iterable[str]) ->
 def release(ledger: Ledger, side: Side) -> int:
     """Release the deletions that are held on one side now; return how many there are."""
     with ledger.transaction():
-        ledger.hear_others()  # a client may be running
+        ledger.detect_external_writes()  # a client may be running
         held = held_paths(ledger)[side]
         if held:
             ledger.journal.held.update(dict.fromkeys(held, True))
@@ -73,7 +73,7 @@ def release(ledger: Ledger, side: Side) -> int:
 def release_forged(ledger: Ledger) -> int:
     """Release the forged paths that are not released yet; return their number."""
     with ledger.transaction():
-        ledger.hear_others()
+        ledger.detect_external_writes()
         paths = [
             path for path, is_released in ledger.journal.forged.all().items() if not is_released
         ]

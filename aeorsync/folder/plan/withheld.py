@@ -233,7 +233,7 @@ def report(context: PassContext, recorded: Iterable[str]) -> None:
 def release(ledger: Ledger, path: str) -> list[str]:
     """Allow the upload of what is withheld at or below a path; return these paths. Blocking."""
     with ledger.transaction():
-        ledger.hear_others()  # a client may be running
+        ledger.detect_external_writes()  # a client may be running
         paths = [one for one in ledger.journal.withheld.all() if local.is_inside(one, path)]
         if paths:
             ledger.journal.withheld.remove(paths)
