@@ -78,7 +78,7 @@ class _Texts:
     def __init__(self, file: LedgerFile) -> None:
         self._file = file
         self._known: defaultdict[str, dict[str, str]] = defaultdict(dict)
-        self._moment = -1
+        self._cache_epoch = -1
 
     def get(self, kind: str, key: str) -> str | None:
         with self._file.lock:
@@ -113,7 +113,7 @@ class _Texts:
 
     def _read(self) -> defaultdict[str, dict[str, str]]:
         """Return what is in memory, if that is right; else read it again."""
-        if self._moment != self._file.cache_epoch:
+        if self._cache_epoch != self._file.cache_epoch:
             self._known.clear()
             for name, text in self._file.select(
                 "SELECT name, value FROM notes WHERE name < ?"
@@ -122,7 +122,7 @@ class _Texts:
             ):
                 kind, key = _split(name)
                 self._known[kind][key] = text
-            self._moment = self._file.cache_epoch
+            self._cache_epoch = self._file.cache_epoch
         return self._known
 
 
