@@ -563,7 +563,7 @@ class SyncPass:
         self._pair.waiting.update(path for path, _ in remote_changes)
         # While the server's identity is in doubt, the user must decide first. Until then, versions
         # that the server has never seen are not uploaded again.
-        if self._ledger.journal.doubt:
+        if self._ledger.journal.server_in_doubt:
             response = SeenAnswer(response.current, late=response.late, hidden=response.hidden)
         aside = response.late | response.hidden
         remote_changes = [(path, row) for path, row in remote_changes if path not in aside]

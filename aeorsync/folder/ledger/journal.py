@@ -297,7 +297,7 @@ class Journal:
     """Name of the cluster that the folder is synced with (`observe.changes`)."""
     policies = Value("policies", TEXT)
     """The server's policies at the cursor. Other policies may cause other conflicts."""
-    doubt = Value("doubt", FLAG)
+    server_in_doubt = Value("doubt", FLAG)
     """Whether the server may be a different one than before. This stays set while changes from
     such a server are pending (`observe.changes`), or until the user releases them."""
     remote_gone = Value("remote-gone", FLAG)

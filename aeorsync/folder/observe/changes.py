@@ -157,7 +157,7 @@ class RemoteChangeReader:
             await bridge.run(self._rename, cluster)
         self._cluster = cluster
         self._is_verified = self._sends and known is not None
-        if self._is_verified and await bridge.run(lambda: bool(self._journal.doubt)):
+        if self._is_verified and await bridge.run(lambda: bool(self._journal.server_in_doubt)):
             await bridge.run(setattr, self._journal, "doubt", None)
             # The pending changes may have come from another server.
             return cursor is not None
@@ -220,7 +220,7 @@ class RemoteChangeReader:
                 self._ledger.clear_pending(ended)
             self._ledger.postpone(new_changes)
             if is_doubtful:
-                self._journal.doubt = True
+                self._journal.server_in_doubt = True
             if resumes:
                 self._journal.cursor = page.root_hash
         return list(found), list(new_changes)

@@ -286,7 +286,7 @@ class DeletionGuard:
             self._ledger.recent.expire(self._now_ms)
         if self._journal.remote_gone and self._stop_for_missing_path():
             return None
-        if self._journal.doubt:
+        if self._journal.server_in_doubt:
             self._check_server()
         if self._held[Side.LOCAL].get(""):
             self._held[Side.LOCAL].update(dict.fromkeys(self._deleted(Side.LOCAL), True))
@@ -580,7 +580,7 @@ class DeletionGuard:
                 return
             is_trusted = bool(paths)
         if (is_trusted or not self._ledger.pending_deletions()) and not options.dry_run:
-            self._journal.doubt = None
+            self._journal.server_in_doubt = None
 
     def _hold_everything(self, paths: Iterable[str]) -> None:
         """Hold paths until they are released. An earlier release does not apply to them."""

@@ -78,7 +78,7 @@ def keep_unseen(context: PassContext, plan: Plan, unseen: Container[str]) -> Non
     This is the one check of the guard that a restore needs: such a file has no other copy.
     Blocking.
     """
-    if not context.ledger.journal.doubt:
+    if not context.ledger.journal.server_in_doubt:
         return
     replaced = [
         download.path
