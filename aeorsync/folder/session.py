@@ -204,7 +204,7 @@ class FolderSync:
                     for at, why, text in ledger.journal.problems or []
                 ),
                 ledger.count_pending() if waiting is None else waiting,
-                ledger.journal.ended or 0,
+                ledger.journal.last_full_pass_ms or 0,
             )
 
     # A single run
@@ -390,7 +390,7 @@ class FolderSync:
         with ledger.transaction():
             journal.problems = sorted(problems)[:_MAX_STORED_PROBLEMS]
             if run.paths is None:
-                journal.ended = self._clock.now_ms()
+                journal.last_full_pass_ms = self._clock.now_ms()
 
     def _increment_generation(self) -> None:
         """Increment the generation of the folder and its ledger if anything was synced. Blocking.

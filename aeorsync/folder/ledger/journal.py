@@ -334,7 +334,7 @@ class Journal:
 
     # For the user
 
-    ended = Value("ended", NUMBER)
+    last_full_pass_ms = Value("ended", NUMBER)
     """End of the last full pass, in milliseconds since the Unix epoch."""
     problems = Value("problems", as_json(list[tuple[str, str, str]]))
     """Path, reason and text of the last problems."""

@@ -148,7 +148,7 @@ def begin_fresh_start(ledger: Ledger, *, trusts_dates: bool = True) -> None:
     journal = ledger.journal
     with ledger.transaction():
         if journal.fresh_start is None or not trusts_dates:
-            journal.fresh_start = (journal.ended or 0) if trusts_dates else 0
+            journal.fresh_start = (journal.last_full_pass_ms or 0) if trusts_dates else 0
         # These paths were created again, so their tombstones do not show that a file was put back.
         gone = journal.tombstones
         gone.remove(path for path in gone.paths() if ledger.agreed(path.removesuffix("/")))
