@@ -88,7 +88,7 @@ def _ignores(folder: SyncFolder, place: FolderRecord, inner: str) -> bool:
     apart = dict[str, str]()
     if place.ledger.exists():
         with suppress(AeorError), Ledger(place.ledger) as ledger:
-            apart = ledger.journal.places.all()
+            apart = ledger.journal.exclusions.all()
     rules = Ignore.parse(folder.include, folder.exclude).without(apart)
     with SafeRoot(folder.local, "0" * 8) as root:
         return not Selection(root, rules).enters(inner)

@@ -315,7 +315,7 @@ class LocalFolder:
         """Return the problems in the restored path, and those of directories above it."""
         # Inner private folders and aeorsync's own data are reported, but never synced.
         own_there = exclusions.find_remote_own_data(ledger, dict(ledger.pending()), is_all=True)
-        skipped = {*ledger.journal.places.all(), *own_there} - {
+        skipped = {*ledger.journal.exclusions.all(), *own_there} - {
             *local.path_and_ancestors(self._inside)
         }
         return {

@@ -367,7 +367,7 @@ class Journal:
             texts, "conflict", Form("[{}]".format, lambda text: int(text[1:-1]))
         )
         """Paths with several versions, and how many of these are deletions."""
-        self.places = Notes(texts, "place", TEXT)
+        self.exclusions = Notes(texts, "place", TEXT)
         """Automatically excluded paths and their kinds (`observe.exclusions`)."""
         self.elsewhere = Notes(texts, "elsewhere", FLAG)
         """Paths that have a placeholder, or whose parent has one (`observe.placeholders`)."""

@@ -79,7 +79,7 @@ def refresh(
 ) -> dict[str, str]:
     """Record new mount points, remove ended exclusions and return all exclusions. Blocking."""
     journal = ledger.journal
-    known = journal.places.all()
+    known = journal.exclusions.all()
     # The ledger cannot store other names, and the scan skips them anyway.
     found = dict.fromkeys(filter(names.is_text, root.mounted()), DISK)
     if not journal.knows_places:
@@ -92,10 +92,10 @@ def refresh(
     if back:
         with ledger.transaction():
             journal.cursor = None
-            journal.places.remove(back)
+            journal.exclusions.remove(back)
             for path in back:
                 ledger.unsee(local.parent(path))
-    return journal.places.all()
+    return journal.exclusions.all()
 
 
 def _has_ended(root: SafeRoot, path: str, kind: str, is_private: Callable[[int], bool]) -> bool:
@@ -134,7 +134,7 @@ def record(ledger: Ledger, found: Mapping[str, str]) -> None:
     if not found:
         return
     with ledger.transaction():
-        ledger.journal.places.update(found)
+        ledger.journal.exclusions.update(found)
         for path in found:
             ledger.forget_below(path)
 

@@ -268,7 +268,7 @@ def watch_over(root: SafeRoot, ledger: Ledger, options: Options, report: Report)
 
     def rules() -> Skip:
         # The top of a private folder stays watched, so that the removal of its marker is noticed.
-        apart = [at for at, what in ledger.journal.places.all().items() if what != PRIVATE]
+        apart = [at for at, what in ledger.journal.exclusions.all().items() if what != PRIVATE]
         return Selection(root, given.without(apart)).ignores
 
     return Watch(root, rules, report, Pace(quiet=options.debounce_s, rescan=options.rescan_s))
@@ -280,7 +280,7 @@ async def hear_folder(watch: Watch, root: SafeRoot, ledger: Ledger, reasons: Rea
         paths = await watch.changed()
         if paths:
             # Each pass writes to the ledger, which may lie in the folder.
-            apart = await bridge.run(ledger.journal.places.all)
+            apart = await bridge.run(ledger.journal.exclusions.all)
             paths = frozenset(path for path in paths if not _is_apart(path, apart))
             if not paths:
                 continue
