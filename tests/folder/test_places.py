@@ -91,7 +91,7 @@ def test_a_disk_that_an_older_client_left_out_is_known_though_it_is_away_now(
     with Ledger(a.ledger) as ledger:
         text = "films is on another file system; sync that on its own"
         ledger.journal.problems = [("films", "special", text)]
-        ledger.journal.knows_places = False
+        ledger.journal.knows_exclusions = False
     a.delete("films/one")
     a.sync()
     assert on_server(person) == {"films", "films/one"}

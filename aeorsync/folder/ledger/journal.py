@@ -329,7 +329,7 @@ class Journal:
     milliseconds since the Unix epoch after which a written file is not a stale copy."""
     knows_permissions = Value("permissions", FLAG)
     """Whether the listing has started that fills in permissions missing from older ledgers."""
-    knows_places = Value("places", FLAG)
+    knows_exclusions = Value("places", FLAG)
     """Whether `exclusions` includes those that an older release skipped without a record."""
 
     # For the user

@@ -82,12 +82,12 @@ def refresh(
     known = journal.exclusions.all()
     # The ledger cannot store other names, and the scan skips them anyway.
     found = dict.fromkeys(filter(names.is_text, root.mounted()), DISK)
-    if not journal.knows_places:
+    if not journal.knows_exclusions:
         # File systems that an older release reported may be unmounted by now.
         problems = journal.problems or []
         found |= {path: DISK for path, _, text in problems if text == path + _OLD_TEXT}
     record(ledger, {path: kind for path, kind in found.items() if path not in known})
-    journal.knows_places = True
+    journal.knows_exclusions = True
     back = [path for path, kind in known.items() if _has_ended(root, path, kind, is_private)]
     if back:
         with ledger.transaction():
