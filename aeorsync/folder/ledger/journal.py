@@ -369,7 +369,7 @@ class Journal:
         """Paths with several versions, and how many of these are deletions."""
         self.exclusions = Notes(texts, "place", TEXT)
         """Automatically excluded paths and their kinds (`observe.exclusions`)."""
-        self.elsewhere = Notes(texts, "elsewhere", FLAG)
+        self.placeholders = Notes(texts, "elsewhere", FLAG)
         """Paths that have a placeholder, or whose parent has one (`observe.placeholders`)."""
         self.hidden = Notes(texts, "hidden", as_json(SyncedState))
         """The former synced state of paths that this user may no longer see (`observe.unseen`)."""

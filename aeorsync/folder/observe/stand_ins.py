@@ -92,7 +92,7 @@ def set_aside(root: SafeRoot, ledger: Ledger, local_changes: dict[str, LocalChan
     Returns:
         Whether synced state was dropped, so that a full listing is needed.
     """
-    noted = ledger.journal.elsewhere.all().keys()
+    noted = ledger.journal.placeholders.all().keys()
     away, lost = set[str](), set[str]()
     placeholders = StandIns(root)
     for path, change in list(local_changes.items()):
@@ -110,7 +110,7 @@ def set_aside(root: SafeRoot, ledger: Ledger, local_changes: dict[str, LocalChan
     back = {path for path in noted - away - lost if root.look(path) is not None}
     if away - noted or lost or back:
         with ledger.transaction():
-            ledger.journal.elsewhere.remove(lost | back)
-            ledger.journal.elsewhere.update(dict.fromkeys(away, True))
+            ledger.journal.placeholders.remove(lost | back)
+            ledger.journal.placeholders.update(dict.fromkeys(away, True))
             ledger.forget(lost)
     return bool(lost)
