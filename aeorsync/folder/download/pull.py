@@ -340,7 +340,7 @@ class _Pull:
             self._context.record_synced(updates)
             # Keep the log entry of a file that was replaced immediately, so its state is dropped.
             ended = {step.path for step in downloads} - self._writer.replaced
-            self._context.ledger.journal.placing.remove(ended)
+            self._context.ledger.journal.replacing.remove(ended)
 
 
 def _twins_last(folders: list[Download]) -> tuple[list[Download], list[Download]]:

@@ -356,7 +356,7 @@ class Journal:
         """Commits without a response, by ID, with the states to record if they succeeded."""
         self.made = Notes(texts, "made", Form(attrgetter("value"), ChangeKind))
         """What this folder changed on the server since the cursor (`observe.changes`)."""
-        self.placing = Notes(texts, "placing", FLAG)
+        self.replacing = Notes(texts, "placing", FLAG)
         """Paths whose synced versions are being replaced locally (`observe.interrupted`)."""
         self.held = Notes(texts, "held", _HELD)
         """Deletions that wait for the user; whether they are released (`plan.holds`)."""

@@ -103,7 +103,7 @@ def log_replacements(ledger: Ledger, downloads: Iterable[Download]) -> None:
         for download in downloads
         if download.synced is not None and not download.has_same_content
     ]
-    ledger.journal.placing.update(dict.fromkeys(paths, True))
+    ledger.journal.replacing.update(dict.fromkeys(paths, True))
 
 
 def find_unrecorded_downloads(context: PassContext) -> dict[str, SyncedState]:
@@ -182,12 +182,12 @@ def forget_replaced(ledger: Ledger, root: SafeRoot) -> bool:
 
     Returns whether there was such a path.
     """
-    paths = ledger.journal.placing.all()
+    paths = ledger.journal.replacing.all()
     if not paths:
         return False
     with ledger.transaction():
         known = {path: synced for path in paths if (synced := ledger.agreed(path)) is not None}
         unknown = [path for path, synced in known.items() if root.look(path) != synced.fingerprint]
         ledger.forget(unknown)
-        ledger.journal.placing.remove(paths)
+        ledger.journal.replacing.remove(paths)
     return bool(unknown)
