@@ -486,7 +486,7 @@ class SyncPass:
         pair = self._pair
         if self._scan_scope.paths and not pair.root.has_sure_dates:
             # These files may have been written without a change to their timestamps.
-            self._ledger.doubt(self._scan_scope.paths)
+            self._ledger.mark_racy(self._scan_scope.paths)
         scan, found = self._run_scan()
         is_swept = False
         if not pair.temps_cleaned and self._scan_scope.paths is None:

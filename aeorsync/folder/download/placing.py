@@ -353,7 +353,7 @@ class Placer:
         if fingerprint.kind is not Kind.FILE or content is None or self._context.root.has_sure_dates:
             return
         if file_content.content_of(folder, local.name(path), Kind.FILE) != content.hash:
-            self._context.ledger.doubt([path])
+            self._context.ledger.mark_racy([path])
             raise ChangedError(f"{local.printable(path)} was edited meanwhile; it is kept")
 
     def _synced_state(self, fingerprint: Fingerprint, download: Download, chunks: bytes) -> SyncedState:

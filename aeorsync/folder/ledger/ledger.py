@@ -113,7 +113,7 @@ class Ledger(LedgerFile):
             )
             self.unsee(local.parent(path))
 
-    def doubt(self, paths: Iterable[str]) -> None:
+    def mark_racy(self, paths: Iterable[str]) -> None:
         """Make the next scan read these files, even if their fingerprints are unchanged."""
         with self.transaction():
             keys = [self._place(path) for path in paths]
