@@ -141,7 +141,7 @@ class Ledger(LedgerFile):
             conflicts = self.journal.conflicts
             conflicts.remove(one for one in conflicts.all() if local.is_inside(one, path))
 
-    def void_bases(self) -> None:
+    def clear_etags(self) -> None:
         """Clear the ETags of all synced versions, because no server accepts them any more."""
         self.write("UPDATE entries SET base = ''", [()])
 

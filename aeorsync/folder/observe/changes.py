@@ -174,7 +174,7 @@ class RemoteChangeReader:
         """Store the new name; forget the ETags, which were signed with the old key."""
         self._former_etags.remember()
         with self._ledger.transaction():
-            self._ledger.void_bases()
+            self._ledger.clear_etags()
             self._journal.tombstones.clear()
             self._journal.cursor, self._journal.cluster = None, name
 
