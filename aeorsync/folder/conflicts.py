@@ -81,7 +81,7 @@ async def update_conflict_copies(
     With ``pushes``, conflicts whose versions all have the same content are resolved instead.
     """
     for path, remote_state in shown.items():
-        synced = await bridge.run(context.ledger.agreed, path)
+        synced = await bridge.run(context.ledger.synced_state, path)
         version = None if synced is None else synced.version
         if (
             pushes
@@ -251,7 +251,7 @@ class _CopyUpdater:
                 path, fingerprint = local.join(self._folder, name), folder.look(name)
                 if path in taken or fingerprint is None or not _may_match(fingerprint, loser):
                     continue
-                if ledger.agreed(path) is not None and ledger.change_of(path) != b"":
+                if ledger.synced_state(path) is not None and ledger.change_of(path) != b"":
                     continue  # the server has an ordinary file with this name
                 if content_of(folder, name, fingerprint.kind) == loser.content:
                     ledger.add_copy(path, loser.to_conflict_copy(self._path, fingerprint))
@@ -399,7 +399,7 @@ async def push_copy_edits(
 
 
 async def _push_copy_deletion(context: PassContext, edit: EditCopy) -> None:
-    synced = await bridge.run(context.ledger.agreed, edit.path)
+    synced = await bridge.run(context.ledger.synced_state, edit.path)
     path = context.scope.absolute(edit.path)
     if synced is None:
         # No version is visible locally, so delete this one directly. Discarding it would commit
@@ -445,7 +445,7 @@ async def _push_copy_edit(context: PassContext, edit: EditCopy) -> None:
     upload = Upload(found.path, fingerprint, found.content, "", edit.copy.etag, None)
     await send_file(context, upload, durable=True)
     path = context.scope.absolute(edit.path)
-    winner = await bridge.run(context.ledger.agreed, edit.path)
+    winner = await bridge.run(context.ledger.synced_state, edit.path)
     if winner is not None and winner.base == edit.copy.etag:
         winner = None  # the visible version is gone, and this one is visible now
     modes = await bridge.run(modes_of, context.root, [found.path])

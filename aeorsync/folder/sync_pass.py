@@ -591,7 +591,7 @@ class SyncPass:
             found = local_changes.pop(path, None)
             found = None if path in self._context.recreated else found
             synced = (
-                None if is_new else self._ledger.agreed(path) if found is None else found.synced
+                None if is_new else self._ledger.synced_state(path) if found is None else found.synced
             )
             synced = synced or response.resurrected.get(path)
             state = remote.decode(row)

@@ -345,4 +345,4 @@ _REASONS: Final = {
 def _is_new(ledger: Ledger, path: str) -> bool:
     """Whether the server has nothing at a path."""
     change = ledger.change_of(path)
-    return ledger.agreed(path) is None if change is None else not change
+    return ledger.synced_state(path) is None if change is None else not change

@@ -56,7 +56,7 @@ def with_ids(
     """
     rows = {path: one for path, one in settled.items() if one is not None}
     directories = [path for path, one in rows.items() if one.kind is Kind.DIRECTORY]
-    ids = {path: id_of(ledger.agreed(path)) for path in directories}
+    ids = {path: id_of(ledger.synced_state(path)) for path in directories}
     if unknown := [path for path, one in ids.items() if one == UNKNOWN]:
         ids |= read_ids(root, unknown)
     rows |= {path: replace(rows[path], mtime_ns=one) for path, one in ids.items()}
@@ -66,7 +66,7 @@ def with_ids(
 def store_ids(ledger: Ledger, ids: Mapping[str, int]) -> None:
     """Store the ids of those paths that are agreed directories."""
     with ledger.transaction(durable=False):
-        rows = ((path, ledger.agreed(path)) for path in ids)
+        rows = ((path, ledger.synced_state(path)) for path in ids)
         known = [(path, was) for path, was in rows if was and was.kind is Kind.DIRECTORY]
         ledger.record((path, replace(was, mtime_ns=ids[path])) for path, was in known)
 

@@ -99,7 +99,7 @@ def _is_needless(folder: Directory, ledger: Ledger, wanted: str, seen: Fingerpri
     there = folder.look(wanted)
     if there is None:
         return False
-    agreed = ledger.agreed(local.join(folder.path, wanted))
+    agreed = ledger.synced_state(local.join(folder.path, wanted))
     return there.inode == seen.inode or (
         agreed is not None and agreed.fingerprint.equals_ignoring_ctime(seen)
     )

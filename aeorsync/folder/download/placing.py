@@ -170,7 +170,7 @@ class Placer:
         """Report and skip downloads into directories whose names collide on this disk."""
         context, refused = self._context, set[str]()
         for path in sorted(local.folders_above(download.path for download in downloads)):
-            if context.ledger.agreed(path) is None and context.root.is_there(path):
+            if context.ledger.synced_state(path) is None and context.root.is_there(path):
                 try:
                     with context.root.at(path) as (above, name):
                         above.require_exact(name, in_any_form=True)
@@ -236,7 +236,7 @@ class Placer:
         def move(folders: Folders, step: Move) -> Settled:
             source, download, chunks = step
             # The file keeps its permissions, so it also keeps their synced state.
-            download = download._replace(synced=self._context.ledger.agreed(source.path))
+            download = download._replace(synced=self._context.ledger.synced_state(source.path))
             old, new = folders.parent_of(source.path, makes=False), folders.parent_of(download.path)
             remote_state, name = download.remote, local.name(download.path)
             content = Content(remote_state.content, source.fingerprint.size, b"")
@@ -271,7 +271,7 @@ class Placer:
                     self._context.report_problem(step.path, ProblemReason.NOT_EMPTY, text)
                     return {}
             elif folder.look(name) is not None:
-                synced = self._context.ledger.agreed(step.path)
+                synced = self._context.ledger.synced_state(step.path)
                 self._require_content(
                     folder, step.path, step.fingerprint, synced.file_content if synced else None
                 )

@@ -144,7 +144,7 @@ class _Pull:
             return []
         moves = []
         for source in self._deletes.values():
-            synced = self._context.ledger.agreed(source.path)
+            synced = self._context.ledger.synced_state(source.path)
             if (
                 synced
                 and source.fingerprint.kind is Kind.FILE

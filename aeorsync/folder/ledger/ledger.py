@@ -145,7 +145,7 @@ class Ledger(LedgerFile):
         """Clear the ETags of all synced versions, because no server accepts them any more."""
         self.write("UPDATE entries SET base = ''", [()])
 
-    def agreed(self, path: str) -> SyncedState | None:
+    def synced_state(self, path: str) -> SyncedState | None:
         """Return the synced state of a path, or None if it has none."""
         if not path:
             return SyncedState(FOLDER)

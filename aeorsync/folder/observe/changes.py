@@ -199,7 +199,7 @@ class RemoteChangeReader:
             for path, state in found.items():
                 self._former_etags.renew(path, state)
                 interrupted.match_sent_change(self._context, path, state)
-                synced = None if is_new else self._ledger.agreed(path)
+                synced = None if is_new else self._ledger.synced_state(path)
                 if state is None and synced is None:
                     synced = self._context.placed.get(
                         path

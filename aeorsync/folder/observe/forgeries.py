@@ -124,7 +124,7 @@ def _find_forged(
             forged[path] = flaw
         if flaw or path in exempt:
             continue
-        synced = None if is_new else ledger.agreed(path)
+        synced = None if is_new else ledger.synced_state(path)
         held = [synced.version if synced else "", *copies.get(path, ())]
         local_history = joined(Marked.parse(version).history for version in held)
         there = joined(mark.history for mark in marks)
@@ -157,7 +157,7 @@ async def _recheck_with_server(
         if entry is None:
             continue
         if not isinstance(entry, FileAdded | LinkAdded):
-            synced = await bridge.run(context.ledger.agreed, path)
+            synced = await bridge.run(context.ledger.synced_state, path)
             beside = (Marked.parse(one.version).history for one in entry.losers)
             held = Marked.parse(synced.version if synced else "").history
             if is_folder(remote_states[path]) and covers(
@@ -203,7 +203,7 @@ def _apply_releases(
     released -= {path for path, why in forged.items() if why == NO_SEAL}
     with ledger.transaction():
         for path in released:
-            synced, state = ledger.agreed(path), remote_states[path]
+            synced, state = ledger.synced_state(path), remote_states[path]
             marks = [*_marks(state), Marked.parse(synced.version if synced else "")]
             history = joined(mark.history for mark in marks)
             for at, copy in ledger.copies_of(path).items():

@@ -36,7 +36,7 @@ class FormerETags:
         former = self._etags.pop(path, None)
         if former is None or state is None:
             return
-        synced = self._ledger.agreed(path)
+        synced = self._ledger.synced_state(path)
         if synced is not None and cover_the_same(_unquote(former), _unquote(state.base)):
             self._ledger.record([(path, replace(synced, base=state.base))])
 

@@ -78,7 +78,7 @@ def match_sent_change(context: PassContext, path: str, remote_state: RemoteState
     rows = context.sent.get(path)
     if rows is None:
         return
-    synced = context.ledger.agreed(path)
+    synced = context.ledger.synced_state(path)
     is_other = remote_state is None or synced is None or remote_state.version != synced.version
     if is_other and any(row.look is None for row in rows) and context.root.look(path) is not None:
         context.ledger.forget([path])
@@ -134,9 +134,9 @@ def find_unrecorded_downloads(context: PassContext) -> dict[str, SyncedState]:
 
 def _unapplied_changes(ledger: Ledger) -> Iterator[tuple[str, RemoteState]]:
     for path, row in ledger.pending():
-        state, synced = remote.decode(row), ledger.agreed(path)
+        state, synced = remote.decode(row), ledger.synced_state(path)
         # Unless the parent is synced, the file system may have matched another directory.
-        is_there = not local.parent(path) or ledger.agreed(local.parent(path)) is not None
+        is_there = not local.parent(path) or ledger.synced_state(local.parent(path)) is not None
         if state is None or state.kind == Kind.DIRECTORY or not is_there:
             continue
         if synced is None or (synced.version != state.version and not _is_chmod(synced, state)):
@@ -186,7 +186,7 @@ def forget_replaced(ledger: Ledger, root: SafeRoot) -> bool:
     if not paths:
         return False
     with ledger.transaction():
-        known = {path: synced for path in paths if (synced := ledger.agreed(path)) is not None}
+        known = {path: synced for path in paths if (synced := ledger.synced_state(path)) is not None}
         unknown = [path for path, synced in known.items() if root.look(path) != synced.fingerprint]
         ledger.forget(unknown)
         ledger.journal.replacing.remove(paths)

@@ -151,7 +151,7 @@ def begin_fresh_start(ledger: Ledger, *, trusts_dates: bool = True) -> None:
             journal.fresh_start = (journal.last_full_pass_ms or 0) if trusts_dates else 0
         # These paths were created again, so their tombstones do not show that a file was put back.
         gone = journal.tombstones
-        gone.remove(path for path in gone.paths() if ledger.agreed(path.removesuffix("/")))
+        gone.remove(path for path in gone.paths() if ledger.synced_state(path.removesuffix("/")))
 
 
 async def recall(
@@ -265,7 +265,7 @@ def _compare(
     alike = set()
     for path, content in contents.items():
         at = original_paths[path]
-        remote_state = remote_states[at] if at in remote_states else context.ledger.agreed(at)
+        remote_state = remote_states[at] if at in remote_states else context.ledger.synced_state(at)
         losers = remote_state.losers if isinstance(remote_state, RemoteState) else ()
         if remote_state is not None and content.hash in {remote_state.content, *(x.content for x in losers)}:
             alike.add(path)

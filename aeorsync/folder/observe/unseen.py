@@ -165,7 +165,7 @@ def _deleted_folders(
     shown = {path for path, row in rows.items() if row}
     folders = {path for path in shown if remote.is_folder(remote.decode(rows[path]))}
     folders -= local.folders_above(shown.difference(folders, resurrected))
-    return {one for one in folders if tombstones.has_folder(one) and ledger.agreed(one) is None}
+    return {one for one in folders if tombstones.has_folder(one) and ledger.synced_state(one) is None}
 
 
 def _held(
@@ -177,7 +177,7 @@ def _held(
     has_tombstones = bool(tombstones)
     is_new = context.ledger.is_empty()
     for path, row in rows.items():
-        synced = None if is_new else context.ledger.agreed(path)
+        synced = None if is_new else context.ledger.synced_state(path)
         if synced is None:
             gone = tombstones.get(path) if has_tombstones and row else None
             if gone is not None:
@@ -223,7 +223,7 @@ def as_found(
 
 def _set_aside(ledger: Ledger, paths: Iterable[str]) -> None:
     """Move the synced state of hidden paths to `Journal.hidden`. Blocking."""
-    rows = {path: ledger.agreed(path) for path in paths}
+    rows = {path: ledger.synced_state(path) for path in paths}
     with ledger.transaction():
         ledger.journal.hidden.update({path: was for path, was in rows.items() if was is not None})
         ledger.forget(rows)
@@ -251,7 +251,7 @@ def _take_back(context: PassContext, seen: Mapping[str, SyncedState]) -> None:
     for path, was in seen.items():
         fingerprint = context.root.look(path)
         # A partial pass may have recorded a newer state in the meantime.
-        if fingerprint is not None and fingerprint.kind is was.kind and context.ledger.agreed(path) is None:
+        if fingerprint is not None and fingerprint.kind is was.kind and context.ledger.synced_state(path) is None:
             there.append((path, was))
     with context.ledger.transaction():
         context.ledger.record(there)

@@ -256,7 +256,7 @@ class DeletionGuard:
             return
         # The second half of a rename, or the pack of ``git gc``, may come after the deletions.
         for path in (*self._added(Side.LOCAL), *self._added(Side.REMOTE)):
-            synced = self._ledger.agreed(path)
+            synced = self._ledger.synced_state(path)
             if synced is not None and synced.fingerprint.size:
                 copies = (
                     copy
@@ -367,7 +367,7 @@ class DeletionGuard:
 
     def _deletion(self, path: str, content: bytes, total: int) -> Deletion:
         """Return the record of a planned deletion."""
-        born_ms, synced = self._ledger.recent.born_ms(path), self._ledger.agreed(path)
+        born_ms, synced = self._ledger.recent.born_ms(path), self._ledger.synced_state(path)
         modified_ms = 0 if synced is None else synced.mtime_ns // 1_000_000
         is_young = bool(born_ms) or abs(self._now_ms - modified_ms) < _YOUNG_MS
         return Deletion(path, content, born_ms, self._now_ms, total, is_young)
@@ -403,7 +403,7 @@ class DeletionGuard:
             if step.fingerprint.kind is not Kind.DIRECTORY
         )
         return {
-            path: synced.content if (synced := self._ledger.agreed(path)) else b""
+            path: synced.content if (synced := self._ledger.synced_state(path)) else b""
             for path in paths
         }
 
@@ -453,7 +453,7 @@ class DeletionGuard:
         """Return the number of synced files, including those that this pass first finds equal."""
         settled = self._plan.state_updates.items()
         equal = (path for path, now in settled if now and now.kind is not Kind.DIRECTORY)
-        return self._ledger.count() + sum(self._ledger.agreed(path) is None for path in equal)
+        return self._ledger.count() + sum(self._ledger.synced_state(path) is None for path in equal)
 
     def _unchecked(self, paths: set[str]) -> set[str]:
         """Return the given paths that this pass has not checked, so they may still be missing."""

@@ -107,7 +107,7 @@ def _find_repositories(
         }
     else:
         named = (path for path in rows if local.name(path) == "HEAD" and rows[path])
-        synced = {path: context.ledger.agreed(path) for path in named}
+        synced = {path: context.ledger.synced_state(path) for path in named}
         prefixes = {
             at.removesuffix("HEAD") for at, one in synced.items() if not (one and one.version)
         }
@@ -217,7 +217,7 @@ class _RepositoryMerge:
     def _unchanged_remotely(self, names: Iterable[str]) -> set[str]:
         """Return the branches whose remote files are unchanged since the last sync. Blocking."""
         unreported = (name for name in names if self._prefix + name not in self._rows)
-        return {name for name in unreported if self._context.ledger.agreed(self._prefix + name)}
+        return {name for name in unreported if self._context.ledger.synced_state(self._prefix + name)}
 
     def _local_branches(self) -> dict[str, str]:
         """Return the tips of the local branches and tags that need merging. Blocking."""
@@ -284,7 +284,7 @@ class _RepositoryMerge:
                 staged.finish(self._context.began_ns, executable=False)
                 staged.sync()
                 placed = folder.place(staged, own, None)
-            synced = self._context.ledger.agreed(path)
+            synced = self._context.ledger.synced_state(path)
             self._local_changes[path] = LocalChange(
                 path, placed, synced, is_racy=True, is_unread=True
             )

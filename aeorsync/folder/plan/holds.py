@@ -51,7 +51,7 @@ def open_holds(ledger: Ledger) -> list[Hold]:
 
 def synced_versions(ledger: Ledger, scope: RemoteScope, paths: Iterable[str]) -> dict[str, Held]:
     """Return the last synced version of the given files, by server path."""
-    states = ((x, ledger.agreed(x) or ledger.journal.tombstones.get(x)) for x in paths)
+    states = ((x, ledger.synced_state(x) or ledger.journal.tombstones.get(x)) for x in paths)
     return {
         scope.absolute(x): Held(synced.version, synced.base)
         for x, synced in states

@@ -70,7 +70,7 @@ def find_regenerable(
         if side is Side.REMOTE:
             return context.root.is_there(pack)
         change = ledger.change_of(pack)
-        return ledger.agreed(pack) is not None if change is None else bool(change)
+        return ledger.synced_state(pack) is not None if change is None else bool(change)
 
     @cache
     def is_cache(directory: str) -> bool:
@@ -79,7 +79,7 @@ def find_regenerable(
         tag = local.join(directory, _CACHE_TAG)
         return (
             local.name(directory) in _CACHE_NAMES
-            or ledger.agreed(tag) is not None
+            or ledger.synced_state(tag) is not None
             or ledger.journal.tombstones.is_recent(tag, context.began_ns)
             or is_cache(local.parent(directory))
         )

@@ -384,7 +384,7 @@ def report_removed(context: PassContext) -> None:
     removed = [
         path
         for path in sorted(ended.keys() & context.stats.synced_paths)
-        if ended[path] != _NO_VERSION and ledger.agreed(path) is None
+        if ended[path] != _NO_VERSION and ledger.synced_state(path) is None
     ]
     if removed:
         at, version = ended[removed[0]]

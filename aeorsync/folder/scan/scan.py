@@ -427,7 +427,7 @@ class Comparison:
             self._leave(name, ProblemReason.NAME, f"is left out: {flaw}")
         elif copy is None or fingerprint != copy.fingerprint:
             is_known = row is not None and copy is None
-            was = self._ledger.agreed(path) if is_known else None
+            was = self._ledger.synced_state(path) if is_known else None
             if was is not None and was.fingerprint == fingerprint and not was.is_racy:
                 return
             if was is not None and was.kind is Kind.DIRECTORY:
@@ -511,7 +511,7 @@ class Comparison:
             self.closed.add(name)
             self._leave(name, ProblemReason.NAME, f"is left out with all that is in it: {flaw}")
             return
-        yield self._found(LocalChange(path, FOLDER, self._ledger.agreed(path)))
+        yield self._found(LocalChange(path, FOLDER, self._ledger.synced_state(path)))
 
     def _gone(self, known: Known) -> Iterator[LocalChange]:
         for name, row in known.items():
@@ -525,7 +525,7 @@ class Comparison:
             if is_folder and self._rules.passes(name):
                 self._forget(name, row, below=False)
             else:
-                yield self._missing(path, self._ledger.agreed(path))
+                yield self._missing(path, self._ledger.synced_state(path))
             if is_folder:
                 yield from self._gone_below(path)
 
@@ -568,7 +568,7 @@ class Comparison:
             if rules.ignores(name, is_folder=True):
                 return lambda *_: False
             rules, path = rules.enter(name, None), local.join(path, name)
-            if self._ledger.agreed(local.join(path, FILE_NAME)) is not None:
+            if self._ledger.synced_state(local.join(path, FILE_NAME)) is not None:
                 # Its patterns went with it, and may have taken back in what was agreed.
                 return lambda *_: True
         return lambda name, is_folder: rules.takes(name, is_folder=is_folder)

@@ -166,7 +166,7 @@ def _directories(
     """Return the origins of directories, and the IDs of those that replaced synced ones."""
     dropped = {delete.path for delete in plan.remote_deletes}
     above = local.folders_above([*dropped, *(upload.path for upload in plan.uploads)]) - dropped
-    rows = ((path, ledger.agreed(path)) for path in above)
+    rows = ((path, ledger.synced_state(path)) for path in above)
     synced = {path: before for path, before in rows if before is not None and before.kind is Kind.DIRECTORY}
     now = directory_ids.read_ids(root, synced)
     refilled = _refilled(ledger, plan, {*dropped, *renamed})

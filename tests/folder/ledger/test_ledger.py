@@ -34,9 +34,9 @@ def test_what_is_recorded_is_there_after_a_restart(ledger: Ledger) -> None:
     ledger.record([("a", SyncedState(FOLDER)), ("a/file", file()), ("a/link", link)])
     ledger.close()
     with Ledger(ledger.path) as again:
-        assert again.agreed("a/file") == file()
-        assert again.agreed("a/link") == link
-        assert again.agreed("nothing/here") is None
+        assert again.synced_state("a/file") == file()
+        assert again.synced_state("a/link") == link
+        assert again.synced_state("nothing/here") is None
         assert list(again.below("a")) == [("a/file", file()), ("a/link", link)]
         assert [path for path, _ in again.below()] == ["a", "a/file", "a/link"]
         assert again.count() == 2
@@ -56,10 +56,10 @@ def test_a_transaction_is_whole_or_nothing(ledger: Ledger) -> None:
         ledger.record([("b/new", file())])
         ledger.journal.cursor = "later"
         raise RuntimeError
-    assert ledger.agreed("b/new") is None
+    assert ledger.synced_state("b/new") is None
     assert ledger.journal.cursor is None
     ledger.record([("b/new", file())])
-    assert ledger.agreed("b/new") == file()
+    assert ledger.synced_state("b/new") == file()
 
 
 def test_what_lasts_later_is_all_or_nothing_and_what_lasts_takes_it_along(ledger: Ledger) -> None:
@@ -71,7 +71,7 @@ def test_what_lasts_later_is_all_or_nothing_and_what_lasts_takes_it_along(ledger
     assert ledger._db.execute("PRAGMA synchronous").fetchone() == (1,)
     ledger.journal.tag = "value"
     assert ledger._db.execute("PRAGMA synchronous").fetchone() == (2,)
-    assert (ledger.agreed("a"), ledger.agreed("b")) == (file(), None)
+    assert (ledger.synced_state("a"), ledger.synced_state("b")) == (file(), None)
 
 
 def test_whatever_changes_a_row_has_its_folder_looked_at_again(ledger: Ledger) -> None:
@@ -110,7 +110,7 @@ def test_a_ledger_that_is_damaged_further_in_says_so_too(ledger: Ledger) -> None
         damaged.seek((page - 1) * 4096)
         damaged.write(bytes(4096))
     with Ledger(ledger.path) as again, pytest.raises(CorruptError):
-        again.agreed("a/file")
+        again.synced_state("a/file")
 
 
 def test_a_ledger_that_the_disk_refuses_is_not_called_damaged(tmp_path: Path) -> None:

@@ -74,10 +74,10 @@ def test_what_is_too_young_to_be_sure_of_is_read_again(world: World) -> None:
     world.clock.now_ns = lambda: made
     assert world.scan()["file"].is_racy
     assert is_still(world)
-    assert world.ledger.agreed("file").is_racy
+    assert world.ledger.synced_state("file").is_racy
     world.clock.now_ns = lambda: made + 100_000_000
     assert world.scan() == world.scan() == {}
-    assert not world.ledger.agreed("file").is_racy
+    assert not world.ledger.synced_state("file").is_racy
     assert world.ledger.seen("") is not None
 
 
