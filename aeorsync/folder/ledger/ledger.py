@@ -195,7 +195,7 @@ class Ledger(LedgerFile):
         rows = self.select("SELECT seen FROM folders WHERE path = ?", (folder,))
         return rows[0][0] if rows else None
 
-    def see(self, folders: Iterable[tuple[str, bytes]]) -> None:
+    def store_digests(self, folders: Iterable[tuple[str, bytes]]) -> None:
         """Store the listing digests of directories whose entries are all in sync."""
         with self.transaction():
             rows = [(digest, self._folder(path, make=True)) for path, digest in folders]

@@ -338,7 +338,7 @@ class Scan:
         with self.ledger.transaction(durable=False):
             for path, fingerprint, is_racy in self.fresh:
                 self.ledger.refresh(path, fingerprint, is_racy=is_racy)
-            self.ledger.see(self._seen)
+            self.ledger.store_digests(self._seen)
         self._seen, self.fresh = [], []
 
 

@@ -84,7 +84,7 @@ def test_whatever_changes_a_row_has_its_folder_looked_at_again(ledger: Ledger) -
         partial(ledger.add_copy, "a/copy", copy),
         partial(ledger.drop_copy, "a/copy"),
     ):
-        ledger.see([("a", b"digest")])
+        ledger.store_digests([("a", b"digest")])
         assert ledger.seen("a") == b"digest"
         change()
         assert ledger.seen("a") is None
