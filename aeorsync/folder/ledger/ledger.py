@@ -111,7 +111,7 @@ class Ledger(LedgerFile):
                 " = (?,?,?,?,?,?,?) WHERE folder = ? AND name = ?",
                 [(*fingerprint, is_racy, *self._place(path))],
             )
-            self.unsee(local.parent(path))
+            self.clear_digest(local.parent(path))
 
     def mark_racy(self, paths: Iterable[str]) -> None:
         """Make the next scan read these files, even if their fingerprints are unchanged."""
@@ -201,7 +201,7 @@ class Ledger(LedgerFile):
             rows = [(digest, self._folder(path, make=True)) for path, digest in folders]
             self.write("UPDATE folders SET seen = ? WHERE id = ?", rows)
 
-    def unsee(self, folder: str) -> None:
+    def clear_digest(self, folder: str) -> None:
         """Have the next scan compare every entry of a folder."""
         self._unsee([self._folder(folder)])
 
@@ -232,7 +232,7 @@ class Ledger(LedgerFile):
         with self.transaction():
             self.write("DELETE FROM copies WHERE folder = ? AND name = ?", [self._place(path)])
             self._copies = None
-            self.unsee(local.parent(path))
+            self.clear_digest(local.parent(path))
 
     def copies(self) -> dict[str, ConflictCopy]:
         """Return all conflict copies, by their paths."""

@@ -94,7 +94,7 @@ def refresh(
             journal.cursor = None
             journal.exclusions.remove(back)
             for path in back:
-                ledger.unsee(local.parent(path))
+                ledger.clear_digest(local.parent(path))
     return journal.exclusions.all()
 
 
