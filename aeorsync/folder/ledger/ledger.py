@@ -119,14 +119,14 @@ class Ledger(LedgerFile):
             keys = [self._place(path) for path in paths]
             text = "UPDATE entries SET racy = 1 WHERE kind = 2 AND folder = ? AND name = ?"
             self.write(text, keys)
-            self._unsee(folder for folder, _ in keys)
+            self._clear_digests(folder for folder, _ in keys)
 
     def forget(self, paths: Iterable[str]) -> None:
         """Drop the synced state of the given paths, but not of their contents."""
         with self.transaction():
             keys = [self._place(path) for path in paths]
             self.write("DELETE FROM entries WHERE folder = ? AND name = ?", keys)
-            self._unsee(folder for folder, _ in keys)
+            self._clear_digests(folder for folder, _ in keys)
 
     def forget_below(self, path: str) -> None:
         """Drop the synced state and conflicts of a path and everything below it."""
@@ -135,7 +135,7 @@ class Ledger(LedgerFile):
             self.write("DELETE FROM entries WHERE folder = ?", folders)
             self.write("DELETE FROM copies WHERE folder = ?", folders)
             self._copies = None
-            self._unsee(number for (number,) in folders)
+            self._clear_digests(number for (number,) in folders)
             if path:
                 self.forget([path])
             conflicts = self.journal.conflicts
@@ -203,7 +203,7 @@ class Ledger(LedgerFile):
 
     def clear_digest(self, folder: str) -> None:
         """Have the next scan compare every entry of a folder."""
-        self._unsee([self._folder(folder)])
+        self._clear_digests([self._folder(folder)])
 
     def rows(self, folder: str, first: str = "", last: str | None = None) -> list[Row]:
         """Return the fingerprints of a folder's entries between two names, both included."""
@@ -340,14 +340,14 @@ class Ledger(LedgerFile):
                 if len(self._numbers) > _REMEMBERED:
                     self._numbers.popitem(last=False)
             if make:
-                self._unsee([number])
+                self._clear_digests([number])
             return number
 
     def _place(self, path: str) -> tuple[int, str]:
         """Return the primary key of a path's row: its directory ID and its name."""
         return self._folder(local.parent(path)), local.name(path)
 
-    def _unsee(self, folders: Iterable[int]) -> None:
+    def _clear_digests(self, folders: Iterable[int]) -> None:
         self.write("UPDATE folders SET seen = NULL WHERE id = ?", {(one,) for one in folders})
 
     def _subtree(self, path: str) -> list[tuple[int, str]]:
