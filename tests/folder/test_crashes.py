@@ -141,7 +141,7 @@ def test_a_part_that_nobody_waits_for_goes_with_the_next_pass(world: World) -> N
     for path, name in names.items():
         world.make(name)
         world.ledger.begin_part(Part(path, name, b""))
-    world.ledger.postpone({"awaited": b"what the server told"})
+    world.ledger.add_pending({"awaited": b"what the server told"})
     end_needless(world.root, world.ledger, lambda path: path == "moving")
     assert {part.path for part in world.ledger.parts()} == {"awaited", "moving"}
     assert {path.name for path in world.path.iterdir()} == {names["awaited"], names["moving"]}

@@ -539,7 +539,7 @@ def _move_records(ledger: Ledger, old: str, new: str) -> None:
         ledger.record(known)
         # Treat a path as deleted unless the server has reported it under the new name.
         unreported = [path for path, _ in known if ledger.change_of(path) is None]
-        ledger.postpone(dict.fromkeys(unreported, b""))
+        ledger.add_pending(dict.fromkeys(unreported, b""))
         for path, copy in copies.items():
             if local.is_inside(path, old):
                 ledger.add_copy(named(path), replace(copy, path=named(copy.path)))

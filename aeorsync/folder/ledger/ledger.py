@@ -256,7 +256,7 @@ class Ledger(LedgerFile):
 
     # Changes of the server that were not applied yet.
 
-    def postpone(self, changes: Mapping[str, bytes]) -> None:
+    def add_pending(self, changes: Mapping[str, bytes]) -> None:
         """Store pending remote changes, replacing earlier ones for the same paths."""
         text = "INSERT OR REPLACE INTO pending (path, change) VALUES (?,?)"
         self.write(text, changes.items())

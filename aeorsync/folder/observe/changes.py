@@ -218,7 +218,7 @@ class RemoteChangeReader:
                 ended = [path for path in unchanged if self._ledger.change_of(path) is not None]
                 self._context.stats.synced_paths.update(ended)
                 self._ledger.clear_pending(ended)
-            self._ledger.postpone(new_changes)
+            self._ledger.add_pending(new_changes)
             if is_doubtful:
                 self._journal.server_in_doubt = True
             if resumes:
@@ -290,7 +290,7 @@ class RemoteChangeReader:
                 # Else it was reported before, as when the server had the same version already.
                 gone.append(path)
         self._journal.made.remove(made.keys() - self._context.unreported_edits)
-        self._ledger.postpone(dict.fromkeys(gone, b""))
+        self._ledger.add_pending(dict.fromkeys(gone, b""))
         return gone
 
     def _record_missing(self, listed: set[str]) -> list[str]:
@@ -303,7 +303,7 @@ class RemoteChangeReader:
             self._journal.remote_gone = True
         self._journal.made.clear()
         self._ledger.clear_pending(stale)
-        self._ledger.postpone(dict.fromkeys(gone, b""))
+        self._ledger.add_pending(dict.fromkeys(gone, b""))
         return gone
 
 

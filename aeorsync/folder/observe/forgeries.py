@@ -167,7 +167,7 @@ async def _recheck_with_server(
         elif forged[path] == NO_SEAL:
             state = remote.state_of(entry)
             if state != remote_states[path]:
-                await bridge.run(context.ledger.postpone, {path: remote.encode(state)})
+                await bridge.run(context.ledger.add_pending, {path: remote.encode(state)})
                 context.remaining.retry_paths.add(path)
 
 

@@ -215,7 +215,7 @@ async def give_way(
     def record() -> None:
         with context.ledger.transaction():
             context.ledger.record(states)
-            context.ledger.postpone(gone)
+            context.ledger.add_pending(gone)
 
     if states:
         await bridge.run(record)

@@ -113,7 +113,7 @@ async def judge(context: PassContext, remote_changes: Iterable[tuple[str, bytes]
     for path in sorted(late):
         context.report_problem(path, ProblemReason.UNHEARD, _LATE)
     superseded = {path for path in resurrected.keys() - not_seen if _is_over(rows[path], resurrected[path].version)}
-    await bridge.run(context.ledger.postpone, dict.fromkeys(superseded, b""))  # known to be deleted
+    await bridge.run(context.ledger.add_pending, dict.fromkeys(superseded, b""))  # known to be deleted
     context.remaining.retry_paths |= superseded
     resurrected = {path: one for path, one in resurrected.items() if path in not_seen}
     emptied = _emptied(rows, resurrected)

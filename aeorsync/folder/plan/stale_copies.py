@@ -332,7 +332,7 @@ class StaleCopyFinder:
         deletions = dict.fromkeys(stale, b"")
         with context.ledger.transaction(durable=bool(stale)):
             context.ledger.record(synced)
-            context.ledger.postpone(deletions)
+            context.ledger.add_pending(deletions)
             self._journal.stale.update(stale)
             self._journal.fresh_start = None
         self._rows |= deletions
