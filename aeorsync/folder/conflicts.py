@@ -251,7 +251,7 @@ class _CopyUpdater:
                 path, fingerprint = local.join(self._folder, name), folder.look(name)
                 if path in taken or fingerprint is None or not _may_match(fingerprint, loser):
                     continue
-                if ledger.synced_state(path) is not None and ledger.change_of(path) != b"":
+                if ledger.synced_state(path) is not None and ledger.pending_at(path) != b"":
                     continue  # the server has an ordinary file with this name
                 if content_of(folder, name, fingerprint.kind) == loser.content:
                     ledger.add_copy(path, loser.to_conflict_copy(self._path, fingerprint))
@@ -413,7 +413,7 @@ async def _push_copy_deletion(context: PassContext, edit: EditCopy) -> None:
         context.stats.deleted_remote += 1
     await bridge.run(context.ledger.drop_copy, edit.change.path)
     context.remaining.has_remote_changes = True
-    if await bridge.run(context.ledger.change_of, edit.change.path):
+    if await bridge.run(context.ledger.pending_at, edit.change.path):
         # The server has an ordinary file under the copy's name, which can be downloaded now.
         context.remaining.retry_paths.add(edit.change.path)
 

@@ -399,7 +399,7 @@ class SyncPass:
         if scanned is None:
             traffic.downloads.cancel_except({download.path for download in plan.downloads})
         elif self._scan_scope.remote and traffic.downloads:
-            paths, change_of = [one.path for one in traffic.downloads], self._ledger.change_of
+            paths, change_of = [one.path for one in traffic.downloads], self._ledger.pending_at
             waiting = await bridge.run(lambda: {at for at in paths if change_of(at) is not None})
             traffic.downloads.cancel_except(waiting)
 
@@ -685,7 +685,7 @@ class SyncPass:
         if self._ledger.has_pending():
             # A change inside a directory may have been blocked by a file with the same name.
             paths = paths.union(*map(self._ledger.waiting_inside, scanned))
-        rows = ((path, self._ledger.change_of(path)) for path in sorted(paths))
+        rows = ((path, self._ledger.pending_at(path)) for path in sorted(paths))
         return [(path, row) for path, row in rows if row is not None]
 
 

@@ -344,5 +344,5 @@ _REASONS: Final = {
 
 def _is_new(ledger: Ledger, path: str) -> bool:
     """Whether the server has nothing at a path."""
-    change = ledger.change_of(path)
+    change = ledger.pending_at(path)
     return ledger.synced_state(path) is None if change is None else not change

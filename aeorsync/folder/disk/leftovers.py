@@ -63,7 +63,7 @@ def end_needless(root: SafeRoot, ledger: Ledger, travels: Callable[[str], bool])
     Those stay of which ``travels`` says that they are under way.
     """
     for part in ledger.parts():
-        if travels(part.path) or ledger.change_of(part.path) is not None:
+        if travels(part.path) or ledger.pending_at(part.path) is not None:
             continue
         if temp_names.parse(part.temp) == Temp(root.tag, "s"):
             # What cannot be deleted now is left to `sweep`.

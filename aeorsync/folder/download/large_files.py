@@ -274,7 +274,7 @@ class LargeDownload(_Download):
 
     def _is_still_needed(self) -> bool:
         """Whether the server still has this content, so another download can resume it."""
-        shown = decode(self.context.ledger.change_of(self.path) or b"")
+        shown = decode(self.context.ledger.pending_at(self.path) or b"")
         return shown is not None and shown.content == self.take.remote.content
 
 

@@ -538,7 +538,7 @@ def _move_records(ledger: Ledger, old: str, new: str) -> None:
         ledger.forget_below(old)
         ledger.record(known)
         # Treat a path as deleted unless the server has reported it under the new name.
-        unreported = [path for path, _ in known if ledger.change_of(path) is None]
+        unreported = [path for path, _ in known if ledger.pending_at(path) is None]
         ledger.add_pending(dict.fromkeys(unreported, b""))
         for path, copy in copies.items():
             if local.is_inside(path, old):

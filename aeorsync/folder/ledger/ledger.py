@@ -269,7 +269,7 @@ class Ledger(LedgerFile):
         """Return all pending remote changes, sorted by path."""
         return self.select("SELECT path, change FROM pending ORDER BY path")
 
-    def change_of(self, path: str) -> bytes | None:
+    def pending_at(self, path: str) -> bytes | None:
         """Return the pending change for a path, or None if there is none."""
         rows = self.select("SELECT change FROM pending WHERE path = ?", (path,))
         return rows[0][0] if rows else None

@@ -215,7 +215,7 @@ class RemoteChangeReader:
                     new_changes[path] = remote.encode(state)
             if has_pending:
                 # When a pending change is cleared, so is its problem.
-                ended = [path for path in unchanged if self._ledger.change_of(path) is not None]
+                ended = [path for path in unchanged if self._ledger.pending_at(path) is not None]
                 self._context.stats.synced_paths.update(ended)
                 self._ledger.clear_pending(ended)
             self._ledger.add_pending(new_changes)
@@ -250,7 +250,7 @@ class RemoteChangeReader:
         """
         if state.version and state.version == synced.version:
             return False
-        return self._ledger.change_of(path) == b"" and self._context.root.look(path) is None
+        return self._ledger.pending_at(path) == b"" and self._context.root.look(path) is None
 
     def _is_unchanged(
         self, path: str, synced: SyncedState | None, state: RemoteState | None
@@ -286,7 +286,7 @@ class RemoteChangeReader:
                 self._context.unreported_edits.add(path)
             elif what is ChangeKind.DELETED:
                 self._has_lost_deletions = True
-            elif self._ledger.change_of(path) is None:
+            elif self._ledger.pending_at(path) is None:
                 # Else it was reported before, as when the server had the same version already.
                 gone.append(path)
         self._journal.made.remove(made.keys() - self._context.unreported_edits)

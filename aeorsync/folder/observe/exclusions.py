@@ -190,7 +190,7 @@ def find_remote_own_data(
             within.add(folder)
             continue
         paths = {name: local.join(folder, name) for name in own_files.MEMBERS}
-        change_of = pending.get if is_all else ledger.change_of
+        change_of = pending.get if is_all else ledger.pending_at
         rows = {name: row for name, path in paths.items() if (row := change_of(path))}
         own = own_files.of_folder(rows, partial(_presumed_header, rows)) if len(rows) > 1 else None
         if own is not None:
@@ -242,7 +242,7 @@ def local_problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -
 
 def _is_directory_remotely(ledger: Ledger, link: LocalChange) -> bool:
     """Whether a local symlink is a directory in the synced or the remote state."""
-    return is_folder(link.synced or remote.decode(ledger.change_of(link.path) or b""))
+    return is_folder(link.synced or remote.decode(ledger.pending_at(link.path) or b""))
 
 
 def _own_data_problem(path: str, kind: str) -> Problem:
@@ -285,7 +285,7 @@ def block_uploads_to_private_folders(context: PassContext, plan: Plan) -> None:
     clashes = {problem.path for problem in plan.problems if problem.why is ProblemReason.CLASH}
     if ledger.has_pending():
         for folder in clashes | local.folders_above(upload.path for upload in plan.uploads):
-            state = remote.decode(ledger.change_of(folder) or b"")
+            state = remote.decode(ledger.pending_at(folder) or b"")
             if state is not None and state.content == _MARKER_HASH:
                 markers.add(folder)
     if not markers:

@@ -179,7 +179,7 @@ def _record_forged(
     with ledger.transaction(durable=False):
         ledger.detect_external_writes()
         before, now = notes.all().keys(), set(forged) - released
-        ended = {path for path in before if ledger.change_of(path) is None}
+        ended = {path for path in before if ledger.pending_at(path) is None}
         notes.remove(ended | (before & set(remote_states)) - now)
         notes.update(dict.fromkeys(now - before, False))
     return now - before

@@ -88,7 +88,7 @@ def plan_remote(ledger: Ledger, selection: Selection, plan: Plan) -> None:
     dropped = {delete.path for delete in plan.remote_deletes}
     system_files, others = list[DeleteRemote](), list[str]()
     for path in sorted(set[str]().union(*map(ledger.waiting_inside, outermost))):
-        state = remote.decode(ledger.change_of(path) or b"")
+        state = remote.decode(ledger.pending_at(path) or b"")
         if state is None or selection.takes(path, is_folder=remote.is_folder(state)):
             continue
         if state.kind == Kind.FILE and _is_remote_system_file(path, state.size, dropped):

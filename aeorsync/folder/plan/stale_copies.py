@@ -167,7 +167,7 @@ class StaleCopyFinder:
         """Defer the bookkeeping files of a repository with a pending deletion to a later pass."""
         for path in list(filter(program_files.is_note, self._local_changes)):
             head = program_files.head_log(path).removesuffix("logs/HEAD") + "HEAD"
-            if head not in self._rows and self._context.ledger.change_of(head) == b"":
+            if head not in self._rows and self._context.ledger.pending_at(head) == b"":
                 del self._local_changes[path]
                 self._rows.pop(path, None)
 
@@ -379,7 +379,7 @@ def report_removed(context: PassContext) -> None:
     """Report the stale copies that this pass deleted, and remove their records. Blocking."""
     ledger = context.ledger
     stale = ledger.journal.stale.all() if ledger.journal.stale else {}
-    ended = {path: kept for path, kept in stale.items() if ledger.change_of(path) != b""}
+    ended = {path: kept for path, kept in stale.items() if ledger.pending_at(path) != b""}
     ledger.journal.stale.remove(ended)
     removed = [
         path
