@@ -684,7 +684,7 @@ class SyncPass:
         paths = new_remote_paths | local_changes.keys() | scanned | local.folders_above(scanned)
         if self._ledger.has_pending():
             # A change inside a directory may have been blocked by a file with the same name.
-            paths = paths.union(*map(self._ledger.waiting_inside, scanned))
+            paths = paths.union(*map(self._ledger.pending_inside, scanned))
         rows = ((path, self._ledger.pending_at(path)) for path in sorted(paths))
         return [(path, row) for path, row in rows if row is not None]
 

@@ -274,7 +274,7 @@ class Ledger(LedgerFile):
         rows = self.select("SELECT change FROM pending WHERE path = ?", (path,))
         return rows[0][0] if rows else None
 
-    def waiting_inside(self, folder: str) -> set[str]:
+    def pending_inside(self, folder: str) -> set[str]:
         """Return the paths inside a directory that have a pending change."""
         # "0" is the character after "/", so it ends the range of paths inside the folder.
         ends = f"{folder}/", f"{folder}0"

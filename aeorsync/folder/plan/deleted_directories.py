@@ -87,7 +87,7 @@ def plan_remote(ledger: Ledger, selection: Selection, plan: Plan) -> None:
     outermost = (path for path in directories if local.parent(path) not in directories)
     dropped = {delete.path for delete in plan.remote_deletes}
     system_files, others = list[DeleteRemote](), list[str]()
-    for path in sorted(set[str]().union(*map(ledger.waiting_inside, outermost))):
+    for path in sorted(set[str]().union(*map(ledger.pending_inside, outermost))):
         state = remote.decode(ledger.pending_at(path) or b"")
         if state is None or selection.takes(path, is_folder=remote.is_folder(state)):
             continue
