@@ -100,7 +100,7 @@ class Ledger(LedgerFile):
     def add_permissions(self, path: str, synced: SyncedState) -> None:
         """Store only the permissions of an entry, which a running scan may be refreshing."""
         if synced.permissions is not None:
-            row = (*self._place(path), synced.permissions.shared, synced.permissions.local)
+            row = (*self._row_key(path), synced.permissions.shared, synced.permissions.local)
             self.write(_ADD_PERMISSIONS, [row])
 
     def refresh(self, path: str, fingerprint: Fingerprint, *, is_racy: bool) -> None:
@@ -109,14 +109,14 @@ class Ledger(LedgerFile):
             self.write(
                 "UPDATE entries SET (kind, size, disk_mtime, ctime, inode, executable, racy)"
                 " = (?,?,?,?,?,?,?) WHERE folder = ? AND name = ?",
-                [(*fingerprint, is_racy, *self._place(path))],
+                [(*fingerprint, is_racy, *self._row_key(path))],
             )
             self.clear_digest(local.parent(path))
 
     def mark_racy(self, paths: Iterable[str]) -> None:
         """Make the next scan read these files, even if their fingerprints are unchanged."""
         with self.transaction():
-            keys = [self._place(path) for path in paths]
+            keys = [self._row_key(path) for path in paths]
             text = "UPDATE entries SET racy = 1 WHERE kind = 2 AND folder = ? AND name = ?"
             self.write(text, keys)
             self._clear_digests(folder for folder, _ in keys)
@@ -124,7 +124,7 @@ class Ledger(LedgerFile):
     def forget(self, paths: Iterable[str]) -> None:
         """Drop the synced state of the given paths, but not of their contents."""
         with self.transaction():
-            keys = [self._place(path) for path in paths]
+            keys = [self._row_key(path) for path in paths]
             self.write("DELETE FROM entries WHERE folder = ? AND name = ?", keys)
             self._clear_digests(folder for folder, _ in keys)
 
@@ -150,7 +150,7 @@ class Ledger(LedgerFile):
         if not path:
             return SyncedState(FOLDER)
         text = f"SELECT {_ENTRIES} WHERE folder = ? AND name = ?"
-        rows = self.select(text, self._place(path))
+        rows = self.select(text, self._row_key(path))
         return _to_agreed(rows[0][1:]) if rows else None
 
     def names(self, folder: str) -> list[str]:
@@ -230,7 +230,7 @@ class Ledger(LedgerFile):
     def drop_copy(self, path: str) -> None:
         """Forget a conflict copy."""
         with self.transaction():
-            self.write("DELETE FROM copies WHERE folder = ? AND name = ?", [self._place(path)])
+            self.write("DELETE FROM copies WHERE folder = ? AND name = ?", [self._row_key(path)])
             self._copies = None
             self.clear_digest(local.parent(path))
 
@@ -343,7 +343,7 @@ class Ledger(LedgerFile):
                 self._clear_digests([number])
             return number
 
-    def _place(self, path: str) -> tuple[int, str]:
+    def _row_key(self, path: str) -> tuple[int, str]:
         """Return the primary key of a path's row: its directory ID and its name."""
         return self._folder(local.parent(path)), local.name(path)
 
