@@ -83,7 +83,7 @@ class KeeperLock:
         self._start = int.from_bytes(digest[:8]) % _PLACES * _SPACE
         with suppress(OSError, AttributeError):
             self._handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-            holder = self._take()
+            holder = self._acquire()
             if holder is not None:
                 self.release()
                 raise BusyError(
@@ -97,7 +97,7 @@ class KeeperLock:
             os.close(self._handle)
         self._handle = -1
 
-    def _take(self) -> int | None:
+    def _acquire(self) -> int | None:
         """Take the lock; return the user who has it already, if there is one."""
         user = self._other()
         for _ in range(_TRIES):
