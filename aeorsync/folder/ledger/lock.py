@@ -99,24 +99,24 @@ class KeeperLock:
 
     def _acquire(self) -> int | None:
         """Take the lock; return the user who has it already, if there is one."""
-        user = self._other()
+        user = self._other_holder()
         for _ in range(_TRIES):
             if user is not None:
                 break
             self._lock(fcntl.F_RDLCK, os.geteuid() + 1)
-            user = self._other()
+            user = self._other_holder()
             if user is None:
                 return None
             # Both locked at the same time. Back off randomly, so that one of them wins.
             self._lock(fcntl.F_UNLCK, _SPACE)
             time.sleep(randomness.fraction() * _PAUSE_S)
-            user = self._other()
+            user = self._other_holder()
         return user
 
     def _lock(self, kind: int, length: int) -> None:
         fcntl.fcntl(self._handle, fcntl.F_OFD_SETLK, _FLOCK.pack(kind, 0, self._start, length, 0))
 
-    def _other(self) -> int | None:
+    def _other_holder(self) -> int | None:
         """Return the ID of another user who holds the lock, or None."""
         asked = _FLOCK.pack(fcntl.F_WRLCK, 0, self._start, 1, 0)
         found = _FLOCK.unpack(fcntl.fcntl(self._handle, fcntl.F_OFD_GETLK, asked))
