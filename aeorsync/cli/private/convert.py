@@ -158,7 +158,7 @@ def _switch_local(
     stored = read_key(record.folder)
     if stored is None or stored.secret != key.secret:
         old = record.read() or Note(local=str(local), url=where.node.url, path=where.path)
-        old = old.by(where.node.url, cluster)
+        old = old.with_address(where.node.url, cluster)
         store_key(record, PrivateKey(where.path, key.secret, randomness.nonzero(63)))
         record.write(
             Note(

@@ -51,7 +51,7 @@ class StatusWriter:
         with self._lock:
             self.record = record
             self.note = msgspec.structs.replace(
-                last.by(folder.remote.url, cluster),
+                last.with_address(folder.remote.url, cluster),
                 local=str(folder.local),
                 profile=folder.profile,
                 direction=folder.direction.value,

@@ -156,7 +156,7 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
             self, reason="", exit_code=0, offline_since=0, cause="", since=0
         )
 
-    def by(self, url: str, cluster: str) -> "Note":
+    def with_address(self, url: str, cluster: str) -> "Note":
         """Return the note with the address by which the server is reached now."""
         others = [one for one in (self.url, *self.addresses) if one != url][:_MAX_ADDRESSES]
         name = cluster or self.cluster
