@@ -84,7 +84,7 @@ def test_a_folder_in_step_stays_so(sample: Sample, node: NodeProcess, *, is_move
         run(sample, "sync", str(notes), f"{node.url}/notes", code=30)
         assert tree(notes) == before
         assert seen_on(node) == there
-    [(_, note)] = FolderRegistry(sample.path / "state/aeorsync").of(notes, "/notes")
+    [(_, note)] = FolderRegistry(sample.path / "state/aeorsync").records_for(notes, "/notes")
     assert note.cluster
     assert {conflict.path: len(conflict.copies) for conflict in note.conflicts} == {
         "both.txt": 1,

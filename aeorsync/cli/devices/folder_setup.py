@@ -213,7 +213,7 @@ def configured_folders() -> tuple[SyncFolder, ...]:
 
 def is_running(folder: SyncFolder) -> bool:
     """Whether a process of this user is syncing a folder now."""
-    records = FolderRegistry(app_directory("XDG_STATE_HOME")).of(folder.local, folder.remote.path)
+    records = FolderRegistry(app_directory("XDG_STATE_HOME")).records_for(folder.local, folder.remote.path)
     return any(record.is_running for record, _ in records)
 
 
@@ -246,7 +246,7 @@ def _require_same_place(
     Else its files would go to other people, and their old server would silently get no more.
     """
     old = known.remote
-    notes = FolderRegistry(app_directory("XDG_STATE_HOME")).of(known.local, old.path)
+    notes = FolderRegistry(app_directory("XDG_STATE_HOME")).records_for(known.local, old.path)
     clusters = {note.cluster for _, note in notes if note.is_at(old.url)}
     if old.path != new.path or cluster not in clusters:
         raise CommandError(

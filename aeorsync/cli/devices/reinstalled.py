@@ -71,5 +71,5 @@ def _forget(record: FolderRecord) -> bool:
 
 
 def _records(folder: SyncFolder) -> list[tuple[FolderRecord, Note]]:
-    records = FolderRegistry(app_directory("XDG_STATE_HOME")).of(folder.local, folder.remote.path)
+    records = FolderRegistry(app_directory("XDG_STATE_HOME")).records_for(folder.local, folder.remote.path)
     return [(record, note) for record, note in records if note.is_at(folder.remote.url)]

@@ -292,7 +292,7 @@ class FolderRunner:
     async def _open_private(self, client: FolderClient) -> "PrivateServer | None":
         """Return the private folder that is synced; None for a plain one."""
         folder, place = self._folder, self._record
-        notes = [note for _, note in self._places.of(folder.local, folder.remote.path)]
+        notes = [note for _, note in self._places.records_for(folder.local, folder.remote.path)]
         was_private = any(note.is_private for note in (self._status.note, *notes))
         enclosing = await bridge.run(self._private_folders.enclosing, folder.local)
         is_plain = not (folder.private or was_private or enclosing or read_key(place.folder))

@@ -23,7 +23,7 @@ async def look_up_cluster(
 ) -> tuple[FolderRecord, str]:
     """Return the record of a folder and the name of its cluster, which old servers leave empty."""
     url, path = folder.remote.url, folder.remote.path
-    known = await bridge.run(places.of, folder.local, path)
+    known = await bridge.run(places.records_for, folder.local, path)
     if not any(note.is_at(url) and place.ledger.exists() for place, note in known):
         known = await bridge.run(_under_other_names, places, folder, known)
     latest = next((one for one in known if one[1].is_at(url)), None)

@@ -269,7 +269,7 @@ class FolderRegistry:
 
     def place(self, local: Path, url: str, path: str) -> FolderRecord:
         """Return the record of a folder for a server address, or a new record."""
-        found = (record for record, note in self.of(local, path) if note.is_at(url))
+        found = (record for record, note in self.records_for(local, path) if note.is_at(url))
         return next(found, self.new(local, url, path))
 
     def new(self, local: Path, name: str, path: str) -> FolderRecord:
@@ -286,7 +286,7 @@ class FolderRegistry:
                 return record
             key += b"\0"
 
-    def of(self, local: Path, path: str) -> list[tuple[FolderRecord, Note]]:
+    def records_for(self, local: Path, path: str) -> list[tuple[FolderRecord, Note]]:
         """Return the records of a folder and a path on any server; the latest pass first."""
         found = [
             pair for pair in self.all() if (pair[1].local, pair[1].path) == (str(local), path)
