@@ -263,7 +263,7 @@ class FolderRunner:
                 server = self._status.note.cluster or self._folder.remote.url
                 lock = await bridge.run(KeeperLock, root, f"{server}\0{self._folder.remote.path}")
                 stack.callback(lock.release)
-                await bridge.run(self._places.tidy, self._record, self._status.note)
+                await bridge.run(self._places.remove_obsolete, self._record, self._status.note)
 
             outputs = [] if self._watcher is None else await bridge.run(_own_output, root)
             options = self._folder.options(self._folder.max_delete, dry_run=self._how.dry_run)

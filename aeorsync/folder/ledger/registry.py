@@ -293,7 +293,7 @@ class FolderRegistry:
         ]
         return sorted(found, key=lambda pair: -pair[1].last_pass)
 
-    def tidy(self, kept: FolderRecord, known: Note) -> None:
+    def remove_obsolete(self, kept: FolderRecord, known: Note) -> None:
         """Delete obsolete records of a folder that is being synced.
 
         These are records of an address that never responded, and of another address that turned
