@@ -22,7 +22,7 @@ def release_withheld(text: str | None, *, as_json: bool) -> int:
         raise StartupError(f"specify the path to release; {advice}", Exit.USAGE)
     path = parse_local(RawValue(text, "PATH"))
     released: dict[Path, bool] = {}
-    for place, note in FolderRegistry(app_directory("XDG_STATE_HOME")).around(path):
+    for place, note in FolderRegistry(app_directory("XDG_STATE_HOME")).containing(path):
         if place.ledger.exists():
             inner = "/".join(path.relative_to(note.local).parts)
             with Ledger(place.ledger) as ledger:

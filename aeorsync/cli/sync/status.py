@@ -68,7 +68,7 @@ def show_status(local: str | None, *, as_json: bool) -> int:
     found = places.all()
     if local is not None:
         path = parse_local(RawValue(local, "LOCAL"))
-        found = places.around(path)
+        found = places.containing(path)
         if not found:
             text = f"{path} is not in a synced folder; aeorsync sync status lists them"
             raise StartupError(text, Exit.USAGE)

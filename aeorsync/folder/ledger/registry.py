@@ -318,7 +318,7 @@ class FolderRegistry:
         noted = [(record, note) for record in records if (note := record.read()) is not None]
         return sorted(noted, key=lambda pair: (pair[1].local, pair[1].url, pair[1].path))
 
-    def around(self, path: Path) -> list[tuple[FolderRecord, Note]]:
+    def containing(self, path: Path) -> list[tuple[FolderRecord, Note]]:
         """Return the records of the folders that contain a path, innermost first."""
         found = [(record, note) for record, note in self.all() if path.is_relative_to(note.local)]
         return sorted(found, key=lambda pair: -len(Path(pair[1].local).parts))

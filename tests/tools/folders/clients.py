@@ -87,7 +87,7 @@ class FolderProcess:
 
     def note(self) -> dict[str, Any]:
         """The same from its note, for who asks often: the command costs a process each time."""
-        found = FolderRegistry(self.state / "aeorsync").around(self.root.resolve())
+        found = FolderRegistry(self.state / "aeorsync").containing(self.root.resolve())
         note = found[0][1] if found else Note(local="", url="", path="")
         return dict(msgspec.to_builtins(note))
 
