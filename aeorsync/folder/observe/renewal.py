@@ -57,7 +57,7 @@ from aeorsync.runtime.disk import rename
 
 _ATTRIBUTE: Final = "user.aeorsync.generation."
 _FILE: Final = f"{temp_names.PREFIX}generation-"
-_MOST: Final = 64
+_MAX_GENERATION_BYTES: Final = 64
 
 
 class Age(Enum):
@@ -338,7 +338,7 @@ def _read_generation(folder: int, key: str) -> str:
 
 
 def _read_file(folder: int, key: str) -> str:
-    return identity.read_file(folder, _FILE + key, _MOST).strip()
+    return identity.read_file(folder, _FILE + key, _MAX_GENERATION_BYTES).strip()
 
 
 def _write_generation(top: Directory, key: str, generation: str) -> bool:
