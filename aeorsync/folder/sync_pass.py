@@ -47,7 +47,7 @@ from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.observe import exclusions, interrupted, renewal, stand_ins
 from aeorsync.folder.observe.changes import RemoteChangeReader
 from aeorsync.folder.observe.private_folders import PrivateFolders
-from aeorsync.folder.observe.renewal import Age
+from aeorsync.folder.observe.renewal import RelativeAge
 from aeorsync.folder.observe.unseen import (
     SeenAnswer,
     as_found,
@@ -443,7 +443,7 @@ class SyncPass:
     def _discard_unreliable_state(self) -> None:
         pair, ledger = self._pair, self._ledger
         key = renewal.generation_key(ledger, pair.scope)
-        age = renewal.age_of(pair.root, ledger, key) if key else Age.SAME
+        age = renewal.age_of(pair.root, ledger, key) if key else RelativeAge.SAME
         needed = renewal.find_out(ledger, self._options, age)
         if needed.is_needed:
             self._rules = replace(self._rules, copies=ignore_files_first.copies(ledger))
@@ -459,7 +459,7 @@ class SyncPass:
             self._problems[:] = problems
         if not self._options.dry_run:
             ledger.journal.deletions = renewal.deletions(self._options)
-        pair.is_rolled_back = age is not Age.SAME
+        pair.is_rolled_back = age is not RelativeAge.SAME
         if pair.is_rolled_back:
             text = f"{age.value}: both sides will be compared again"
             self._context.report(Noted("", text))

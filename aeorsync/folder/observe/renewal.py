@@ -60,7 +60,7 @@ _FILE: Final = f"{temp_names.PREFIX}generation-"
 _MAX_GENERATION_BYTES: Final = 64
 
 
-class Age(Enum):
+class RelativeAge(Enum):
     """The age of the folder relative to its ledger."""
 
     SAME = "of the same moment"
@@ -76,7 +76,7 @@ class Renewal(msgspec.Struct, frozen=True):
         remote_deletes_enabled: Whether remote deletions are synced now, but were not before.
     """
 
-    age: Age = Age.SAME
+    age: RelativeAge = RelativeAge.SAME
     local_deletes_enabled: bool = False
     remote_deletes_enabled: bool = False
 
@@ -92,7 +92,7 @@ def generation_key(ledger: Ledger, scope: RemoteScope) -> str:
     return content_hash(f"{cluster}\0{scope.prefix}".encode()).hex()[:16] if cluster else ""
 
 
-def find_out(ledger: Ledger, options: Options, age: Age) -> Renewal:
+def find_out(ledger: Ledger, options: Options, age: RelativeAge) -> Renewal:
     """Return the reasons to discard synced state. Blocking."""
     now = deletions(options)
     before = ledger.journal.deletions or _told_before(ledger)
@@ -117,10 +117,10 @@ def forget(ledger: Ledger, reasons: Renewal, local_changes: Iterable[LocalChange
 
     ``local_changes`` are all paths that differ from their synced state.
     """
-    is_old = reasons.age is not Age.SAME
+    is_old = reasons.age is not RelativeAge.SAME
     known = [found for found in local_changes if found.synced is not None or found.copy is not None]
     gone = [found for found in known if found.fingerprint is None]
-    lost = known if reasons.age is Age.FOLDER_OLDER else gone if is_old or reasons.local_deletes_enabled else []
+    lost = known if reasons.age is RelativeAge.FOLDER_OLDER else gone if is_old or reasons.local_deletes_enabled else []
     journal = ledger.journal
     with ledger.transaction():
         if reasons.remote_deletes_enabled:
@@ -295,19 +295,19 @@ def as_agreed(found: LocalChange, content: Content) -> SyncedState:
     )
 
 
-def age_of(root: SafeRoot, ledger: Ledger, key: str) -> Age:
+def age_of(root: SafeRoot, ledger: Ledger, key: str) -> RelativeAge:
     """Compare the generation of a folder with that of its ledger. Blocking."""
     name, *known = (ledger.journal.generation or "").split(" ")
     if name != key:
-        return Age.SAME  # nothing was synced since generations exist
+        return RelativeAge.SAME  # nothing was synced since generations exist
     with root.folder() as top:
         found = _read_generation(top.handle, key)
         attribute = identity.read_attribute(top.handle, _ATTRIBUTE + key)
     if found in known:
-        return Age.SAME
+        return RelativeAge.SAME
     # A client that sees the disk as a network share has counted separately.
     is_later = attribute in known or _count(found) > _count(known[-1])
-    return Age.RECORDS_OLDER if is_later else Age.FOLDER_OLDER
+    return RelativeAge.RECORDS_OLDER if is_later else RelativeAge.FOLDER_OLDER
 
 
 def grow_generation(root: SafeRoot, ledger: Ledger, key: str) -> None:
