@@ -68,7 +68,7 @@ class RelativeAge(Enum):
     FOLDER_OLDER = "the folder is older than its records"
 
 
-class Renewal(msgspec.Struct, frozen=True):
+class ResetReasons(msgspec.Struct, frozen=True):
     """The reasons to discard synced state before a pass.
 
     Attributes:
@@ -83,7 +83,7 @@ class Renewal(msgspec.Struct, frozen=True):
     @property
     def is_needed(self) -> bool:
         """Whether any state must be discarded."""
-        return self != Renewal()
+        return self != ResetReasons()
 
 
 def generation_key(ledger: Ledger, scope: RemoteScope) -> str:
@@ -92,11 +92,11 @@ def generation_key(ledger: Ledger, scope: RemoteScope) -> str:
     return content_hash(f"{cluster}\0{scope.prefix}".encode()).hex()[:16] if cluster else ""
 
 
-def find_out(ledger: Ledger, options: Options, age: RelativeAge) -> Renewal:
+def find_out(ledger: Ledger, options: Options, age: RelativeAge) -> ResetReasons:
     """Return the reasons to discard synced state. Blocking."""
     now = deletions(options)
     before = ledger.journal.deletions or _told_before(ledger)
-    return Renewal(age, (before[0], now[0]) == ("0", "1"), (before[1], now[1]) == ("0", "1"))
+    return ResetReasons(age, (before[0], now[0]) == ("0", "1"), (before[1], now[1]) == ("0", "1"))
 
 
 def _told_before(ledger: Ledger) -> str:
@@ -112,7 +112,7 @@ def deletions(options: Options) -> str:
     return f"{int(sends)}{int(takes)}"
 
 
-def forget(ledger: Ledger, reasons: Renewal, local_changes: Iterable[LocalChange]) -> None:
+def forget(ledger: Ledger, reasons: ResetReasons, local_changes: Iterable[LocalChange]) -> None:
     """Discard the unreliable synced state. Blocking.
 
     ``local_changes`` are all paths that differ from their synced state.
