@@ -444,7 +444,7 @@ class SyncPass:
         pair, ledger = self._pair, self._ledger
         key = renewal.generation_key(ledger, pair.scope)
         age = renewal.age_of(pair.root, ledger, key) if key else RelativeAge.SAME
-        needed = renewal.find_out(ledger, self._options, age)
+        needed = renewal.find_reset_reasons(ledger, self._options, age)
         if needed.is_needed:
             self._rules = replace(self._rules, copies=ignore_files_first.copies(ledger))
             scan = self._new_scan()

@@ -92,7 +92,7 @@ def generation_key(ledger: Ledger, scope: RemoteScope) -> str:
     return content_hash(f"{cluster}\0{scope.prefix}".encode()).hex()[:16] if cluster else ""
 
 
-def find_out(ledger: Ledger, options: Options, age: RelativeAge) -> ResetReasons:
+def find_reset_reasons(ledger: Ledger, options: Options, age: RelativeAge) -> ResetReasons:
     """Return the reasons to discard synced state. Blocking."""
     now = deletions(options)
     before = ledger.journal.deletions or _told_before(ledger)
