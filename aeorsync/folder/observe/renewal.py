@@ -95,11 +95,11 @@ def generation_key(ledger: Ledger, scope: RemoteScope) -> str:
 def find_reset_reasons(ledger: Ledger, options: Options, age: RelativeAge) -> ResetReasons:
     """Return the reasons to discard synced state. Blocking."""
     now = deletions(options)
-    before = ledger.journal.deletions or _told_before(ledger)
+    before = ledger.journal.deletions or _legacy_deletion_flags(ledger)
     return ResetReasons(age, (before[0], now[0]) == ("0", "1"), (before[1], now[1]) == ("0", "1"))
 
 
-def _told_before(ledger: Ledger) -> str:
+def _legacy_deletion_flags(ledger: Ledger) -> str:
     """Infer `deletion_flags` from the problems that an older release recorded."""
     reasons = {why for _, why, _ in ledger.journal.problems or []}
     return f"{int(ProblemReason.LOCAL_CHANGE.value not in reasons)}{int(ProblemReason.REMOTE_CHANGE.value not in reasons)}"
