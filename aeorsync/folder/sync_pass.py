@@ -458,7 +458,7 @@ class SyncPass:
             renewal.forget(ledger, needed, local_changes)
             self._problems[:] = problems
         if not self._options.dry_run:
-            ledger.journal.deletions = renewal.deletions(self._options)
+            ledger.journal.deletions = renewal.deletion_flags(self._options)
         pair.is_rolled_back = age is not RelativeAge.SAME
         if pair.is_rolled_back:
             text = f"{age.value}: both sides will be compared again"

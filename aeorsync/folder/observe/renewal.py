@@ -94,7 +94,7 @@ def generation_key(ledger: Ledger, scope: RemoteScope) -> str:
 
 def find_reset_reasons(ledger: Ledger, options: Options, age: RelativeAge) -> ResetReasons:
     """Return the reasons to discard synced state. Blocking."""
-    now = deletions(options)
+    now = deletion_flags(options)
     before = ledger.journal.deletions or _legacy_deletion_flags(ledger)
     return ResetReasons(age, (before[0], now[0]) == ("0", "1"), (before[1], now[1]) == ("0", "1"))
 
@@ -105,7 +105,7 @@ def _legacy_deletion_flags(ledger: Ledger) -> str:
     return f"{int(ProblemReason.LOCAL_CHANGE.value not in reasons)}{int(ProblemReason.REMOTE_CHANGE.value not in reasons)}"
 
 
-def deletions(options: Options) -> str:
+def deletion_flags(options: Options) -> str:
     """Return two digits that say whether local and remote deletions are synced."""
     sends = options.direction is not Direction.PULL and options.delete_remote
     takes = options.direction is not Direction.PUSH and options.delete_local
