@@ -455,7 +455,7 @@ class SyncPass:
                 self._clean_temp_files(scan)
                 problems = list(self._problems)
                 local_changes = list(self._new_scan().all())
-            renewal.forget(ledger, needed, local_changes)
+            renewal.discard_unreliable(ledger, needed, local_changes)
             self._problems[:] = problems
         if not self._options.dry_run:
             ledger.journal.deletions = renewal.deletion_flags(self._options)

@@ -112,7 +112,7 @@ def deletion_flags(options: Options) -> str:
     return f"{int(sends)}{int(takes)}"
 
 
-def forget(ledger: Ledger, reasons: ResetReasons, local_changes: Iterable[LocalChange]) -> None:
+def discard_unreliable(ledger: Ledger, reasons: ResetReasons, local_changes: Iterable[LocalChange]) -> None:
     """Discard the unreliable synced state. Blocking.
 
     ``local_changes`` are all paths that differ from their synced state.
