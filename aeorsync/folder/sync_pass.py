@@ -302,7 +302,7 @@ class SyncPass:
         )
         await bridge.run(adopt_conflict_copies, self._context, local_changes, remote_changes)
         if pair.is_rolled_back or self._options.direction is not Direction.PUSH:
-            gone = await renewal.recall(
+            gone = await renewal.adopt_outdated_files(
                 self._context, local_changes, remote_changes, is_rolled_back=pair.is_rolled_back
             )
             remote_changes = sorted([*remote_changes, *gone.items()])

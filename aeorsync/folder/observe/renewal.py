@@ -154,7 +154,7 @@ def begin_fresh_start(ledger: Ledger, *, trusts_dates: bool = True) -> None:
         gone.remove(path for path in gone.paths() if ledger.synced_state(path.removesuffix("/")))
 
 
-async def recall(
+async def adopt_outdated_files(
     context: PassContext,
     local_changes: dict[str, LocalChange],
     remote_changes: Iterable[tuple[str, bytes]],
