@@ -197,10 +197,10 @@ async def adopt_outdated_files(
     older = (alike & copies) | await _past(context, unlike, original_paths)
     for path, one in contents.items():
         local_changes[path] = replace(files[path], content=one, is_unread=False)
-    return await give_way(context, local_changes, older, remote_states)
+    return await record_as_outdated(context, local_changes, older, remote_states)
 
 
-async def give_way(
+async def record_as_outdated(
     context: PassContext, local_changes: dict[str, LocalChange], older: Collection[str], pending: Container[str]
 ) -> dict[str, bytes]:
     """Record files as synced in their local state, so that the remote state wins.

@@ -38,7 +38,7 @@ from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.local import Fingerprint, LocalChange
 from aeorsync.folder.model.remote import RemoteState
-from aeorsync.folder.observe.renewal import give_way
+from aeorsync.folder.observe.renewal import record_as_outdated
 from aeorsync.folder.scan.program_files import is_note
 from aeorsync.runtime import bridge
 from aeorsync.wire.limits import MIB
@@ -89,7 +89,7 @@ async def merge_repositories(
                 for path in [path for path in some if path.startswith(prefix)]:
                     del some[path]
         else:
-            rows |= await give_way(context, local_changes, older, rows)
+            rows |= await record_as_outdated(context, local_changes, older, rows)
     return sorted(rows.items()) if prefixes else remote_changes
 
 
