@@ -184,7 +184,7 @@ async def adopt_outdated_files(
     files = {
         path: found
         for path, found in local_changes.items()
-        if _is_file(found) and (path in new or _is_in_question(found, remote_states, is_rolled_back=is_rolled_back))
+        if _is_file(found) and (path in new or _may_be_outdated(found, remote_states, is_rolled_back=is_rolled_back))
     }
     if not files:
         return {}
@@ -227,7 +227,7 @@ def _is_file(found: LocalChange) -> bool:
     return is_file and found.copy is None
 
 
-def _is_in_question(
+def _may_be_outdated(
     found: LocalChange, remote_states: Mapping[str, RemoteState | None], *, is_rolled_back: bool
 ) -> bool:
     """Whether a local file differs from the remote state and may be the older one."""
