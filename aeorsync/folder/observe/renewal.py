@@ -194,7 +194,7 @@ async def adopt_outdated_files(
         original_paths[path] = local.join(local.parent(path), original_of(local.name(path)))
     contents, alike = await bridge.run(_compare, context, files, original_paths, remote_states)
     unlike = {path: contents[path] for path in contents.keys() - alike}
-    older = (alike & copies) | await _past(context, unlike, original_paths)
+    older = (alike & copies) | await _find_in_history(context, unlike, original_paths)
     for path, one in contents.items():
         local_changes[path] = replace(files[path], content=one, is_unread=False)
     return await record_as_outdated(context, local_changes, older, remote_states)
@@ -272,7 +272,7 @@ def _compare(
     return contents, alike
 
 
-async def _past(
+async def _find_in_history(
     context: PassContext, contents: Mapping[str, Content], original_paths: Mapping[str, str]
 ) -> set[str]:
     """Return the files whose content the server once had at their original path."""
