@@ -210,7 +210,7 @@ async def record_as_outdated(
     """
     contents = await bridge.run(read_contents, context, {path: local_changes[path] for path in older})
     gone = {path: b"" for path in contents if path not in pending}
-    states = [(path, as_agreed(local_changes.pop(path), contents[path])) for path in sorted(contents)]
+    states = [(path, unversioned_state(local_changes.pop(path), contents[path])) for path in sorted(contents)]
 
     def record() -> None:
         with context.ledger.transaction():
@@ -287,7 +287,7 @@ async def _find_in_history(
     return found
 
 
-def as_agreed(found: LocalChange, content: Content) -> SyncedState:
+def unversioned_state(found: LocalChange, content: Content) -> SyncedState:
     """Return the synced state of a file whose version is unknown."""
     assert found.fingerprint is not None, "the file must exist"  # noqa: S101
     return SyncedState(

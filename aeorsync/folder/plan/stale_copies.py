@@ -41,7 +41,7 @@ from aeorsync.folder.model.events import Noted, Planned, PlannedAction, ProblemR
 from aeorsync.folder.model.local import FOLDER, LocalChange, SyncedState
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import is_folder
-from aeorsync.folder.observe.renewal import as_agreed, read_contents
+from aeorsync.folder.observe.renewal import unversioned_state, read_contents
 from aeorsync.folder.plan import withheld
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.scan import program_files
@@ -414,5 +414,5 @@ def _is_leaf(change: LocalChange | None) -> bool:
 
 def _synced_state(change: LocalChange) -> SyncedState:
     if change.content is not None:
-        return as_agreed(change, change.content)
+        return unversioned_state(change, change.content)
     return SyncedState(change.fingerprint or FOLDER, change.mtime_ns, change.target.encode())
