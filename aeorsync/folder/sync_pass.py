@@ -443,7 +443,7 @@ class SyncPass:
     def _discard_unreliable_state(self) -> None:
         pair, ledger = self._pair, self._ledger
         key = renewal.generation_key(ledger, pair.scope)
-        age = renewal.age_of(pair.root, ledger, key) if key else RelativeAge.SAME
+        age = renewal.compare_generations(pair.root, ledger, key) if key else RelativeAge.SAME
         needed = renewal.find_reset_reasons(ledger, self._options, age)
         if needed.is_needed:
             self._rules = replace(self._rules, copies=ignore_files_first.copies(ledger))

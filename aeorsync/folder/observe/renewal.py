@@ -295,7 +295,7 @@ def unversioned_state(found: LocalChange, content: Content) -> SyncedState:
     )
 
 
-def age_of(root: SafeRoot, ledger: Ledger, key: str) -> RelativeAge:
+def compare_generations(root: SafeRoot, ledger: Ledger, key: str) -> RelativeAge:
     """Compare the generation of a folder with that of its ledger. Blocking."""
     name, *known = (ledger.journal.generation or "").split(" ")
     if name != key:
