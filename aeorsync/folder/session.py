@@ -403,7 +403,7 @@ class FolderSync:
             return
         if key := generation_key(pair.ledger, pair.scope):
             with suppress(AeorError, OSError):
-                renewal.grow_generation(pair.root, pair.ledger, key)
+                renewal.increment_generation(pair.root, pair.ledger, key)
                 pair.is_generation_current, self._generation_incremented_at = (
                     True,
                     self._clock.monotonic(),

@@ -310,7 +310,7 @@ def compare_generations(root: SafeRoot, ledger: Ledger, key: str) -> RelativeAge
     return RelativeAge.RECORDS_OLDER if is_later else RelativeAge.FOLDER_OLDER
 
 
-def grow_generation(root: SafeRoot, ledger: Ledger, key: str) -> None:
+def increment_generation(root: SafeRoot, ledger: Ledger, key: str) -> None:
     """Durably increment the generation of the folder and its ledger. Blocking."""
     name, *known = (ledger.journal.generation or "").split(" ")
     last = known[-1] if name == key else ""
