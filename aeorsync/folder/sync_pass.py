@@ -552,7 +552,7 @@ class SyncPass:
         notes, growing = self._not_to_upload(local_changes)
         planner = Planner(policy, self._conflicted, notes.keys() | growing)
         selection = Selection(self._pair.root, self._rules)
-        elsewhere = stand_ins.StandIns(self._pair.root)
+        elsewhere = stand_ins.Placeholders(self._pair.root)
         is_all = self._scan_scope.paths is None or self._scan_scope.all_pending
         self._remote_excluded_subtrees = exclusions.find_remote_own_data(
             self._ledger, dict(remote_changes), is_all=is_all

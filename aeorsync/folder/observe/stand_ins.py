@@ -28,7 +28,7 @@ from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.scan import program_files
 
 
-class StandIns:
+class Placeholders:
     """Finds the current placeholders in a folder. Create one for each scan. Blocking."""
 
     def __init__(self, root: SafeRoot) -> None:
@@ -94,7 +94,7 @@ def set_aside(root: SafeRoot, ledger: Ledger, local_changes: dict[str, LocalChan
     """
     noted = ledger.journal.placeholders.all().keys()
     away, lost = set[str](), set[str]()
-    placeholders = StandIns(root)
+    placeholders = Placeholders(root)
     for path, change in list(local_changes.items()):
         now = change.fingerprint
         if now is not None:
