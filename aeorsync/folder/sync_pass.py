@@ -509,7 +509,7 @@ class SyncPass:
         self._new_excluded_subtrees, self._last_scan = scan.apart, scan
         self._context.stats.unscanned |= scan.unread
         exclusions.keep_parent_directories(self._ledger, self._excluded_subtrees, found)
-        self._has_new_placeholders |= stand_ins.set_aside(self._pair.root, self._ledger, found)
+        self._has_new_placeholders |= stand_ins.filter_local_changes(self._pair.root, self._ledger, found)
         return scan, found
 
     def _clean_temp_files(self, scan: Scan) -> None:
