@@ -49,7 +49,7 @@ from aeorsync.folder.observe.changes import RemoteChangeReader
 from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.observe.renewal import RelativeAge
 from aeorsync.folder.observe.unseen import (
-    SeenAnswer,
+    VersionStatus,
     as_found,
     judge,
     look_at_hidden,
@@ -290,7 +290,7 @@ class SyncPass:
 
     async def _verify_with_server(
         self, local_changes: dict[str, LocalChange], new_remote_paths: set[str]
-    ) -> tuple[dict[str, LocalChange], list[tuple[str, bytes]], SeenAnswer]:
+    ) -> tuple[dict[str, LocalChange], list[tuple[str, bytes]], VersionStatus]:
         """Ask the server about versions that may be stale, lost or hidden from this user.
 
         Returns:
@@ -545,7 +545,7 @@ class SyncPass:
         self,
         local_changes: dict[str, LocalChange],
         remote_changes: list[tuple[str, bytes]],
-        response: SeenAnswer,
+        response: VersionStatus,
     ) -> Plan:
         options = self._options
         policy = Policy(options.direction, options.delete_local, options.delete_remote)
@@ -564,7 +564,7 @@ class SyncPass:
         # While the server's identity is in doubt, the user must decide first. Until then, versions
         # that the server has never seen are not uploaded again.
         if self._ledger.journal.server_in_doubt:
-            response = SeenAnswer(response.current, late=response.late, hidden=response.hidden)
+            response = VersionStatus(response.current, late=response.late, hidden=response.hidden)
         aside = response.late | response.hidden
         remote_changes = [(path, row) for path, row in remote_changes if path not in aside]
         left = self._postpone_recognised(local_changes)

@@ -30,7 +30,7 @@ from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.local import FOLDER, UNKNOWN_FINGERPRINT, SyncedState
 from aeorsync.folder.model.remote import RemoteState, is_folder
-from aeorsync.folder.observe.unseen import SeenAnswer
+from aeorsync.folder.observe.unseen import VersionStatus
 from aeorsync.runtime import bridge
 from aeorsync.wire.sync import FileAdded, LinkAdded
 
@@ -47,10 +47,10 @@ async def defer_forged_paths(
     context: PassContext,
     server: PrivateServer,
     remote_changes: Iterable[tuple[str, bytes]],
-    response: SeenAnswer,
+    response: VersionStatus,
     *,
     sends: bool,
-) -> SeenAnswer:
+) -> VersionStatus:
     """Return the node's response with the forged paths added to those that must wait.
 
     ``sends`` says whether this pass may write to the node.
@@ -91,7 +91,7 @@ async def defer_forged_paths(
 
 
 def _exempt_paths(
-    context: PassContext, remote_states: Mapping[str, RemoteState | None], response: SeenAnswer
+    context: PassContext, remote_states: Mapping[str, RemoteState | None], response: VersionStatus
 ) -> frozenset[str]:
     """Return the paths that will not change locally, according to the response. Blocking."""
 

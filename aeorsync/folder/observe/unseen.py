@@ -57,7 +57,7 @@ _HIDDEN: Final = (
 )
 
 
-class SeenAnswer(msgspec.Struct, frozen=True):
+class VersionStatus(msgspec.Struct, frozen=True):
     """The server's report on the status of synced versions.
 
     Attributes:
@@ -77,7 +77,7 @@ class SeenAnswer(msgspec.Struct, frozen=True):
     confirmed: frozenset[str] = frozenset()
 
 
-async def judge(context: PassContext, remote_changes: Iterable[tuple[str, bytes]]) -> SeenAnswer:
+async def judge(context: PassContext, remote_changes: Iterable[tuple[str, bytes]]) -> VersionStatus:
     """Query the status of versions that remote changes would delete, replace or restore.
 
     Local edits that the server does not report are queried too (`PassContext.unreported_edits`).
@@ -90,7 +90,7 @@ async def judge(context: PassContext, remote_changes: Iterable[tuple[str, bytes]
     bare = await bridge.run(_deleted_folders, context.ledger, rows, resurrected) if rows else set[str]()
     held |= dict.fromkeys(bare, Held("", "", deleted=True))
     if not held:
-        return SeenAnswer()
+        return VersionStatus()
     absolute, relative = context.scope.absolute, context.scope.relative
     try:
         reply = await context.server.seen({absolute(path): one for path, one in held.items()})
@@ -121,7 +121,7 @@ async def judge(context: PassContext, remote_changes: Iterable[tuple[str, bytes]
     resurrected |= dict.fromkeys(emptied, SyncedState(FOLDER))
     late |= {path for path in emptied if any(local.is_inside(one, path) for one in late)}
     unseen = (not_seen | emptied) - late
-    return SeenAnswer(
+    return VersionStatus(
         frozenset(current | superseded),
         frozenset(unseen),
         frozenset(late),
@@ -201,7 +201,7 @@ def _has(shown: RemoteState | None, version: str) -> bool:
 
 
 def as_found(
-    context: PassContext, path: str, synced: SyncedState, status: SeenAnswer
+    context: PassContext, path: str, synced: SyncedState, status: VersionStatus
 ) -> LocalChange | None:
     """Read an unchanged entry again, so that it can be uploaded. Blocking.
 

@@ -50,7 +50,7 @@ from aeorsync.folder.model.options import (
     RestoreStep,
 )
 from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.observe.unseen import SeenAnswer
+from aeorsync.folder.observe.unseen import VersionStatus
 from aeorsync.folder.plan import git_checkouts, holds, restoring, routine_deletions
 from aeorsync.runtime import bridge
 from aeorsync.runtime.command_lines import forget_command
@@ -153,7 +153,7 @@ class DeletionGuard:
         context: PassContext,
         options: Options,
         plan: Plan,
-        response: SeenAnswer,
+        response: VersionStatus,
         *,
         scanned: Container[str] | None,
         is_watching: bool,
