@@ -51,7 +51,7 @@ from aeorsync.folder.observe.renewal import RelativeAge
 from aeorsync.folder.observe.unseen import (
     VersionStatus,
     as_found,
-    judge,
+    query_version_status,
     look_at_hidden,
     withhold_hidden,
 )
@@ -321,7 +321,7 @@ class SyncPass:
             )
         if pair.is_rolled_back:
             pair.is_rolled_back = pair.is_generation_current = False
-        response = await judge(self._context, remote_changes)
+        response = await query_version_status(self._context, remote_changes)
         if response.hidden:  # these paths no longer have a synced state
             local_changes = await bridge.run(self._scan)
             await bridge.run(adopt_conflict_copies, self._context, local_changes, remote_changes)

@@ -77,7 +77,7 @@ class VersionStatus(msgspec.Struct, frozen=True):
     confirmed: frozenset[str] = frozenset()
 
 
-async def judge(context: PassContext, remote_changes: Iterable[tuple[str, bytes]]) -> VersionStatus:
+async def query_version_status(context: PassContext, remote_changes: Iterable[tuple[str, bytes]]) -> VersionStatus:
     """Query the status of versions that remote changes would delete, replace or restore.
 
     Local edits that the server does not report are queried too (`PassContext.unreported_edits`).
