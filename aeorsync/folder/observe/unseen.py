@@ -112,7 +112,7 @@ async def query_version_status(context: PassContext, remote_changes: Iterable[tu
     )  # edits that the server has seen
     for path in sorted(late):
         context.report_problem(path, ProblemReason.UNHEARD, _LATE)
-    superseded = {path for path in resurrected.keys() - not_seen if _is_over(rows[path], resurrected[path].version)}
+    superseded = {path for path in resurrected.keys() - not_seen if _is_superseded(rows[path], resurrected[path].version)}
     await bridge.run(context.ledger.add_pending, dict.fromkeys(superseded, b""))  # known to be deleted
     context.remaining.retry_paths |= superseded
     resurrected = {path: one for path, one in resurrected.items() if path in not_seen}
@@ -131,7 +131,7 @@ async def query_version_status(context: PassContext, remote_changes: Iterable[tu
     )
 
 
-def _is_over(row: bytes, version: str) -> bool:
+def _is_superseded(row: bytes, version: str) -> bool:
     """Whether the server lists nothing but a superseded version and deletions."""
     shown = remote.decode(row)
     return shown is not None and shown.version == version and all(x.deleted for x in shown.losers)
