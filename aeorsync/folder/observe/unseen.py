@@ -116,7 +116,7 @@ async def query_version_status(context: PassContext, remote_changes: Iterable[tu
     await bridge.run(context.ledger.add_pending, dict.fromkeys(superseded, b""))  # known to be deleted
     context.remaining.retry_paths |= superseded
     resurrected = {path: one for path, one in resurrected.items() if path in not_seen}
-    emptied = _emptied(rows, resurrected)
+    emptied = _directories_of_deleted(rows, resurrected)
     emptied |= {path for path in bare if not emptied.isdisjoint(local.path_and_ancestors(path))}
     resurrected |= dict.fromkeys(emptied, SyncedState(FOLDER))
     late |= {path for path in emptied if any(local.is_inside(one, path) for one in late)}
@@ -137,7 +137,7 @@ def _is_superseded(row: bytes, version: str) -> bool:
     return shown is not None and shown.version == version and all(x.deleted for x in shown.losers)
 
 
-def _emptied(rows: Mapping[str, bytes], resurrected: Collection[str]) -> set[str]:
+def _directories_of_deleted(rows: Mapping[str, bytes], resurrected: Collection[str]) -> set[str]:
     """Return the remote directories that contain only paths deleted on both sides."""
     if not resurrected:
         return set()
