@@ -86,7 +86,7 @@ async def query_version_status(context: PassContext, remote_changes: Iterable[tu
         UnavailableError: The server is too old to support this query.
     """
     rows = {**dict.fromkeys(context.unreported_edits, b""), **dict(remote_changes)}
-    held, resurrected = await bridge.run(_held, context, rows) if rows else ({}, {})
+    held, resurrected = await bridge.run(_versions_at_risk, context, rows) if rows else ({}, {})
     bare = await bridge.run(_deleted_folders, context.ledger, rows, resurrected) if rows else set[str]()
     held |= dict.fromkeys(bare, Held("", "", deleted=True))
     if not held:
@@ -168,7 +168,7 @@ def _deleted_folders(
     return {one for one in folders if tombstones.has_folder(one) and ledger.synced_state(one) is None}
 
 
-def _held(
+def _versions_at_risk(
     context: PassContext, rows: Mapping[str, bytes]
 ) -> tuple[dict[str, Held], dict[str, SyncedState]]:
     """Return the versions that the changes would replace, and those they resurrect."""
