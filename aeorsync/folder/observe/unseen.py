@@ -183,13 +183,13 @@ def _versions_at_risk(
             if gone is not None:
                 resurrected[path] = gone
                 held[path] = Held(gone.version, gone.base, deleted=True)
-        elif path not in context.recreated and _is_asked(synced, row):
+        elif path not in context.recreated and _needs_query(synced, row):
             held[path] = Held(synced.version, synced.base)
     shown = {path for path, one in held.items() if _has(remote.decode(rows[path]), one.version)}
     return {path: one for path, one in held.items() if path not in shown - resurrected.keys()}, resurrected
 
 
-def _is_asked(synced: SyncedState, row: bytes) -> bool:
+def _needs_query(synced: SyncedState, row: bytes) -> bool:
     """Whether to query a synced state. A directory is queried only if it was deleted."""
     if synced.kind is Kind.DIRECTORY:
         return not row
