@@ -185,7 +185,7 @@ def _versions_at_risk(
                 held[path] = Held(gone.version, gone.base, deleted=True)
         elif path not in context.recreated and _needs_query(synced, row):
             held[path] = Held(synced.version, synced.base)
-    shown = {path for path, one in held.items() if _has(remote.decode(rows[path]), one.version)}
+    shown = {path for path, one in held.items() if _has_version(remote.decode(rows[path]), one.version)}
     return {path: one for path, one in held.items() if path not in shown - resurrected.keys()}, resurrected
 
 
@@ -196,7 +196,7 @@ def _needs_query(synced: SyncedState, row: bytes) -> bool:
     return bool(synced.version and synced.base)
 
 
-def _has(shown: RemoteState | None, version: str) -> bool:
+def _has_version(shown: RemoteState | None, version: str) -> bool:
     return shown is not None and version in {shown.version, *(x.version for x in shown.losers)}
 
 
