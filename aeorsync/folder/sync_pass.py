@@ -50,7 +50,7 @@ from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.observe.renewal import RelativeAge
 from aeorsync.folder.observe.unseen import (
     VersionStatus,
-    as_found,
+    reread_for_upload,
     query_version_status,
     look_at_hidden,
     withhold_hidden,
@@ -606,7 +606,7 @@ class SyncPass:
             if is_selected and not elsewhere.blocks_change(path, state):
                 is_unseen = path in response.unseen
                 if is_unseen and synced is not None:
-                    found = found or as_found(self._context, path, synced, response)
+                    found = found or reread_for_upload(self._context, path, synced, response)
                 planner.add(path, synced, found, state, is_unseen=is_unseen)
             else:
                 self._skipped.add(path)

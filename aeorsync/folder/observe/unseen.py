@@ -200,7 +200,7 @@ def _has_version(shown: RemoteState | None, version: str) -> bool:
     return shown is not None and version in {shown.version, *(x.version for x in shown.losers)}
 
 
-def as_found(
+def reread_for_upload(
     context: PassContext, path: str, synced: SyncedState, status: VersionStatus
 ) -> LocalChange | None:
     """Read an unchanged entry again, so that it can be uploaded. Blocking.
