@@ -100,7 +100,7 @@ async def query_version_status(context: PassContext, remote_changes: Iterable[tu
     current = held.keys() & set(map(relative, reply.stands)) - resurrected.keys() - bare
     hidden = held.keys() & set(map(relative, reply.hidden)) - bare
     if hidden:
-        await bridge.run(_set_aside, context.ledger, hidden)
+        await bridge.run(_record_hidden, context.ledger, hidden)
         held = {path: one for path, one in held.items() if path not in hidden}
         resurrected = {path: one for path, one in resurrected.items() if path not in hidden}
     late = held.keys() & set(map(relative, reply.late))
@@ -221,7 +221,7 @@ def reread_for_upload(
     return LocalChange(path, seen, synced, data, is_racy=seen.is_racy(context.began_ns))
 
 
-def _set_aside(ledger: Ledger, paths: Iterable[str]) -> None:
+def _record_hidden(ledger: Ledger, paths: Iterable[str]) -> None:
     """Move the synced state of hidden paths to `Journal.hidden`. Blocking."""
     rows = {path: ledger.synced_state(path) for path in paths}
     with ledger.transaction():
