@@ -52,7 +52,7 @@ from aeorsync.folder.observe.unseen import (
     VersionStatus,
     reread_for_upload,
     query_version_status,
-    look_at_hidden,
+    recheck_hidden,
     withhold_hidden,
 )
 from aeorsync.folder.plan import (
@@ -266,7 +266,7 @@ class SyncPass:
         # This must precede the scan, which compares the disk with the synced state.
         await interrupted.recover_commits(self._context)
         if self._scan_scope.paths is None:
-            await look_at_hidden(self._context)
+            await recheck_hidden(self._context)
         if (
             self._scan_scope.all_pending or not self._pair.temps_cleaned
         ) and not self._options.dry_run:

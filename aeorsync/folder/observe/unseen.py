@@ -230,7 +230,7 @@ def _record_hidden(ledger: Ledger, paths: Iterable[str]) -> None:
         ledger.clear_pending(rows)
 
 
-async def look_at_hidden(context: PassContext) -> None:
+async def recheck_hidden(context: PassContext) -> None:
     """Query which paths are still hidden, and resume syncing the others."""
     hidden_states = await bridge.run(context.ledger.journal.hidden.all)
     if not hidden_states:
