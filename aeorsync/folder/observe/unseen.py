@@ -242,10 +242,10 @@ async def recheck_hidden(context: PassContext) -> None:
     hidden = set(reply.hidden)
     seen = {path: synced for path, synced in hidden_states.items() if absolute(path) not in hidden}
     if seen:
-        await bridge.run(_take_back, context, seen)
+        await bridge.run(_restore_hidden, context, seen)
 
 
-def _take_back(context: PassContext, seen: Mapping[str, SyncedState]) -> None:
+def _restore_hidden(context: PassContext, seen: Mapping[str, SyncedState]) -> None:
     """Restore the synced state of paths that still exist, and force a full listing."""
     there = []
     for path, was in seen.items():
