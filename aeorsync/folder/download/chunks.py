@@ -30,7 +30,7 @@ from aeorsync.wire.deltas import Bases, Delta
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.limits import KIB
 
-MIN_TWIN: Final = 64 * KIB
+MIN_LOCAL_COPY_SIZE: Final = 64 * KIB
 """Smaller files are fetched instead of being copied from an identical local file."""
 MIN_SIZE: Final = 4096
 """A smaller file is fetched without deltas."""
@@ -60,7 +60,7 @@ def find_sources(ledger: Ledger, download: Download) -> ChunkLocations:
         found = {
             chunk.id: ChunkLocation(download.path, chunk) for chunk in chunk_ranges(download.synced.chunks)
         }
-    if download.remote.size >= MIN_TWIN:
+    if download.remote.size >= MIN_LOCAL_COPY_SIZE:
         for path, synced in ledger.by_content(download.remote.content, limit=2):
             for chunk in chunk_ranges(synced.chunks):
                 found.setdefault(chunk.id, ChunkLocation(path, chunk))

@@ -27,7 +27,7 @@ from aeorsync.folder.context import PassContext, ProgressCount
 from aeorsync.folder.disk import names
 from aeorsync.folder.disk.root import DiskError
 from aeorsync.folder.download.chunks import (
-    MIN_TWIN,
+    MIN_LOCAL_COPY_SIZE,
     ChunkLocations,
     bases_of,
     chunk_ids,
@@ -303,7 +303,7 @@ class _Pull:
     def _find_local_chunks(self, batch: list[Download]) -> tuple[ChunkLocations, Bases]:
         found: ChunkLocations = {}
         for step in batch:
-            if step.synced is not None or step.remote.size >= MIN_TWIN:
+            if step.synced is not None or step.remote.size >= MIN_LOCAL_COPY_SIZE:
                 found |= find_sources(self._context.ledger, step)
         bases: dict[bytes, tuple[bytes, ...]] = {}
         for step in batch if found else ():

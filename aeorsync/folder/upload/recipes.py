@@ -12,7 +12,7 @@ from aeorsync.client.calls.uploading import unpack
 from aeorsync.core.chunks.delta_bases import find_replaced
 from aeorsync.core.chunks.signature import write_steps
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.download.chunks import MIN_TWIN
+from aeorsync.folder.download.chunks import MIN_LOCAL_COPY_SIZE
 from aeorsync.folder.model.local import REFERENCE, chunk_ids
 from aeorsync.folder.model.steps import Upload
 from aeorsync.runtime import bridge
@@ -66,7 +66,7 @@ def _unknown(context: PassContext, uploads: Iterable[Upload]) -> set[bytes]:
         content, synced = upload.content, upload.synced
         if content is None:
             continue
-        if synced is None and content.size >= MIN_TWIN:
+        if synced is None and content.size >= MIN_LOCAL_COPY_SIZE:
             synced = next((duplicate for _, duplicate in context.ledger.by_content(content.hash, limit=1)), None)
         own = chunk_ids(content.chunks)
         names.update(own if synced is None else set(own).difference(chunk_ids(synced.chunks)))
