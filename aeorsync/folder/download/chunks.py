@@ -32,7 +32,7 @@ from aeorsync.wire.limits import KIB
 
 MIN_LOCAL_COPY_SIZE: Final = 64 * KIB
 """Smaller files are fetched instead of being copied from an identical local file."""
-MIN_SIZE: Final = 4096
+MIN_DELTA_SIZE: Final = 4096
 """A smaller file is fetched without deltas."""
 
 
@@ -125,7 +125,7 @@ class ChunkSources:
 
 def bases_of(download: Download, on_disk: Collection[bytes]) -> dict[bytes, tuple[bytes, ...]]:
     """Return the delta bases of a file's new chunks: old chunks here that are probably similar."""
-    if download.synced is None or not download.synced.chunks or download.remote.size < MIN_SIZE:
+    if download.synced is None or not download.synced.chunks or download.remote.size < MIN_DELTA_SIZE:
         return {}
     old = [(chunk.id, chunk.size) for chunk in chunk_ranges(download.synced.chunks)]
     sizes = dict(old)
