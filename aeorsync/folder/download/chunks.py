@@ -46,7 +46,7 @@ class ChunkLocation(NamedTuple):
 ChunkLocations = dict[bytes, ChunkLocation]
 
 
-def chunk_ids(chunks: bytes) -> list[bytes]:
+def split_chunk_ids(chunks: bytes) -> list[bytes]:
     """Split a joined list of ids."""
     if len(chunks) == HASH_SIZE:
         return [chunks]
@@ -129,7 +129,7 @@ def bases_of(download: Download, on_disk: Collection[bytes]) -> dict[bytes, tupl
         return {}
     old = [(chunk.id, chunk.size) for chunk in chunk_ranges(download.synced.chunks)]
     sizes = dict(old)
-    names = chunk_ids(download.remote.chunks)
+    names = split_chunk_ids(download.remote.chunks)
     fresh = [name for name in names if name not in sizes]
     if not fresh:
         return {}

@@ -27,7 +27,7 @@ from aeorsync.folder.download.chunks import (
     ChunkSources,
     DamagedError,
     bases_of,
-    chunk_ids,
+    split_chunk_ids,
     fetch,
     find_sources,
 )
@@ -104,7 +104,7 @@ class _Download:
         self.done = 0
         self.context = context
         self._folders = Folders(context.root)
-        self._ids = chunk_ids(step.remote.chunks)
+        self._ids = split_chunk_ids(step.remote.chunks)
         self._on_disk: ChunkLocations = {}
         self._bases: Bases = {}
         self._writing: _Writing | None = None

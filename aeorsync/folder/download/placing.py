@@ -35,7 +35,7 @@ from aeorsync.folder.disk.directory import (
     Staged,
 )
 from aeorsync.folder.disk.root import BadNameError, LostError, SafeRoot, disk_errors
-from aeorsync.folder.download.chunks import ChunkLocations, ChunkSources, DamagedError, chunk_ids
+from aeorsync.folder.download.chunks import ChunkLocations, ChunkSources, DamagedError, split_chunk_ids
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import ProblemReason
@@ -462,7 +462,7 @@ def _assemble(download: Download, sources: ChunkSources) -> tuple[bytes, bytes]:
     """
     parts, sizes = [], []
     size = 0
-    for wanted in chunk_ids(download.remote.chunks):
+    for wanted in split_chunk_ids(download.remote.chunks):
         plain = sources.get(wanted)
         if plain is None:
             raise DamagedError("the server does not have all of it (any more)")

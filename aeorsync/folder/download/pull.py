@@ -30,7 +30,7 @@ from aeorsync.folder.download.chunks import (
     MIN_LOCAL_COPY_SIZE,
     ChunkLocations,
     bases_of,
-    chunk_ids,
+    split_chunk_ids,
     fetch,
     find_sources,
 )
@@ -240,7 +240,7 @@ class _Pull:
     async def _download_batch(self, batch: list[Download], *, is_retry: bool = False) -> None:
         context = self._context
         on_disk, bases = ({}, {}) if is_retry else await bridge.run(self._find_local_chunks, batch)
-        ids = chunk_ids(b"".join([step.remote.chunks for step in batch]))
+        ids = split_chunk_ids(b"".join([step.remote.chunks for step in batch]))
         chunks = await fetch(context, ids, on_disk, bases, checked=is_retry)
         writing = Writing(self._context, self._writer, batch)
         try:

@@ -33,7 +33,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import StaleError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.root import BadNameError, DiskError
-from aeorsync.folder.download.chunks import DamagedError, chunk_ids, fetch, unpack
+from aeorsync.folder.download.chunks import DamagedError, split_chunk_ids, fetch, unpack
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.local import Fingerprint, LocalChange
@@ -249,7 +249,7 @@ class _RepositoryMerge:
         shown = {name: state for name in names if (state := self._remote_file(name))}
         if sum(state.size for state in shown.values()) > _MAX_READ_BYTES:
             raise DamagedError("its lists of branches are too large")
-        lists = {name: chunk_ids(state.chunks) for name, state in shown.items()}
+        lists = {name: split_chunk_ids(state.chunks) for name, state in shown.items()}
         wanted = {one for ids in lists.values() for one in ids}
         chunks = {one.id: one for one in await fetch(self._context, wanted, checked=True)}
         if wanted - chunks.keys():
