@@ -123,7 +123,7 @@ class ChunkSources:
             return None
 
 
-def bases_of(download: Download, on_disk: Collection[bytes]) -> dict[bytes, tuple[bytes, ...]]:
+def find_delta_bases(download: Download, on_disk: Collection[bytes]) -> dict[bytes, tuple[bytes, ...]]:
     """Return the delta bases of a file's new chunks: old chunks here that are probably similar."""
     if download.synced is None or not download.synced.chunks or download.remote.size < MIN_DELTA_SIZE:
         return {}

@@ -26,7 +26,7 @@ from aeorsync.folder.download.chunks import (
     ChunkLocations,
     ChunkSources,
     DamagedError,
-    bases_of,
+    find_delta_bases,
     split_chunk_ids,
     fetch,
     find_sources,
@@ -201,7 +201,7 @@ class _Download:
 
     def _begin(self) -> _Writing:
         self._on_disk = find_sources(self.context.ledger, self.take)
-        self._bases = bases_of(self.take, self._on_disk)
+        self._bases = find_delta_bases(self.take, self._on_disk)
         with disk_errors(self.path):
             # Store it here, so that `close` finds the file even if the caller is cancelled.
             self._writing = writing = self._open(self._folders.parent_of(self.path))

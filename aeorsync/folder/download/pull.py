@@ -29,7 +29,7 @@ from aeorsync.folder.disk.root import DiskError
 from aeorsync.folder.download.chunks import (
     MIN_LOCAL_COPY_SIZE,
     ChunkLocations,
-    bases_of,
+    find_delta_bases,
     split_chunk_ids,
     fetch,
     find_sources,
@@ -307,7 +307,7 @@ class _Pull:
                 found |= find_sources(self._context.ledger, step)
         bases: dict[bytes, tuple[bytes, ...]] = {}
         for step in batch if found else ():
-            bases |= bases_of(step, found)
+            bases |= find_delta_bases(step, found)
         return found, bases
 
     # Deletions
