@@ -139,7 +139,7 @@ def find_delta_bases(download: Download, on_disk: Collection[bytes]) -> dict[byt
     return {name: some for name, some in found.items() if all(one in on_disk for one in some)}
 
 
-async def fetch(
+async def fetch_chunks(
     context: PassContext,
     ids: Iterable[bytes],
     on_disk: ChunkLocations | None = None,
@@ -164,7 +164,7 @@ async def fetch(
     chunks = [one for one in received if isinstance(one, Chunk)]
     if deltas := [one for one in received if isinstance(one, Delta) and one.id in known]:
         made = await bridge.run(_make, context.root, deltas, known, on_disk)
-        chunks += made + await fetch(context, {one.id for one in deltas} - {one.id for one in made})
+        chunks += made + await fetch_chunks(context, {one.id for one in deltas} - {one.id for one in made})
     return chunks
 
 

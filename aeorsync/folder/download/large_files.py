@@ -28,7 +28,7 @@ from aeorsync.folder.download.chunks import (
     DamagedError,
     find_delta_bases,
     split_chunk_ids,
-    fetch,
+    fetch_chunks,
     find_sources,
 )
 from aeorsync.folder.download.placing import Folders, NoFolderError, Placer, finish
@@ -176,14 +176,14 @@ class _Download:
     async def _fetch_piece(self, ids: list[bytes]) -> _Parts:
         """Return the bytes of some chunks; several pieces are checked and decrypted at once."""
         context, on_disk = self.context, self._on_disk
-        chunks = await fetch(context, ids, on_disk, self._bases)
+        chunks = await fetch_chunks(context, ids, on_disk, self._bases)
         # Fetch the chunks that were expected on the disk but are no longer there.
         if expected := [one for one in ids if one in on_disk]:
-            chunks += await fetch(context, await bridge.run(self._missing_locally, expected))
+            chunks += await fetch_chunks(context, await bridge.run(self._missing_locally, expected))
         try:
             return await bridge.run(self._parts_of, ids, chunks)
         except DamagedError:
-            return await bridge.run(self._parts_of, ids, await fetch(context, ids, checked=True))
+            return await bridge.run(self._parts_of, ids, await fetch_chunks(context, ids, checked=True))
 
     async def _append(self, writing: _Writing, number: int, found: _Parts) -> None:
         """Write a piece once those before it are written."""

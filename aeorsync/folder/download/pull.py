@@ -31,7 +31,7 @@ from aeorsync.folder.download.chunks import (
     ChunkLocations,
     find_delta_bases,
     split_chunk_ids,
-    fetch,
+    fetch_chunks,
     find_sources,
 )
 from aeorsync.folder.download.large_files import OF_ONE_FILE, LargeDownload
@@ -241,7 +241,7 @@ class _Pull:
         context = self._context
         on_disk, bases = ({}, {}) if is_retry else await bridge.run(self._find_local_chunks, batch)
         ids = split_chunk_ids(b"".join([step.remote.chunks for step in batch]))
-        chunks = await fetch(context, ids, on_disk, bases, checked=is_retry)
+        chunks = await fetch_chunks(context, ids, on_disk, bases, checked=is_retry)
         writing = Writing(self._context, self._writer, batch)
         try:
             # One batch at a time: threads that write small files only wait for each other.

@@ -15,7 +15,7 @@ from typing import Final
 from aeorsync.errors import CorruptError, StaleError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.root import DiskError
-from aeorsync.folder.download.chunks import fetch, unpack
+from aeorsync.folder.download.chunks import fetch_chunks, unpack
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.steps import Plan
@@ -50,7 +50,7 @@ async def removed_by_git(
     ):
         return set()
     ids = local.chunk_ids(synced.chunks)
-    chunks = {chunk.id: chunk for chunk in await fetch(context, ids)}
+    chunks = {chunk.id: chunk for chunk in await fetch_chunks(context, ids)}
 
     def compare() -> set[str]:
         with suppress(KeyError, OSError, CorruptError, StaleError, DiskError):

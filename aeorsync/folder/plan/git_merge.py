@@ -33,7 +33,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import StaleError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.root import BadNameError, DiskError
-from aeorsync.folder.download.chunks import DamagedError, split_chunk_ids, fetch, unpack
+from aeorsync.folder.download.chunks import DamagedError, split_chunk_ids, fetch_chunks, unpack
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.local import Fingerprint, LocalChange
@@ -251,7 +251,7 @@ class _RepositoryMerge:
             raise DamagedError("its lists of branches are too large")
         lists = {name: split_chunk_ids(state.chunks) for name, state in shown.items()}
         wanted = {one for ids in lists.values() for one in ids}
-        chunks = {one.id: one for one in await fetch(self._context, wanted, checked=True)}
+        chunks = {one.id: one for one in await fetch_chunks(self._context, wanted, checked=True)}
         if wanted - chunks.keys():
             raise DamagedError("the server does not have all of it yet")
         return await bridge.run(
