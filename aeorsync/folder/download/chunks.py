@@ -163,12 +163,12 @@ async def fetch_chunks(
     context.stats.bytes_received += size
     chunks = [one for one in received if isinstance(one, Chunk)]
     if deltas := [one for one in received if isinstance(one, Delta) and one.id in known]:
-        made = await bridge.run(_make, context.root, deltas, known, on_disk)
+        made = await bridge.run(_apply_deltas, context.root, deltas, known, on_disk)
         chunks += made + await fetch_chunks(context, {one.id for one in deltas} - {one.id for one in made})
     return chunks
 
 
-def _make(
+def _apply_deltas(
     root: SafeRoot,
     deltas: Sequence[Delta],
     named: Mapping[bytes, Sequence[bytes]],
