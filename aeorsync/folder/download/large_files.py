@@ -46,7 +46,7 @@ from aeorsync.wire.limits import KIB, MIB
 
 AHEAD: Final = 4
 """Pieces that are in memory at most, when one of them takes longer than the others."""
-OF_ONE_FILE: Final = (
+PER_FILE_ERRORS: Final = (
     BadNameError,
     CorruptError,
     DiskError,
@@ -287,7 +287,7 @@ async def fetch_file(context: PassContext, placer: Placer, step: Download) -> Sy
             pass
         await download.finish()
         return await bridge.run(download.place, placer, step)
-    except OF_ONE_FILE as error:
+    except PER_FILE_ERRORS as error:
         placer.report_failure(step.path, error)
         return None
     finally:

@@ -34,7 +34,7 @@ from aeorsync.folder.download.chunks import (
     fetch_chunks,
     find_sources,
 )
-from aeorsync.folder.download.large_files import OF_ONE_FILE, LargeDownload
+from aeorsync.folder.download.large_files import PER_FILE_ERRORS, LargeDownload
 from aeorsync.folder.download.placing import MAX_HELD, Move, Placer, Settled, Writing
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Deleted, Downloaded, Moved, Phase, ProblemReason, Side
@@ -207,7 +207,7 @@ class _Pull:
         self._progress.leave_out(step.remote.size)
         try:
             done: LargeDownload | None = queue.claim(step.path)
-        except OF_ONE_FILE as error:
+        except PER_FILE_ERRORS as error:
             self._writer.report_failure(step.path, error)
             return
         if done is not None:
