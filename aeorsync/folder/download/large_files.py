@@ -44,7 +44,7 @@ from aeorsync.wire.deltas import Bases
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import KIB, MIB
 
-AHEAD: Final = 4
+MAX_BUFFERED_PIECES: Final = 4
 """Pieces that are in memory at most, when one of them takes longer than the others."""
 PER_FILE_ERRORS: Final = (
     BadNameError,
@@ -131,7 +131,7 @@ class _Download:
                 writing = await bridge.run(self._begin)
             async with self._order:
                 await self._order.wait_for(
-                    lambda: self._is_broken or self._begun - self._written < AHEAD
+                    lambda: self._is_broken or self._begun - self._written < MAX_BUFFERED_PIECES
                 )
             number, at = self._begun, self._next
             ids = self._ids[at : at + max(1, self.context.request_sizer.request_bytes // _CHUNK)]
