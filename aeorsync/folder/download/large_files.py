@@ -64,7 +64,7 @@ _Parts: TypeAlias = list[tuple[bytes, Buffer | None]]
 
 
 @dataclass(slots=True)
-class _Writing:
+class _PartialFile:
     """A file that is being written. For one thread at a time.
 
     Attributes:
@@ -107,7 +107,7 @@ class _Download:
         self._ids = split_chunk_ids(step.remote.chunks)
         self._on_disk: ChunkLocations = {}
         self._bases: Bases = {}
-        self._writing: _Writing | None = None
+        self._writing: _PartialFile | None = None
         self._begun = self._written = self._next = 0
         self._is_broken = False
         self._lock = asyncio.Lock()
@@ -185,7 +185,7 @@ class _Download:
         except DamagedError:
             return await bridge.run(self._parts_of, ids, await fetch_chunks(context, ids, checked=True))
 
-    async def _append(self, writing: _Writing, number: int, found: _Parts) -> None:
+    async def _append(self, writing: _PartialFile, number: int, found: _Parts) -> None:
         """Write a piece once those before it are written."""
         async with self._order:
             await self._order.wait_for(lambda: self._written == number or self._is_broken)
@@ -199,7 +199,7 @@ class _Download:
 
     # Methods that run in worker threads
 
-    def _begin(self) -> _Writing:
+    def _begin(self) -> _PartialFile:
         self._on_disk = find_sources(self.context.ledger, self.take)
         self._bases = find_delta_bases(self.take, self._on_disk)
         with disk_errors(self.path):
@@ -207,9 +207,9 @@ class _Download:
             self._writing = writing = self._open(self._folders.parent_of(self.path))
         return writing
 
-    def _open(self, folder: Directory) -> _Writing:
+    def _open(self, folder: Directory) -> _PartialFile:
         self.context.root.require_room(self.path, self.size)
-        return _Writing(folder.stage())
+        return _PartialFile(folder.stage())
 
     def _parts_of(self, ids: list[bytes], chunks: list[Chunk]) -> _Parts:
         with ChunkSources(self.context.root, chunks, self._on_disk) as sources:
@@ -243,11 +243,11 @@ class _Download:
 class LargeDownload(_Download):
     """A resumable background download. See `transfers.Transfer`."""
 
-    def _open(self, folder: Directory) -> _Writing:
+    def _open(self, folder: Directory) -> _PartialFile:
         ledger, content = self.context.ledger, self.take.remote.content
         part = next((part for part in ledger.parts() if part.path == self.path), None)
         file = folder.restage(part.temp) if part else None
-        writing = super()._open(folder) if file is None else _Writing(file)
+        writing = super()._open(folder) if file is None else _PartialFile(file)
         try:
             if part is None or file is None:
                 ledger.begin_part(Part(self.path, writing.file.name, content))
@@ -294,7 +294,7 @@ async def fetch_file(context: PassContext, placer: Placer, step: Download) -> Sy
         await download.close()
 
 
-def _recognise(writing: _Writing, ids: list[bytes], chunking: Chunking) -> None:
+def _recognise(writing: _PartialFile, ids: list[bytes], chunking: Chunking) -> None:
     """Find the complete chunks at the start of a partly written file."""
     chunker, expected = Chunker(chunking), iter(ids)
     at = 0
