@@ -254,7 +254,7 @@ class LargeDownload(_Download):
             else:
                 file.size = 0
                 if part.content == content:
-                    _recognise(writing, self._ids, self.context.root.chunking)
+                    _resume_from_partial(writing, self._ids, self.context.root.chunking)
                 os.ftruncate(file.handle, file.size)
                 os.lseek(file.handle, file.size, os.SEEK_SET)
         except BaseException:
@@ -294,7 +294,7 @@ async def fetch_file(context: PassContext, placer: Placer, step: Download) -> Sy
         await download.close()
 
 
-def _recognise(writing: _PartialFile, ids: list[bytes], chunking: Chunking) -> None:
+def _resume_from_partial(writing: _PartialFile, ids: list[bytes], chunking: Chunking) -> None:
     """Find the complete chunks at the start of a partly written file."""
     chunker, expected = Chunker(chunking), iter(ids)
     at = 0
