@@ -45,7 +45,7 @@ from aeorsync.folder.model.steps import DeleteLocal, Download, Plan
 from aeorsync.runtime.clock import WallClock
 from aeorsync.wire.framing import Chunk
 
-FEW: Final = 4
+MAX_INDIVIDUAL_FSYNCS: Final = 4
 """The most entries to fsync individually. For more, the whole file system is synced."""
 MAX_HELD: Final = 200
 """Folders that are held open at a time."""
@@ -53,7 +53,7 @@ MAX_HELD: Final = 200
 
 def are_few(count: int) -> bool:
     """Whether this many individual fsyncs are faster than syncing the file system."""
-    return count <= FEW
+    return count <= MAX_INDIVIDUAL_FSYNCS
 
 
 def syncs_each(root: SafeRoot, count: int) -> bool:

@@ -9,7 +9,7 @@ from aeorsync.folder.download import placing
 from aeorsync.runtime.disk import durable, mounts
 from tests.folder.stories import Person, share
 
-NAMES = [f"d{n}/f" for n in range(2 * placing.FEW)]
+NAMES = [f"d{n}/f" for n in range(2 * placing.MAX_INDIVIDUAL_FSYNCS)]
 
 
 @pytest.fixture

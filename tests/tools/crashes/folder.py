@@ -139,7 +139,7 @@ class Server:
     def sync(self, base: Path) -> Outcome:
         """Make a folder equal to it, as a client does in one pass."""
         with ExitStack() as stack:
-            stack.enter_context(patch.object(placing, "FEW", self.few))
+            stack.enter_context(patch.object(placing, "MAX_INDIVIDUAL_FSYNCS", self.few))
             for name in ("LEAST", "MOST", "FIRST"):
                 stack.enter_context(patch.object(transfers, name, _LARGE))
             return run(self._sync(base), 60)
