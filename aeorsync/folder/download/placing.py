@@ -47,7 +47,7 @@ from aeorsync.wire.framing import Chunk
 
 MAX_INDIVIDUAL_FSYNCS: Final = 4
 """The most entries to fsync individually. For more, the whole file system is synced."""
-MAX_HELD: Final = 200
+MAX_OPEN_DIRECTORIES: Final = 200
 """Folders that are held open at a time."""
 
 
@@ -100,7 +100,7 @@ class Folders:
         parent = path.rpartition("/")[0]
         found = self._held.get(parent)
         if found is None:
-            if len(self._held) >= MAX_HELD:
+            if len(self._held) >= MAX_OPEN_DIRECTORIES:
                 self._are_many = True
                 if not self._root.has_reliable_sync:
                     self.sync()

@@ -35,7 +35,7 @@ from aeorsync.folder.download.chunks import (
     find_sources,
 )
 from aeorsync.folder.download.large_files import PER_FILE_ERRORS, LargeDownload
-from aeorsync.folder.download.placing import MAX_HELD, Move, Placer, Settled, Writing
+from aeorsync.folder.download.placing import MAX_OPEN_DIRECTORIES, Move, Placer, Settled, Writing
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Deleted, Downloaded, Moved, Phase, ProblemReason, Side
 from aeorsync.folder.model.remote import is_folder
@@ -192,7 +192,7 @@ class _Pull:
                 self._large.append(step)
                 continue
             folders.add(local.parent(step.path))
-            is_full = size + step.remote.size > portion or len(folders) > MAX_HELD
+            is_full = size + step.remote.size > portion or len(folders) > MAX_OPEN_DIRECTORIES
             if batch and (is_full or len(batch) >= MAX_FILES):
                 yield batch
                 batch, size, folders = [], 0, {local.parent(step.path)}
