@@ -56,7 +56,7 @@ def are_few(count: int) -> bool:
     return count <= MAX_INDIVIDUAL_FSYNCS
 
 
-def syncs_each(root: SafeRoot, count: int) -> bool:
+def should_fsync_each(root: SafeRoot, count: int) -> bool:
     """Whether to fsync this many entries individually instead of the file system."""
     return are_few(count) or not root.has_reliable_sync
 
@@ -112,7 +112,7 @@ class Folders:
 
     def sync(self) -> None:
         """Make the changed directories durable, or the file system if there are many."""
-        if self._are_many or not syncs_each(self._root, len(self._held)):
+        if self._are_many or not should_fsync_each(self._root, len(self._held)):
             self._root.sync()
             if self._root.has_reliable_sync:
                 return
@@ -215,7 +215,7 @@ class Placer:
 
     def touch(self, downloads: Sequence[Download]) -> Settled:
         """Set the times and the executable bit of files whose content is already correct."""
-        syncs = syncs_each(self._context.root, len(downloads))
+        syncs = should_fsync_each(self._context.root, len(downloads))
 
         def touch(folders: Folders, download: Download) -> Settled:
             folder = folders.parent_of(download.path)
@@ -231,7 +231,7 @@ class Placer:
 
     def move(self, moves: Sequence["Move"]) -> Settled:
         """Move deleted files to the paths of new ones; a file that changed stays where it is."""
-        syncs = syncs_each(self._context.root, len(moves))
+        syncs = should_fsync_each(self._context.root, len(moves))
 
         def move(folders: Folders, step: Move) -> Settled:
             source, download, chunks = step
@@ -399,7 +399,7 @@ class Writing:
     def __init__(self, context: PassContext, writer: Placer, downloads: Sequence[Download]) -> None:
         """Prepare; the caller calls `close`."""
         self.downloads = downloads
-        self.are_few = syncs_each(context.root, len(downloads))
+        self.are_few = should_fsync_each(context.root, len(downloads))
         self.state_updates: Settled = {}
         self.lacking: list[Download] = []
         self._root = context.root
