@@ -74,7 +74,7 @@ class Step(Protocol):
 
 
 S = TypeVar("S", bound=Step)
-Settled: TypeAlias = dict[str, SyncedState | None]
+StateUpdates: TypeAlias = dict[str, SyncedState | None]
 """New synced states by path. None removes the synced state."""
 
 
@@ -183,10 +183,10 @@ class Placer:
             return downloads
         return [download for download in downloads if refused.isdisjoint(local.path_and_ancestors(download.path))]
 
-    def make_folders(self, downloads: Iterable[Download]) -> Settled:
+    def make_folders(self, downloads: Iterable[Download]) -> StateUpdates:
         """Create folders, the outer ones first, in place of files and symlinks."""
 
-        def make(folders: Folders, download: Download) -> Settled:
+        def make(folders: Folders, download: Download) -> StateUpdates:
             folder, name = folders.parent_of(download.path), local.name(download.path)
             if download.fingerprint is not None and download.fingerprint.kind is not Kind.DIRECTORY:
                 self._require_content(folder, download.path, download.fingerprint, download.local_content)
@@ -200,10 +200,10 @@ class Placer:
 
         return self._apply_each(downloads, make)
 
-    def make_links(self, downloads: Iterable[Download]) -> Settled:
+    def make_links(self, downloads: Iterable[Download]) -> StateUpdates:
         """Create symlinks, in place of what is there."""
 
-        def make(folders: Folders, download: Download) -> Settled:
+        def make(folders: Folders, download: Download) -> StateUpdates:
             folder, remote_state = folders.parent_of(download.path), download.remote
             expected = self._prepare_target(folder, download)
             with closing(folder.stage_link(remote_state.content.decode(), remote_state.mtime_ns)) as staged:
@@ -213,11 +213,11 @@ class Placer:
         # The times of a symlink become durable only with a sync of the whole file system.
         return self._apply_each(downloads, make, are_many=True)
 
-    def touch(self, downloads: Sequence[Download]) -> Settled:
+    def touch(self, downloads: Sequence[Download]) -> StateUpdates:
         """Set the times and the executable bit of files whose content is already correct."""
         syncs = should_fsync_each(self._context.root, len(downloads))
 
-        def touch(folders: Folders, download: Download) -> Settled:
+        def touch(folders: Folders, download: Download) -> StateUpdates:
             folder = folders.parent_of(download.path)
             if download.fingerprint is None or download.local_content is None:
                 raise StaleError("it is not there any more")
@@ -229,11 +229,11 @@ class Placer:
 
         return self._apply_each(downloads, touch, are_many=not syncs)
 
-    def move(self, moves: Sequence["Move"]) -> Settled:
+    def move(self, moves: Sequence["Move"]) -> StateUpdates:
         """Move deleted files to the paths of new ones; a file that changed stays where it is."""
         syncs = should_fsync_each(self._context.root, len(moves))
 
-        def move(folders: Folders, step: Move) -> Settled:
+        def move(folders: Folders, step: Move) -> StateUpdates:
             source, download, chunks = step
             # The file keeps its permissions, so it also keeps their synced state.
             download = download._replace(synced=self._context.ledger.synced_state(source.path))
@@ -254,13 +254,13 @@ class Placer:
 
         return self._apply_each(moves, move, are_many=not syncs)
 
-    def remove(self, removes: Sequence[DeleteLocal]) -> Settled:
+    def remove(self, removes: Sequence[DeleteLocal]) -> StateUpdates:
         """Delete files and symlinks, then the folders that are empty by then, deepest first."""
         leaves = [step for step in removes if step.fingerprint.kind is not Kind.DIRECTORY]
         inner = [step for step in removes if step.fingerprint.kind is Kind.DIRECTORY]
         inner.sort(key=lambda step: step.path.split("/"), reverse=True)
 
-        def remove(folders: Folders, step: DeleteLocal) -> Settled:
+        def remove(folders: Folders, step: DeleteLocal) -> StateUpdates:
             try:
                 folder, name = folders.parent_of(step.path, makes=False), local.name(step.path)
             except NoFolderError:
@@ -286,10 +286,10 @@ class Placer:
         return self._synced_state(fingerprint, download, chunks)
 
     def _apply_each(
-        self, steps: Iterable[S], act: Callable[[Folders, S], Settled], *, are_many: bool = False
-    ) -> Settled:
+        self, steps: Iterable[S], act: Callable[[Folders, S], StateUpdates], *, are_many: bool = False
+    ) -> StateUpdates:
         """Run ``act`` for each step, continuing after errors, then sync the directories."""
-        updates: Settled = {}
+        updates: StateUpdates = {}
         with closing(Folders(self._context.root, are_many=are_many)) as folders:
             for step in steps:
                 try:
@@ -400,7 +400,7 @@ class Writing:
         """Prepare; the caller calls `close`."""
         self.downloads = downloads
         self.are_few = should_fsync_each(context.root, len(downloads))
-        self.state_updates: Settled = {}
+        self.state_updates: StateUpdates = {}
         self.lacking: list[Download] = []
         self._root = context.root
         self._placer = writer

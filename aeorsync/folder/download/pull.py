@@ -35,7 +35,7 @@ from aeorsync.folder.download.chunks import (
     find_sources,
 )
 from aeorsync.folder.download.large_files import PER_FILE_ERRORS, LargeDownload
-from aeorsync.folder.download.placing import MAX_OPEN_DIRECTORIES, Move, Placer, Settled, Writing
+from aeorsync.folder.download.placing import MAX_OPEN_DIRECTORIES, Move, Placer, StateUpdates, Writing
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Deleted, Downloaded, Moved, Phase, ProblemReason, Side
 from aeorsync.folder.model.remote import is_folder
@@ -107,7 +107,7 @@ class _Pull:
         await self._step(self._writer.make_links, links)
         await self._files([step for step in downloads if step.remote.kind == Kind.FILE])
 
-    async def _step(self, act: Callable[[list[Download]], Settled], downloads: list[Download]) -> None:
+    async def _step(self, act: Callable[[list[Download]], StateUpdates], downloads: list[Download]) -> None:
         for at in range(0, len(downloads), MAX_FILES):
             some = downloads[at : at + MAX_FILES]
             await bridge.run(interrupted.log_replacements, self._context.ledger, some)
@@ -223,7 +223,7 @@ class _Pull:
         )
 
     async def _place_large(self, download: LargeDownload, step: Download) -> None:
-        updates: Settled = {}
+        updates: StateUpdates = {}
 
         def place() -> None:
             try:
@@ -324,7 +324,7 @@ class _Pull:
 
     # Recording results
 
-    async def _record(self, downloads: list[Download], updates: Settled) -> None:
+    async def _record(self, downloads: list[Download], updates: StateUpdates) -> None:
         await bridge.run(self._record_done, downloads, updates)
         size = 0
         for step in downloads:
@@ -335,7 +335,7 @@ class _Pull:
         if downloads:
             self._progress.add(len(downloads), size)
 
-    def _record_done(self, downloads: list[Download], updates: Settled) -> None:
+    def _record_done(self, downloads: list[Download], updates: StateUpdates) -> None:
         with self._context.ledger.transaction():
             self._context.record_synced(updates)
             # Keep the log entry of a file that was replaced immediately, so its state is dropped.

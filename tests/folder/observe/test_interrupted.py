@@ -16,7 +16,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError, NotFoundError, OverloadedError, UnavailableError
 from aeorsync.folder.context import PassContext, synced_states_after_commit
 from aeorsync.folder.disk.root import RootGoneError
-from aeorsync.folder.download.placing import Settled
+from aeorsync.folder.download.placing import StateUpdates
 from aeorsync.folder.download.pull import _Pull
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.options import Options
@@ -81,7 +81,7 @@ def test_what_was_placed_and_not_written_down_is_in_no_conflict_with_what_comes_
 ) -> None:
     whole = _Pull._record_done
 
-    def refused(self: _Pull, takes: list[Download], done: Settled) -> None:
+    def refused(self: _Pull, takes: list[Download], done: StateUpdates) -> None:
         if any(take.remote.kind == kind for take in takes):
             raise REFUSED
         whole(self, takes, done)
