@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.download.placing import Folders
+from aeorsync.folder.download.placing import OpenDirectories
 from tests.tools.crashes.folder import STORIES, FolderStory
 from tests.tools.crashes.stories import cut_everywhere, cut_here_and_there, record
 from tests.tools.crashes.test_recorder import left
@@ -34,7 +34,7 @@ def test_a_download_is_made_up_for_wherever_just_what_was_synced_is_left(base: P
 
 def test_folders_on_the_way_to_a_file_are_as_durable_as_the_file(tmp_path: Path) -> None:
     with RecordedDisk(tmp_path) as disk, SafeRoot(tmp_path, "0123abcd") as root:
-        folders = Folders(root)
+        folders = OpenDirectories(root)
         held = folders.parent_of("a/b/c/file")
         os.close(os.open("file", os.O_CREAT | os.O_WRONLY, dir_fd=held.handle))
         folders.sync()

@@ -31,7 +31,7 @@ from aeorsync.folder.download.chunks import (
     fetch_chunks,
     find_sources,
 )
-from aeorsync.folder.download.placing import Folders, NoFolderError, Placer, finish
+from aeorsync.folder.download.placing import OpenDirectories, NoFolderError, Placer, finish
 from aeorsync.folder.ledger.ledger import Part
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import SyncedState
@@ -103,7 +103,7 @@ class _Download:
         self.take = step
         self.done = 0
         self.context = context
-        self._folders = Folders(context.root)
+        self._folders = OpenDirectories(context.root)
         self._ids = split_chunk_ids(step.remote.chunks)
         self._on_disk: ChunkLocations = {}
         self._bases: Bases = {}

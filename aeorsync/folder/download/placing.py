@@ -78,7 +78,7 @@ StateUpdates: TypeAlias = dict[str, SyncedState | None]
 """New synced states by path. None removes the synced state."""
 
 
-class Folders:
+class OpenDirectories:
     """Folders held open while their entries change. For one thread at a time."""
 
     def __init__(self, root: SafeRoot, *, are_many: bool = False) -> None:
@@ -186,7 +186,7 @@ class Placer:
     def make_folders(self, downloads: Iterable[Download]) -> StateUpdates:
         """Create folders, the outer ones first, in place of files and symlinks."""
 
-        def make(folders: Folders, download: Download) -> StateUpdates:
+        def make(folders: OpenDirectories, download: Download) -> StateUpdates:
             folder, name = folders.parent_of(download.path), local.name(download.path)
             if download.fingerprint is not None and download.fingerprint.kind is not Kind.DIRECTORY:
                 self._require_content(folder, download.path, download.fingerprint, download.local_content)
@@ -203,7 +203,7 @@ class Placer:
     def make_links(self, downloads: Iterable[Download]) -> StateUpdates:
         """Create symlinks, in place of what is there."""
 
-        def make(folders: Folders, download: Download) -> StateUpdates:
+        def make(folders: OpenDirectories, download: Download) -> StateUpdates:
             folder, remote_state = folders.parent_of(download.path), download.remote
             expected = self._prepare_target(folder, download)
             with closing(folder.stage_link(remote_state.content.decode(), remote_state.mtime_ns)) as staged:
@@ -217,7 +217,7 @@ class Placer:
         """Set the times and the executable bit of files whose content is already correct."""
         syncs = should_fsync_each(self._context.root, len(downloads))
 
-        def touch(folders: Folders, download: Download) -> StateUpdates:
+        def touch(folders: OpenDirectories, download: Download) -> StateUpdates:
             folder = folders.parent_of(download.path)
             if download.fingerprint is None or download.local_content is None:
                 raise StaleError("it is not there any more")
@@ -233,7 +233,7 @@ class Placer:
         """Move deleted files to the paths of new ones; a file that changed stays where it is."""
         syncs = should_fsync_each(self._context.root, len(moves))
 
-        def move(folders: Folders, step: Move) -> StateUpdates:
+        def move(folders: OpenDirectories, step: Move) -> StateUpdates:
             source, download, chunks = step
             # The file keeps its permissions, so it also keeps their synced state.
             download = download._replace(synced=self._context.ledger.synced_state(source.path))
@@ -260,7 +260,7 @@ class Placer:
         inner = [step for step in removes if step.fingerprint.kind is Kind.DIRECTORY]
         inner.sort(key=lambda step: step.path.split("/"), reverse=True)
 
-        def remove(folders: Folders, step: DeleteLocal) -> StateUpdates:
+        def remove(folders: OpenDirectories, step: DeleteLocal) -> StateUpdates:
             try:
                 folder, name = folders.parent_of(step.path, makes=False), local.name(step.path)
             except NoFolderError:
@@ -286,11 +286,11 @@ class Placer:
         return self._synced_state(fingerprint, download, chunks)
 
     def _apply_each(
-        self, steps: Iterable[S], act: Callable[[Folders, S], StateUpdates], *, are_many: bool = False
+        self, steps: Iterable[S], act: Callable[[OpenDirectories, S], StateUpdates], *, are_many: bool = False
     ) -> StateUpdates:
         """Run ``act`` for each step, continuing after errors, then sync the directories."""
         updates: StateUpdates = {}
-        with closing(Folders(self._context.root, are_many=are_many)) as folders:
+        with closing(OpenDirectories(self._context.root, are_many=are_many)) as folders:
             for step in steps:
                 try:
                     with disk_errors(step.path):
@@ -404,7 +404,7 @@ class Writing:
         self.lacking: list[Download] = []
         self._root = context.root
         self._placer = writer
-        self.folders = Folders(context.root)
+        self.folders = OpenDirectories(context.root)
         self._ready: list[tuple[Download, Staged, bytes]] = []
 
     def stage(self, chunks: Sequence[Chunk], on_disk: ChunkLocations) -> None:
