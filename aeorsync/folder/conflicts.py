@@ -42,7 +42,7 @@ from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.disk.file_content import content_of, modes_of
 from aeorsync.folder.disk.root import LostError
 from aeorsync.folder.download.large_files import fetch_file
-from aeorsync.folder.download.placing import Placer
+from aeorsync.folder.download.placing import LocalWriter
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Conflicted, ProblemReason, Settled, Uploaded
@@ -74,7 +74,7 @@ _REFUSALS: Final = (
 
 
 async def update_conflict_copies(
-    context: PassContext, placer: Placer, shown: Mapping[str, RemoteState | None], *, pushes: bool
+    context: PassContext, placer: LocalWriter, shown: Mapping[str, RemoteState | None], *, pushes: bool
 ) -> None:
     """Update the conflict copies of the given paths to match the remote changes.
 
@@ -200,7 +200,7 @@ def _copies_of_other_pairs(context: PassContext) -> set[tuple[str, int]]:
 
 class _CopyUpdater:
     def __init__(
-        self, context: PassContext, placer: Placer, path: str, losers: Sequence[LosingVersion]
+        self, context: PassContext, placer: LocalWriter, path: str, losers: Sequence[LosingVersion]
     ) -> None:
         self._work = context
         self._placer = placer

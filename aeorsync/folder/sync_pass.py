@@ -35,7 +35,7 @@ from aeorsync.folder.disk import directory_ids, identity, temp_names
 from aeorsync.folder.disk.file_content import read_fresh
 from aeorsync.folder.disk.leftovers import end_needless, sweep
 from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.download.placing import Placer, respell_folders
+from aeorsync.folder.download.placing import LocalWriter, respell_folders
 from aeorsync.folder.download.pull import pull
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
@@ -383,7 +383,7 @@ class SyncPass:
         if plan.conflict_updates:
             await update_conflict_copies(
                 context,
-                Placer(context, self._pair.clock),
+                LocalWriter(context, self._pair.clock),
                 plan.conflict_updates,
                 pushes=self._sends,
             )

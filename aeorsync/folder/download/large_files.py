@@ -31,7 +31,7 @@ from aeorsync.folder.download.chunks import (
     fetch_chunks,
     find_sources,
 )
-from aeorsync.folder.download.placing import OpenDirectories, NoFolderError, Placer, finish
+from aeorsync.folder.download.placing import OpenDirectories, NoFolderError, LocalWriter, finish
 from aeorsync.folder.ledger.ledger import Part
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import SyncedState
@@ -152,7 +152,7 @@ class _Download:
         """Verify the file's hash and make the file durable."""
         await bridge.run(self._check)
 
-    def place(self, placer: Placer, step: Download) -> SyncedState:
+    def place(self, placer: LocalWriter, step: Download) -> SyncedState:
         """Rename the file into place. Blocking.
 
         ``step`` gives the target state of the path, whose content must be that of this file.
@@ -278,7 +278,7 @@ class LargeDownload(_Download):
         return shown is not None and shown.content == self.take.remote.content
 
 
-async def fetch_file(context: PassContext, placer: Placer, step: Download) -> SyncedState | None:
+async def fetch_file(context: PassContext, placer: LocalWriter, step: Download) -> SyncedState | None:
     """Download and install a file of any size within a pass. Return None on failure."""
     # Do not resume: a partial file at this path belongs to a background transfer.
     download = _Download(context, step)

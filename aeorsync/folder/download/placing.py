@@ -154,7 +154,7 @@ class OpenDirectories:
                 )
 
 
-class Placer:
+class LocalWriter:
     """Creates, replaces, moves and deletes local entries. For one thread at a time.
 
     Attributes:
@@ -396,7 +396,7 @@ class Writing:
         lacking: Files with missing or damaged chunks.
     """
 
-    def __init__(self, context: PassContext, writer: Placer, downloads: Sequence[Download]) -> None:
+    def __init__(self, context: PassContext, writer: LocalWriter, downloads: Sequence[Download]) -> None:
         """Prepare; the caller calls `close`."""
         self.downloads = downloads
         self.are_few = should_fsync_each(context.root, len(downloads))

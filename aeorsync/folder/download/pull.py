@@ -35,7 +35,7 @@ from aeorsync.folder.download.chunks import (
     find_sources,
 )
 from aeorsync.folder.download.large_files import PER_FILE_ERRORS, LargeDownload
-from aeorsync.folder.download.placing import MAX_OPEN_DIRECTORIES, Move, Placer, StateUpdates, Writing
+from aeorsync.folder.download.placing import MAX_OPEN_DIRECTORIES, Move, LocalWriter, StateUpdates, Writing
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Deleted, Downloaded, Moved, Phase, ProblemReason, Side
 from aeorsync.folder.model.remote import is_folder
@@ -61,7 +61,7 @@ async def pull(context: PassContext, plan: Plan, clock: WallClock) -> None:
 class _Pull:
     def __init__(self, context: PassContext, plan: Plan, clock: WallClock) -> None:
         self._context = context
-        self._writer = Placer(context, clock)
+        self._writer = LocalWriter(context, clock)
         self._deletes = {step.path: step for step in plan.local_deletes}
         self._downloads = [step for step in plan.downloads if self._has_valid_name(step)]
         size = sum(step.remote.size for step in self._downloads if not step.has_same_content)
