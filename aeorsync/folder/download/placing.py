@@ -387,7 +387,7 @@ class Move(NamedTuple):
         return self.take.path
 
 
-class Writing:
+class DownloadBatch:
     """A batch of downloaded files to install. For one thread at a time.
 
     Attributes:

@@ -35,7 +35,7 @@ from aeorsync.folder.download.chunks import (
     find_sources,
 )
 from aeorsync.folder.download.large_files import PER_FILE_ERRORS, LargeDownload
-from aeorsync.folder.download.placing import MAX_OPEN_DIRECTORIES, Move, LocalWriter, StateUpdates, Writing
+from aeorsync.folder.download.placing import MAX_OPEN_DIRECTORIES, Move, LocalWriter, StateUpdates, DownloadBatch
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Deleted, Downloaded, Moved, Phase, ProblemReason, Side
 from aeorsync.folder.model.remote import is_folder
@@ -69,7 +69,7 @@ class _Pull:
         self._progress = ProgressCount(Phase.PULL, context.report, count, size)
         self._stages = asyncio.Lock()
         self._writes = asyncio.Lock()
-        self._placed: list[Writing] = []
+        self._placed: list[DownloadBatch] = []
         self._large: list[Download] = []
 
     async def run(self) -> None:
@@ -242,7 +242,7 @@ class _Pull:
         on_disk, bases = ({}, {}) if is_retry else await bridge.run(self._find_local_chunks, batch)
         ids = split_chunk_ids(b"".join([step.remote.chunks for step in batch]))
         chunks = await fetch_chunks(context, ids, on_disk, bases, checked=is_retry)
-        writing = Writing(self._context, self._writer, batch)
+        writing = DownloadBatch(self._context, self._writer, batch)
         try:
             # One batch at a time: threads that write small files only wait for each other.
             async with self._stages:
@@ -259,7 +259,7 @@ class _Pull:
         for step in writing.lacking:
             self._context.report_problem(step.path, ProblemReason.MISSING_CONTENT, text)
 
-    async def _install_batch(self, writing: Writing) -> None:
+    async def _install_batch(self, writing: DownloadBatch) -> None:
         """Rename staged files into place. A large batch is recorded with the next one."""
         if writing.are_few:
             await bridge.run(writing.place)
@@ -278,7 +278,7 @@ class _Pull:
         while self._placed:
             await self._record_writing(self._placed.pop())
 
-    async def _record_writing(self, writing: Writing) -> None:
+    async def _record_writing(self, writing: DownloadBatch) -> None:
         lacking = {step.path for step in writing.lacking}
         downloads = [step for step in writing.downloads if step.path not in lacking]
         await self._record(downloads, writing.state_updates)
