@@ -31,7 +31,7 @@ from aeorsync.folder.download.chunks import (
     fetch_chunks,
     find_sources,
 )
-from aeorsync.folder.download.placing import OpenDirectories, NoFolderError, LocalWriter, finish
+from aeorsync.folder.download.placing import OpenDirectories, NoFolderError, LocalWriter, set_metadata
 from aeorsync.folder.ledger.ledger import Part
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import SyncedState
@@ -162,7 +162,7 @@ class _Download:
             raise StaleError("it is fetched again")
         file, folder = writing.file, self._folders.parent_of(step.path)
         with disk_errors(step.path):
-            finish(folder, step, file)
+            set_metadata(folder, step, file)
             file.sync()
             interrupted.log_replacements(self.context.ledger, [step])
             synced = placer.place(folder, step, file, local.pack(writing.chunks))

@@ -442,7 +442,7 @@ class DownloadBatch:
             file = folder.stage()
             try:
                 file.write(data)
-                finish(folder, download, file)
+                set_metadata(folder, download, file)
                 if self.are_few:
                     file.sync()
             except BaseException:
@@ -479,7 +479,7 @@ def _assemble(download: Download, sources: ChunkSources) -> tuple[bytes, bytes]:
     return data, local.pack(sizes)
 
 
-def finish(folder: Directory, download: Download, file: Staged) -> None:
+def set_metadata(folder: Directory, download: Download, file: Staged) -> None:
     """Set the times and the mode of a file before it is put in its place."""
     like = None
     if download.fingerprint is not None and download.fingerprint.kind is Kind.FILE:
