@@ -35,7 +35,7 @@ from aeorsync.folder.disk import directory_ids, identity, temp_names
 from aeorsync.folder.disk.file_content import read_fresh
 from aeorsync.folder.disk.leftovers import end_needless, sweep
 from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.download.placing import LocalWriter, respell_folders
+from aeorsync.folder.download.placing import LocalWriter, apply_case_renames
 from aeorsync.folder.download.pull import pull
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
@@ -234,7 +234,7 @@ class SyncPass:
         if (
             not is_dry
             and plan.local_deletes
-            and await bridge.run(respell_folders, self._context, plan)
+            and await bridge.run(apply_case_renames, self._context, plan)
         ):
             self._context.remaining.needs_full_pass = True
             return

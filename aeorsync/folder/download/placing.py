@@ -494,7 +494,7 @@ def set_metadata(folder: Directory, download: Download, file: Staged) -> None:
     )
 
 
-def respell_folders(context: PassContext, plan: Plan) -> bool:
+def apply_case_renames(context: PassContext, plan: Plan) -> bool:
     """Rename directories whose names change only in case. Return whether there were any.
 
     This is for disks that treat ``Docs`` and ``docs`` as one name. The server reports such a
