@@ -76,7 +76,7 @@ class _Pull:
         touched = self._context.urgency.touched
         touched.update(step.path for step in self._downloads)
         touched.update(self._deletes)
-        for some in _twins_last([step for step in self._downloads if is_folder(step.remote)]):
+        for some in _split_colliding([step for step in self._downloads if is_folder(step.remote)]):
             await self._step(self._writer.make_folders, await self._skip_name_collisions(some))
         leaves = [step for step in self._downloads if not is_folder(step.remote)]
         await self._place_leaves([step for step in leaves if not is_folder(step.fingerprint)])
@@ -343,7 +343,7 @@ class _Pull:
             self._context.ledger.journal.replacing.remove(ended)
 
 
-def _twins_last(folders: list[Download]) -> tuple[list[Download], list[Download]]:
+def _split_colliding(folders: list[Download]) -> tuple[list[Download], list[Download]]:
     """Split off the contents of directories whose names may collide on this disk."""
     counts = Counter(names.fold(step.path) for step in folders)
     colliding = {step.path for step in folders if counts[names.fold(step.path)] > 1}
