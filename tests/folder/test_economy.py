@@ -181,7 +181,7 @@ def test_what_the_server_lost_before_the_commit_is_sent_again_and_kept_at_once(
 ) -> None:
     for name in ("LEAST", "FIRST"):
         monkeypatch.setattr(transfers, name, 512 * KIB)
-    monkeypatch.setattr(large_files, "UNSYNCED", MIB)
+    monkeypatch.setattr(large_files, "MAX_UNSYNCED_BYTES", MIB)
     a.write("big", big)
     whole, at_once = SyncCalls.send_chunks, []
 

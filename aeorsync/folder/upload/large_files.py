@@ -57,7 +57,7 @@ from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import MIB
 
-UNSYNCED: Final = 64 * MIB
+MAX_UNSYNCED_BYTES: Final = 64 * MIB
 _SOME: Final = 32
 """Chunks that are read at a time."""
 
@@ -152,7 +152,7 @@ class LargeUpload:
         """
         size = sum(len(chunk.stored) for chunk in chunks)
         self._unsynced += size
-        is_due = self._durable or self._unsynced >= UNSYNCED
+        is_due = self._durable or self._unsynced >= MAX_UNSYNCED_BYTES
         if is_due:
             self._unsynced = 0
         began = self.context.request_sizer.start_time()
