@@ -58,7 +58,7 @@ from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import MIB
 
 MAX_UNSYNCED_BYTES: Final = 64 * MIB
-_SOME: Final = 32
+_CHUNKS_PER_READ: Final = 32
 """Chunks that are read at a time."""
 
 
@@ -86,7 +86,7 @@ async def whole_files(context: PassContext, uploads: Sequence[Upload]) -> AsyncI
     for step in uploads:
         waiting = deque(_places(step))
         while waiting:
-            some = [waiting.popleft() for _ in range(min(len(waiting), _SOME))]
+            some = [waiting.popleft() for _ in range(min(len(waiting), _CHUNKS_PER_READ))]
             try:
                 chunks = await bridge.run(read_some, context.root, step, some)
             except AeorError as error:
