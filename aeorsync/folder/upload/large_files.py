@@ -77,7 +77,7 @@ async def send_file(context: PassContext, step: Upload, *, durable: bool = False
     await task_group(*(send() for _ in range(IN_FLIGHT)))
 
 
-async def whole_files(context: PassContext, uploads: Sequence[Upload]) -> AsyncIterator[list[Chunk]]:
+async def read_all_chunks(context: PassContext, uploads: Sequence[Upload]) -> AsyncIterator[list[Chunk]]:
     """Yield all chunks of some files, a few at a time, for a commit that sends them along.
 
     Raises:

@@ -65,7 +65,7 @@ from aeorsync.folder.model.local import Content, chunk_ids, folders_above, path_
 from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.folder.model.steps import DeleteRemote, Plan, SentChange, Upload
 from aeorsync.folder.observe import exclusions, interrupted
-from aeorsync.folder.upload.large_files import LargeUploads, tell_refused, whole_files
+from aeorsync.folder.upload.large_files import LargeUploads, tell_refused, read_all_chunks
 from aeorsync.folder.upload.origins import Origins, find_origins
 from aeorsync.folder.upload.recipes import Recipes, lacking
 from aeorsync.runtime import bridge
@@ -321,7 +321,7 @@ class _Push:
                 reply = await self._context.server.commit(
                     msgspec.structs.replace(request, origins=origins),
                     chunks,
-                    partial(whole_files, self._context, whole) if whole else None,
+                    partial(read_all_chunks, self._context, whole) if whole else None,
                 )
             except AeorError as error:
                 if not _is_refusal(error):
