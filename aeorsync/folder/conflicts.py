@@ -55,7 +55,7 @@ from aeorsync.folder.model.local import (
 )
 from aeorsync.folder.model.remote import LosingVersion, RemoteState
 from aeorsync.folder.model.steps import Download, EditCopy, Upload
-from aeorsync.folder.upload.large_files import send_file, tell_refused
+from aeorsync.folder.upload.large_files import send_file, report_rejected
 from aeorsync.folder.upload.push import commit_file
 from aeorsync.runtime import bridge
 from aeorsync.runtime.disk.open_files import entries
@@ -395,7 +395,7 @@ async def push_copy_edits(
         except StaleError:
             context.remaining.retry_paths.add(edit.change.path)
         except _REFUSALS as error:
-            tell_refused(context, edit.change.path, error)
+            report_rejected(context, edit.change.path, error)
 
 
 async def _push_copy_deletion(context: PassContext, edit: EditCopy) -> None:

@@ -308,7 +308,7 @@ class LargeUploads:
             context.report_problem(step.path, ProblemReason.UNREADABLE, error.message)
             return None
         except (DeniedError, FullError) as error:
-            tell_refused(context, step.path, error)
+            report_rejected(context, step.path, error)
             return None
         if done is None:
             kind = NewUpload if step.is_unread and step.synced is None else LargeUpload
@@ -321,7 +321,7 @@ class LargeUploads:
         return done
 
 
-def tell_refused(context: PassContext, path: str, error: AeorError) -> None:
+def report_rejected(context: PassContext, path: str, error: AeorError) -> None:
     """Report a file that the server does not accept."""
     # Without write permission the server answers as if the path did not exist.
     is_hidden = isinstance(error, NotFoundError | DeniedError) and not isinstance(

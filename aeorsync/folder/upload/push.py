@@ -65,7 +65,7 @@ from aeorsync.folder.model.local import Content, chunk_ids, folders_above, path_
 from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.folder.model.steps import DeleteRemote, Plan, SentChange, Upload
 from aeorsync.folder.observe import exclusions, interrupted
-from aeorsync.folder.upload.large_files import LargeUploads, tell_refused, read_all_chunks
+from aeorsync.folder.upload.large_files import LargeUploads, report_rejected, read_all_chunks
 from aeorsync.folder.upload.origins import Origins, find_origins
 from aeorsync.folder.upload.recipes import Recipes, lacking
 from aeorsync.runtime import bridge
@@ -230,7 +230,7 @@ class _Push:
         left = self._paths - self._context.stats.synced_paths
         self._large.put_back(left)
         for path in sorted(left):
-            tell_refused(self._context, path, error)
+            report_rejected(self._context, path, error)
 
     def _read_ahead(self, ahead: deque[asyncio.Task[_Ready]], waiting: Iterator[Batch]) -> None:
         while len(ahead) < AHEAD and (batch := next(waiting, None)) is not None:
@@ -385,7 +385,7 @@ class _Push:
         if not paths:
             raise error
         for path in paths:
-            tell_refused(self._context, path, error)
+            report_rejected(self._context, path, error)
         return batch.without(*paths)
 
     async def _with_modes(self, batch: Batch) -> tuple[Batch, Mapping[str, int] | None]:
@@ -514,7 +514,7 @@ class _Push:
             # The obstacle may be gone in the next pass, such as versions in conflict in a folder.
             stats.retried.add(path)
             self._retry_later(batch, path)
-        tell_refused(self._context, path, error)
+        report_rejected(self._context, path, error)
 
     def _retry_later(self, batch: Batch, path: str) -> None:
         """Retry a path in the next pass, together with the path it was moved from."""
