@@ -84,7 +84,7 @@ async def read_all_chunks(context: PassContext, uploads: Sequence[Upload]) -> As
         BadRequestError: A file has changed, or cannot be read; ``path`` says which.
     """
     for step in uploads:
-        waiting = deque(_places(step))
+        waiting = deque(_chunk_ranges_of(step))
         while waiting:
             some = [waiting.popleft() for _ in range(min(len(waiting), _CHUNKS_PER_READ))]
             try:
@@ -166,7 +166,7 @@ class LargeUpload:
             may_grow = self.context.keeps_changing(self.path)
             content = await bridge.run(read_edited, self.context.root, self.give, may_grow=may_grow)
             self.give = self.give.with_content(content)
-        first = {chunk_range.id: chunk_range for chunk_range in _places(self.give)}
+        first = {chunk_range.id: chunk_range for chunk_range in _chunk_ranges_of(self.give)}
         needed = await lacking(self.context, [self.give])
         missing = deque(chunk_range for one, chunk_range in first.items() if one in needed)
         self.done = self.size - sum(chunk_range.size for chunk_range in missing)
@@ -337,7 +337,7 @@ def report_rejected(context: PassContext, path: str, error: AeorError) -> None:
     )
 
 
-def _places(step: Upload) -> Iterator[ChunkRange]:
+def _chunk_ranges_of(step: Upload) -> Iterator[ChunkRange]:
     return chunk_ranges(step.content.chunks if step.content else b"")
 
 
