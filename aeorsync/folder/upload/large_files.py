@@ -314,7 +314,7 @@ class LargeUploads:
             kind = NewUpload if step.is_unread and step.synced is None else LargeUpload
             queue.start(
                 step.path,
-                lambda running: _goes_on(running.give, step),
+                lambda running: _can_continue(running.give, step),
                 lambda: kind(context.for_background_transfer(), step),
             )
             self._progress.leave_out(step.fingerprint.size)
@@ -341,7 +341,7 @@ def _chunk_ranges_of(step: Upload) -> Iterator[ChunkRange]:
     return chunk_ranges(step.content.chunks if step.content else b"")
 
 
-def _goes_on(one: Upload, other: Upload) -> bool:
+def _can_continue(one: Upload, other: Upload) -> bool:
     """Whether a running transfer is still valid: the file is unchanged or only grew."""
     was, now = one.fingerprint, other.fingerprint
     return was == now or (was.inode == now.inode and was.size <= now.size)
