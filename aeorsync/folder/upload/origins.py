@@ -27,7 +27,7 @@ from aeorsync.folder.model.steps import DeleteRemote, Plan, Upload
 from aeorsync.runtime.disk.birth import birth_ns
 from aeorsync.wire.blobs import CommitOrigin
 
-_MAX_TWINS: Final = 100
+_MAX_DUPLICATES: Final = 100
 """Maximum number of files with equal content that are searched for a renamed file."""
 
 
@@ -156,7 +156,7 @@ def _was_renamed_earlier(ledger: Ledger, upload: Upload, before: SyncedState) ->
         path != upload.path
         and duplicate.fingerprint.equals_ignoring_ctime(fingerprint)
         and not scratch_names.is_set_aside(upload.path, path)
-        for path, duplicate in ledger.by_content(before.content, _MAX_TWINS)
+        for path, duplicate in ledger.by_content(before.content, _MAX_DUPLICATES)
     )
 
 
