@@ -31,7 +31,7 @@ _MAX_DUPLICATES: Final = 100
 """Maximum number of files with equal content that are searched for a renamed file."""
 
 
-class Source(NamedTuple):
+class MoveSource(NamedTuple):
     """The former path of a moved entry, with its synced state and ETag."""
 
     path: str
@@ -42,7 +42,7 @@ class Source(NamedTuple):
 class Origins:
     """The origins of a plan's uploads that have not been sent to the server yet."""
 
-    def __init__(self, sources: dict[str, Source | None], ids: dict[str, int]) -> None:
+    def __init__(self, sources: dict[str, MoveSource | None], ids: dict[str, int]) -> None:
         self._sources = sources  # None for what is new under an old name
         self._ids = ids  # of the replaced directories, to be stored once the server knows
 
@@ -85,7 +85,7 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
         if not scratch_names.is_set_aside(source.path, path)
     }
     directories, ids = _directories(root, ledger, plan, renamed)
-    sources: dict[str, Source | None] = {**directories, **moved}
+    sources: dict[str, MoveSource | None] = {**directories, **moved}
     for upload in files:
         if upload.synced is None or upload.synced.kind is Kind.DIRECTORY:
             continue
@@ -100,10 +100,10 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
     return Origins(sources, ids)
 
 
-def _moved_files(root: SafeRoot, plan: Plan, files: list[Upload]) -> dict[str, Source]:
+def _moved_files(root: SafeRoot, plan: Plan, files: list[Upload]) -> dict[str, MoveSource]:
     """Return where files and symlinks were moved from, by their new paths."""
     left = {source.synced.fingerprint.inode: source for source in _left(plan.remote_deletes, files)}
-    moved: dict[str, Source] = {}
+    moved: dict[str, MoveSource] = {}
     if not left:
         return moved
     with root.folder() as top:
@@ -118,15 +118,15 @@ def _moved_files(root: SafeRoot, plan: Plan, files: list[Upload]) -> dict[str, S
     )
     for path, delete in plan.moves().items():
         if delete.path not in used and _is_unchanged(fingerprints[path], delete.synced.fingerprint):
-            moved.setdefault(path, Source(delete.path, delete.synced, delete.base))
+            moved.setdefault(path, MoveSource(delete.path, delete.synced, delete.base))
     return moved
 
 
-def _left(deletes: Iterable[DeleteRemote], files: Iterable[Upload]) -> Iterator[Source]:
+def _left(deletes: Iterable[DeleteRemote], files: Iterable[Upload]) -> Iterator[MoveSource]:
     """Yield the synced files and symlinks that are no longer at their paths."""
     for delete in deletes:
         if delete.kind is not Kind.DIRECTORY:
-            yield Source(delete.path, delete.synced, delete.base)
+            yield MoveSource(delete.path, delete.synced, delete.base)
     for upload in files:
         before = upload.synced
         if (
@@ -134,7 +134,7 @@ def _left(deletes: Iterable[DeleteRemote], files: Iterable[Upload]) -> Iterator[
             and before.kind is not Kind.DIRECTORY
             and before.fingerprint.inode != upload.fingerprint.inode
         ):
-            yield Source(upload.path, before, upload.base)
+            yield MoveSource(upload.path, before, upload.base)
 
 
 def _is_same_file(top: int, upload: Upload, before: Fingerprint) -> bool:
@@ -162,7 +162,7 @@ def _was_renamed_earlier(ledger: Ledger, upload: Upload, before: SyncedState) ->
 
 def _directories(
     root: SafeRoot, ledger: Ledger, plan: Plan, renamed: Collection[str]
-) -> tuple[dict[str, Source | None], dict[str, int]]:
+) -> tuple[dict[str, MoveSource | None], dict[str, int]]:
     """Return the origins of directories, and the IDs of those that replaced synced ones."""
     dropped = {delete.path for delete in plan.remote_deletes}
     above = local.folders_above([*dropped, *(upload.path for upload in plan.uploads)]) - dropped
@@ -175,13 +175,13 @@ def _directories(
         for path, before in synced.items()
         if _is_replaced(id_of(before), now.get(path, UNKNOWN), is_refilled=path in refilled)
     }
-    sources: dict[str, Source | None] = dict.fromkeys(replaced)
+    sources: dict[str, MoveSource | None] = dict.fromkeys(replaced)
     left = [
-        Source(delete.path, delete.synced)
+        MoveSource(delete.path, delete.synced)
         for delete in plan.remote_deletes
         if delete.kind is Kind.DIRECTORY
     ]
-    left += [Source(path, synced[path]) for path in replaced]
+    left += [MoveSource(path, synced[path]) for path in replaced]
     if by_id := _by_id(left):
         new = (upload.path for upload in plan.uploads if upload.fingerprint.kind is Kind.DIRECTORY)
         ids = directory_ids.read_ids(root, new)
@@ -208,9 +208,9 @@ def _refilled(ledger: Ledger, plan: Plan, gone: Collection[str]) -> set[str]:
     }
 
 
-def _by_id(directories: Iterable[Source]) -> dict[int, Source]:
+def _by_id(directories: Iterable[MoveSource]) -> dict[int, MoveSource]:
     """Return directories by their ids, without those whose id is unknown or ambiguous."""
-    found: dict[int, Source | None] = {UNKNOWN: None}
+    found: dict[int, MoveSource | None] = {UNKNOWN: None}
     for source in directories:
         found[id_of(source.synced)] = None if id_of(source.synced) in found else source
     return {key: source for key, source in found.items() if source is not None}
