@@ -102,7 +102,7 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
 
 def _moved_files(root: SafeRoot, plan: Plan, files: list[Upload]) -> dict[str, MoveSource]:
     """Return where files and symlinks were moved from, by their new paths."""
-    left = {source.synced.fingerprint.inode: source for source in _left(plan.remote_deletes, files)}
+    left = {source.synced.fingerprint.inode: source for source in _vacated_paths(plan.remote_deletes, files)}
     moved: dict[str, MoveSource] = {}
     if not left:
         return moved
@@ -122,7 +122,7 @@ def _moved_files(root: SafeRoot, plan: Plan, files: list[Upload]) -> dict[str, M
     return moved
 
 
-def _left(deletes: Iterable[DeleteRemote], files: Iterable[Upload]) -> Iterator[MoveSource]:
+def _vacated_paths(deletes: Iterable[DeleteRemote], files: Iterable[Upload]) -> Iterator[MoveSource]:
     """Yield the synced files and symlinks that are no longer at their paths."""
     for delete in deletes:
         if delete.kind is not Kind.DIRECTORY:
