@@ -83,7 +83,7 @@ from aeorsync.wire.headers import print_mode
 from aeorsync.wire.limits import KIB
 
 MAX_CHANGES: Final = 2500
-AHEAD: Final = 2
+READ_AHEAD_BATCHES: Final = 2
 """Batches that are read while another one is committed."""
 UNASKED: Final = 64 * KIB
 """Batches up to this size are sent without asking which chunks the server has."""
@@ -233,7 +233,7 @@ class _Push:
             report_rejected(self._context, path, error)
 
     def _read_ahead(self, ahead: deque[asyncio.Task[_Ready]], waiting: Iterator[Batch]) -> None:
-        while len(ahead) < AHEAD and (batch := next(waiting, None)) is not None:
+        while len(ahead) < READ_AHEAD_BATCHES and (batch := next(waiting, None)) is not None:
             self._begun.append(batch)
             ahead.append(asyncio.create_task(self._prepare(batch)))
 
