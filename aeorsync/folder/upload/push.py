@@ -85,7 +85,7 @@ from aeorsync.wire.limits import KIB
 MAX_CHANGES: Final = 2500
 READ_AHEAD_BATCHES: Final = 2
 """Batches that are read while another one is committed."""
-UNASKED: Final = 64 * KIB
+MAX_UNCHECKED_BYTES: Final = 64 * KIB
 """Batches up to this size are sent without asking which chunks the server has."""
 MAX_REFUSED: Final = 100
 """After so many refusals in one pass, the rest is not sent."""
@@ -279,7 +279,7 @@ class _Push:
             return batch, []
         there = self._large.completed.keys() | batch.moves.keys()
         new = [step for step in files if step.path not in there]
-        if batch.size > UNASKED:
+        if batch.size > MAX_UNCHECKED_BYTES:
             wanted = await lacking(self._context, new)
         else:
             wanted = {
@@ -287,7 +287,7 @@ class _Push:
             }
         async with turn:
             chunks, failed = await bridge.run(read_wanted, self._context.root, files, wanted, fresh)
-        if batch.size > UNASKED and any(step.synced for step in files):
+        if batch.size > MAX_UNCHECKED_BYTES and any(step.synced for step in files):
             chunks = await Recipes(self._context).send(files, chunks)
         return self._without(batch, failed), chunks
 
