@@ -90,7 +90,7 @@ MAX_UNCHECKED_BYTES: Final = 64 * KIB
 MAX_REFUSED: Final = 100
 """After so many refusals in one pass, the rest is not sent."""
 _SMALL: Final = 32 * KIB
-_COMES_AGAIN: Final = "this key may not delete it on the server, so it will be downloaded again"
+_DELETE_DENIED: Final = "this key may not delete it on the server, so it will be downloaded again"
 _HOLDS_MORE: Final = "it contains unsynced files on the server, so it will be created again, empty"
 _FAR_DATE: Final = "servers store dates from 1823 to 2116, so it got the nearest such date there"
 
@@ -508,7 +508,7 @@ class _Push:
             return
         if step_ and isinstance(error, NotFoundError | DeniedError):
             self._denied.add(path)
-            self._context.report(Noted(path, _COMES_AGAIN))
+            self._context.report(Noted(path, _DELETE_DENIED))
         stats = self._context.stats
         if path not in stats.retried:
             # The obstacle may be gone in the next pass, such as versions in conflict in a folder.
