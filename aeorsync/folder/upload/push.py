@@ -91,7 +91,7 @@ MAX_REFUSED: Final = 100
 """After so many refusals in one pass, the rest is not sent."""
 _SMALL: Final = 32 * KIB
 _DELETE_DENIED: Final = "this key may not delete it on the server, so it will be downloaded again"
-_HOLDS_MORE: Final = "it contains unsynced files on the server, so it will be created again, empty"
+_NOT_EMPTY_REMOTELY: Final = "it contains unsynced files on the server, so it will be created again, empty"
 _FAR_DATE: Final = "servers store dates from 1823 to 2116, so it got the nearest such date there"
 
 
@@ -504,7 +504,7 @@ class _Push:
             self._context.remaining.retry_paths.add(path)
             if path in self._context.tries:
                 self._denied.add(path)
-                self._context.report(Noted(path, _HOLDS_MORE))
+                self._context.report(Noted(path, _NOT_EMPTY_REMOTELY))
             return
         if step_ and isinstance(error, NotFoundError | DeniedError):
             self._denied.add(path)
