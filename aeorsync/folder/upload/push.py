@@ -95,7 +95,7 @@ _NOT_EMPTY_REMOTELY: Final = "it contains unsynced files on the server, so it wi
 _FAR_DATE: Final = "servers store dates from 1823 to 2116, so it got the nearest such date there"
 
 
-class Batch(msgspec.Struct):
+class CommitBatch(msgspec.Struct):
     """The changes of one commit.
 
     Attributes:
@@ -119,30 +119,30 @@ class Batch(msgspec.Struct):
         """Return the deletion of a path, if it has one."""
         return next((step_ for step_ in self.deletes if step_.path == path), None)
 
-    def add(self, other: "Batch") -> None:
+    def add(self, other: "CommitBatch") -> None:
         """Add the changes of another one."""
         self.deletes += other.deletes
         self.uploads += other.uploads
         self.size += other.size
         self.moves |= other.moves
 
-    def without(self, *paths: str) -> "Batch":
+    def without(self, *paths: str) -> "CommitBatch":
         """Return the batch without some paths; a file that moves to one stays where it was."""
         gone = {*paths, *(self.moves[path] for path in paths if path in self.moves)}
-        return Batch(
+        return CommitBatch(
             [step_ for step_ in self.deletes if step_.path not in gone],
             [step for step in self.uploads if step.path not in gone],
             self.size,
             {path: was for path, was in self.moves.items() if was not in paths},
         )
 
-    def with_contents(self, contents: Mapping[str, Content]) -> "Batch":
+    def with_contents(self, contents: Mapping[str, Content]) -> "CommitBatch":
         """Return the batch with the contents of files that were read meanwhile."""
         uploads = [step.with_content(contents.get(step.path)) for step in self.uploads]
-        return Batch(self.deletes, uploads, self.size, self.moves)
+        return CommitBatch(self.deletes, uploads, self.size, self.moves)
 
 
-_Ready = tuple[Batch, list[Chunk]]
+_Ready = tuple[CommitBatch, list[Chunk]]
 """A batch to commit, and the chunks to send with it."""
 
 
@@ -173,7 +173,7 @@ class _Push:
         self._whole: set[str] = set()
         self._modes: dict[str, int] = {}  # of the files that were read, until they are committed
         self._reads = asyncio.Lock()
-        self._begun: deque[Batch] = deque()
+        self._begun: deque[CommitBatch] = deque()
         self._large = LargeUploads(context, self._progress)
         self._cursor: str | None = None
         self._recording: asyncio.Task[None] | None = None
@@ -213,14 +213,14 @@ class _Push:
             if self._large.untouched:
                 await bridge.run(self._context.record_scanned, self._large.untouched)
 
-    def _batches(self) -> Iterator[Batch]:
+    def _batches(self) -> Iterator[CommitBatch]:
         """Yield the changes of the plan, commit by commit."""
-        batch, room = Batch(), self._context.request_sizer.request_bytes
+        batch, room = CommitBatch(), self._context.request_sizer.request_bytes
         for change in _changes(self._plan, self._moves, self._large):
             is_much = change.size > 0 and batch.size + change.size > room
             if (is_much and batch.count) or batch.count >= MAX_CHANGES:
                 yield batch
-                batch, room = Batch(), self._context.request_sizer.request_bytes
+                batch, room = CommitBatch(), self._context.request_sizer.request_bytes
             batch.add(change)
         if batch.count:
             yield batch
@@ -232,12 +232,12 @@ class _Push:
         for path in sorted(left):
             report_rejected(self._context, path, error)
 
-    def _read_ahead(self, ahead: deque[asyncio.Task[_Ready]], waiting: Iterator[Batch]) -> None:
+    def _read_ahead(self, ahead: deque[asyncio.Task[_Ready]], waiting: Iterator[CommitBatch]) -> None:
         while len(ahead) < READ_AHEAD_BATCHES and (batch := next(waiting, None)) is not None:
             self._begun.append(batch)
             ahead.append(asyncio.create_task(self._prepare(batch)))
 
-    def _defer_rest(self, waiting: Iterator[Batch]) -> None:
+    def _defer_rest(self, waiting: Iterator[CommitBatch]) -> None:
         """Leave the rest to later passes; a moved file is left together with its old path."""
         left = self._context.remaining.deferred
         for batch in (*self._begun, *waiting):
@@ -262,7 +262,7 @@ class _Push:
 
     # Reading
 
-    async def _prepare(self, batch: Batch) -> _Ready:
+    async def _prepare(self, batch: CommitBatch) -> _Ready:
         unread = [step for step in batch.uploads if step.is_unread or _may_be_key(step, batch)]
         fresh = Fresh()
         # Threads that read small files only wait for each other, and pay for each turn.
@@ -296,7 +296,7 @@ class _Push:
         fresh = read_fresh(self._context.root, {step.path: step.fingerprint for step in unread})
         return fresh, exclusions.exclude_key_files(self._context.ledger, fresh.data)
 
-    def _without(self, batch: Batch, failed: Mapping[str, AeorError]) -> Batch:
+    def _without(self, batch: CommitBatch, failed: Mapping[str, AeorError]) -> CommitBatch:
         for path, error in failed.items():
             if isinstance(error, StaleError):
                 self._retry_later(batch, path)
@@ -306,7 +306,7 @@ class _Push:
 
     # Committing
 
-    async def _commit(self, batch: Batch, chunks: list[Chunk]) -> None:
+    async def _commit(self, batch: CommitBatch, chunks: list[Chunk]) -> None:
         batch, modes = await self._with_modes(self._without_needed(batch))
         while batch.count:
             rows = _sent(batch)
@@ -343,7 +343,7 @@ class _Push:
                 self._recording = asyncio.create_task(recording)
                 return
 
-    def _without_refused(self, batch: Batch, error: AeorError) -> Batch:
+    def _without_refused(self, batch: CommitBatch, error: AeorError) -> CommitBatch:
         """Report the path that the server refused, and return the rest; raise if none is named."""
         named = None if isinstance(error, ReadOnlyError) else error.path
         path = None if named is None else self._context.scope.relative(named)
@@ -368,9 +368,9 @@ class _Push:
         if self._refused < MAX_REFUSED:
             return left
         self._report_unsent(left)
-        return Batch()
+        return CommitBatch()
 
-    def _without_needed(self, batch: Batch) -> Batch:
+    def _without_needed(self, batch: CommitBatch) -> CommitBatch:
         """Leave out folders with something in them that the server did not delete.
 
         Without its folder, a later scan would not find out that it is missing here.
@@ -378,7 +378,7 @@ class _Push:
         needed = self._needed.intersection(step_.path for step_ in batch.deletes)
         return batch.without(*needed) if needed else batch
 
-    def _without_files(self, batch: Batch, error: FullError) -> Batch:
+    def _without_files(self, batch: CommitBatch, error: FullError) -> CommitBatch:
         """Report the files that the server has no room for; return the rest, which needs none."""
         files = (step.path for step in batch.uploads if step.content is not None)
         paths = [path for path in files if path not in batch.moves]
@@ -388,7 +388,7 @@ class _Push:
             report_rejected(self._context, path, error)
         return batch.without(*paths)
 
-    async def _with_modes(self, batch: Batch) -> tuple[Batch, Mapping[str, int] | None]:
+    async def _with_modes(self, batch: CommitBatch) -> tuple[CommitBatch, Mapping[str, int] | None]:
         """Read the permission bits that are not known yet, and leave out what is gone by now.
 
         Without them the commit cannot say who may read or run a file that may be created again.
@@ -421,7 +421,7 @@ class _Push:
         }
 
     async def _record(
-        self, batch: Batch, op: str, rows: list[SentChange], reply: CommitReply, since: str | None
+        self, batch: CommitBatch, op: str, rows: list[SentChange], reply: CommitReply, since: str | None
     ) -> None:
         # `PassContext.mark_if_racy` still marks as racy what was saved just before the pass.
         await bridge.run(self._context.record_commit, op, rows, reply, since, is_racy=False)
@@ -433,7 +433,7 @@ class _Push:
         if recording is not None:
             await recording
 
-    def _resend_all_chunks(self, batch: Batch, path: str, error: AeorError) -> bool:
+    def _resend_all_chunks(self, batch: CommitBatch, path: str, error: AeorError) -> bool:
         """Have the next commit send a file's chunks whole; return False if one has.
 
         The server may have lost chunks that it had, or may not let this key refer to them. Behind
@@ -463,7 +463,7 @@ class _Push:
                 context.remaining.retry_paths.add(path)
                 context.conflict_updates.add(path)
 
-    def _report_committed(self, batch: Batch) -> None:
+    def _report_committed(self, batch: CommitBatch) -> None:
         context, stats = self._context, self._context.stats
         moved: set[str] = set()
         for step in batch.uploads:
@@ -495,7 +495,7 @@ class _Push:
             ledger.forget(paths)
             ledger.journal.cursor = None
 
-    def _refuse(self, batch: Batch, path: str, error: AeorError) -> None:
+    def _refuse(self, batch: CommitBatch, path: str, error: AeorError) -> None:
         self._refused += 1
         step_ = batch.delete_at(path)
         self._context.remaining.has_remote_changes = True
@@ -516,11 +516,11 @@ class _Push:
             self._retry_later(batch, path)
         report_rejected(self._context, path, error)
 
-    def _retry_later(self, batch: Batch, path: str) -> None:
+    def _retry_later(self, batch: CommitBatch, path: str) -> None:
         """Retry a path in the next pass, together with the path it was moved from."""
         self._context.remaining.retry_paths |= {path, batch.moves.get(path, path)}
 
-    def _report_unsent(self, batch: Batch) -> None:
+    def _report_unsent(self, batch: CommitBatch) -> None:
         text = f"it was not sent: the server refused {MAX_REFUSED} others before it"
         for path in (*(step.path for step in batch.uploads), *(step_.path for step_ in batch.deletes)):
             self._context.report_problem(path, ProblemReason.REFUSED, text)
@@ -528,25 +528,25 @@ class _Push:
 
 def _changes(
     plan: Plan, moves: Mapping[str, DeleteRemote], large: LargeUploads
-) -> Iterator[Batch]:
+) -> Iterator[CommitBatch]:
     """Yield what belongs into the same commit: a deletion, an upload, or both for a moved file."""
     blocking, drops = _drops(plan)
-    yield from (Batch([step_]) for step_ in blocking)
+    yield from (CommitBatch([step_]) for step_ in blocking)
     gone = {step_.path for step_ in blocking}
     for step in plan.uploads:
         was = moves.get(step.path)
         if was is not None:
-            yield Batch([] if was.path in gone else [was], [step], moves={step.path: was.path})
+            yield CommitBatch([] if was.path in gone else [was], [step], moves={step.path: was.path})
             continue
         # If only times or the executable bit changed, there are no bytes to send.
         is_sent = step.is_unread or step.content is not None
         size = step.fingerprint.size if step.fingerprint.kind is Kind.FILE and is_sent else 0
         if not (size and large.is_large(step.path, size)):
-            yield Batch(uploads=[step], size=size)
+            yield CommitBatch(uploads=[step], size=size)
         elif (there := large.collect_or_start(step)) is not None:
-            yield Batch(uploads=[there])
+            yield CommitBatch(uploads=[there])
     gone.update(was.path for was in moves.values())
-    yield from (Batch([step_]) for step_ in drops if step_.path not in gone)
+    yield from (CommitBatch([step_]) for step_ in drops if step_.path not in gone)
 
 
 def _drops(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]]:
@@ -565,7 +565,7 @@ def _drops(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]]:
 
 
 def _request(
-    batch: Batch, scope: RemoteScope, op: str, since: str | None, modes: Mapping[str, int] | None
+    batch: CommitBatch, scope: RemoteScope, op: str, since: str | None, modes: Mapping[str, int] | None
 ) -> CommitRequest:
     """Return the request that commits a batch, of which all files were read.
 
@@ -647,7 +647,7 @@ def _print_closed(closed: int) -> str:
     return print_mode(is_executable=False, closed=closed)
 
 
-def _may_be_key(step: Upload, batch: Batch) -> bool:
+def _may_be_key(step: Upload, batch: CommitBatch) -> bool:
     """Whether an already hashed file must be checked for keys before it is uploaded."""
     return (
         step.content is not None
@@ -665,7 +665,7 @@ def _is_refusal(error: AeorError) -> bool:
     return error.path is not None or isinstance(error, ReadOnlyError)
 
 
-def _sent(batch: Batch) -> list[SentChange]:
+def _sent(batch: CommitBatch) -> list[SentChange]:
     """Return the state to record for each path of a batch if its commit succeeds."""
     return [
         *(SentChange(step_.path, None) for step_ in batch.deletes),
