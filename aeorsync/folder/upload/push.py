@@ -530,7 +530,7 @@ def _changes(
     plan: Plan, moves: Mapping[str, DeleteRemote], large: LargeUploads
 ) -> Iterator[CommitBatch]:
     """Yield what belongs into the same commit: a deletion, an upload, or both for a moved file."""
-    blocking, drops = _drops(plan)
+    blocking, drops = _ordered_deletes(plan)
     yield from (CommitBatch([step_]) for step_ in blocking)
     gone = {step_.path for step_ in blocking}
     for step in plan.uploads:
@@ -549,7 +549,7 @@ def _changes(
     yield from (CommitBatch([step_]) for step_ in drops if step_.path not in gone)
 
 
-def _drops(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]]:
+def _ordered_deletes(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]]:
     """Return the deletions, deepest first: those that are in the way, and all of them."""
     drops, turned = list(plan.remote_deletes), set[str]()
     for step in plan.uploads:
