@@ -589,7 +589,7 @@ def _request(
                 files.append(commit_file(path, step, bits.get(step.path)))
         # Written last, so that it stays the visible version.
         if visible is not None and visible.kind == Kind.FILE:
-            files.append(_file_again(path, visible))
+            files.append(_resubmit_file(path, visible))
         elif visible is not None:
             links.append(_link(path, visible.content.decode(), visible.base, visible.mtime_ns))
     deletes = [_delete(absolute(step_.path), step_) for step_ in batch.deletes]
@@ -628,7 +628,7 @@ def _link(path: str, target: str, base: str | None, mtime_ns: int) -> CommitLink
     return CommitLink(path=path, target=target, base=base, mtime_ns=mtime_ns)
 
 
-def _file_again(path: str, visible: RemoteState) -> CommitFile:
+def _resubmit_file(path: str, visible: RemoteState) -> CommitFile:
     return CommitFile(
         path=path,
         chunk_ids=visible.chunks,
