@@ -674,7 +674,7 @@ def _sent(batch: CommitBatch) -> list[SentChange]:
                 step.path,
                 step.fingerprint,
                 step.fingerprint.mtime_ns,
-                *_held(step),
+                *_uploaded_content(step),
                 step.synced is None,
                 step.permissions,
             )
@@ -683,7 +683,7 @@ def _sent(batch: CommitBatch) -> list[SentChange]:
     ]
 
 
-def _held(step: Upload) -> tuple[bytes, bytes]:
+def _uploaded_content(step: Upload) -> tuple[bytes, bytes]:
     """Return the content hash and chunk list to record after an upload."""
     if step.content is not None:
         return step.content.hash, step.content.chunks
