@@ -51,7 +51,7 @@ from aeorsync.folder.model.local import REFERENCE, ChunkRange, Content, SyncedSt
 from aeorsync.folder.model.steps import Upload
 from aeorsync.folder.scan.scan import is_untouched
 from aeorsync.folder.transfers import IN_FLIGHT
-from aeorsync.folder.upload.recipes import Recipes, lacking
+from aeorsync.folder.upload.recipes import RecipeSender, lacking
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.framing import Chunk
@@ -112,7 +112,7 @@ class LargeUpload:
         self._durable = durable
         self._lock = asyncio.Lock()
         self._unsynced = 0
-        self._recipes = Recipes(context)
+        self._recipes = RecipeSender(context)
         self._missing: deque[ChunkRange] | None = None
 
     @property

@@ -67,7 +67,7 @@ from aeorsync.folder.model.steps import DeleteRemote, Plan, SentChange, Upload
 from aeorsync.folder.observe import exclusions, interrupted
 from aeorsync.folder.upload.large_files import LargeUploads, report_rejected, read_all_chunks
 from aeorsync.folder.upload.origins import Origins, find_origins
-from aeorsync.folder.upload.recipes import Recipes, lacking
+from aeorsync.folder.upload.recipes import RecipeSender, lacking
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.task_group import end
 from aeorsync.wire.blobs import (
@@ -288,7 +288,7 @@ class _Push:
         async with turn:
             chunks, failed = await bridge.run(read_wanted, self._context.root, files, wanted, fresh)
         if batch.size > MAX_UNCHECKED_BYTES and any(step.synced for step in files):
-            chunks = await Recipes(self._context).send(files, chunks)
+            chunks = await RecipeSender(self._context).send(files, chunks)
         return self._without(batch, failed), chunks
 
     def _read(self, unread: list[Upload]) -> tuple[Fresh, list[Problem]]:

@@ -23,7 +23,7 @@ MIN_SIZE: Final = 16 * 1024
 """A chunk that takes fewer bytes is sent whole."""
 
 
-class Recipes:
+class RecipeSender:
     """Sends recipes as long as they save bytes. For one file, or one batch."""
 
     def __init__(self, context: PassContext) -> None:
