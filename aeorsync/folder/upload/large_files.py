@@ -51,7 +51,7 @@ from aeorsync.folder.model.local import REFERENCE, ChunkRange, Content, SyncedSt
 from aeorsync.folder.model.steps import Upload
 from aeorsync.folder.scan.scan import is_untouched
 from aeorsync.folder.transfers import IN_FLIGHT
-from aeorsync.folder.upload.recipes import RecipeSender, lacking
+from aeorsync.folder.upload.recipes import RecipeSender, find_missing_chunks
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.framing import Chunk
@@ -167,7 +167,7 @@ class LargeUpload:
             content = await bridge.run(read_edited, self.context.root, self.give, may_grow=may_grow)
             self.give = self.give.with_content(content)
         first = {chunk_range.id: chunk_range for chunk_range in _chunk_ranges_of(self.give)}
-        needed = await lacking(self.context, [self.give])
+        needed = await find_missing_chunks(self.context, [self.give])
         missing = deque(chunk_range for one, chunk_range in first.items() if one in needed)
         self.done = self.size - sum(chunk_range.size for chunk_range in missing)
         return missing

@@ -67,7 +67,7 @@ from aeorsync.folder.model.steps import DeleteRemote, Plan, SentChange, Upload
 from aeorsync.folder.observe import exclusions, interrupted
 from aeorsync.folder.upload.large_files import LargeUploads, report_rejected, read_all_chunks
 from aeorsync.folder.upload.origins import Origins, find_origins
-from aeorsync.folder.upload.recipes import RecipeSender, lacking
+from aeorsync.folder.upload.recipes import RecipeSender, find_missing_chunks
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.task_group import end
 from aeorsync.wire.blobs import (
@@ -280,7 +280,7 @@ class _Push:
         there = self._large.completed.keys() | batch.moves.keys()
         new = [step for step in files if step.path not in there]
         if batch.size > MAX_UNCHECKED_BYTES:
-            wanted = await lacking(self._context, new)
+            wanted = await find_missing_chunks(self._context, new)
         else:
             wanted = {
                 name for step in new if step.content for name in chunk_ids(step.content.chunks)

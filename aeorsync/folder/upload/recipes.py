@@ -48,7 +48,7 @@ class RecipeSender:
         return [chunk for chunk in chunks if chunk.id not in made]
 
 
-async def lacking(context: PassContext, uploads: Iterable[Upload]) -> set[bytes]:
+async def find_missing_chunks(context: PassContext, uploads: Iterable[Upload]) -> set[bytes]:
     """Return the IDs of the chunks that must be uploaded.
 
     The client does not query chunks of the synced version or of a renamed file. The server most
