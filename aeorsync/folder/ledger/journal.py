@@ -52,22 +52,22 @@ class ChangeKind(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Form(Generic[T]):
+class TextCodec(Generic[T]):
     """Converts a value to text and back."""
 
     encode: Callable[[T], str | None]
     decode: Callable[[str], T]
 
 
-TEXT: Final[Form[str]] = Form(str, str)
-NUMBER: Final[Form[int]] = Form(str, int)
-FLAG: Final[Form[bool]] = Form(lambda is_there: "" if is_there else None, lambda _: True)
+TEXT: Final[TextCodec[str]] = TextCodec(str, str)
+NUMBER: Final[TextCodec[int]] = TextCodec(str, int)
+FLAG: Final[TextCodec[bool]] = TextCodec(lambda is_there: "" if is_there else None, lambda _: True)
 """A boolean that is true if the record exists."""
 
 
-def as_json(shape: type[T]) -> Form[T]:
+def as_json(shape: type[T]) -> TextCodec[T]:
     """Return a codec that stores values as JSON."""
-    return Form(
+    return TextCodec(
         lambda value: msgspec.json.encode(value).decode(), msgspec.json.Decoder(shape).decode
     )
 
@@ -135,7 +135,7 @@ def _split(name: str) -> tuple[str, str]:
 class Value(Generic[T]):
     """A descriptor for a single named record of the journal."""
 
-    def __init__(self, name: str, codec: Form[T]) -> None:
+    def __init__(self, name: str, codec: TextCodec[T]) -> None:
         self._kind, self._key = _split(name)
         self._form = codec
 
@@ -151,7 +151,7 @@ class Value(Generic[T]):
 class Notes(Generic[T]):
     """The records of one kind, keyed by path."""
 
-    def __init__(self, texts: _Texts, kind: str, codec: Form[T]) -> None:
+    def __init__(self, texts: _Texts, kind: str, codec: TextCodec[T]) -> None:
         self._texts = texts
         self._kind = f"{kind} "
         self._form = codec
@@ -281,7 +281,7 @@ class Hold(msgspec.Struct, frozen=True, kw_only=True):
     is_restored: bool = False
 
 
-_HELD: Final[Form[bool]] = Form(
+_HELD: Final[TextCodec[bool]] = TextCodec(
     lambda is_released: "released" if is_released else "", lambda text: text == "released"
 )
 
@@ -354,7 +354,7 @@ class Journal:
 
         self.sent = Notes(texts, "sent", as_json(list[SentChange]))
         """Commits without a response, by ID, with the states to record if they succeeded."""
-        self.made = Notes(texts, "made", Form(attrgetter("value"), ChangeKind))
+        self.made = Notes(texts, "made", TextCodec(attrgetter("value"), ChangeKind))
         """What this folder changed on the server since the cursor (`observe.changes`)."""
         self.replacing = Notes(texts, "placing", FLAG)
         """Paths whose synced versions are being replaced locally (`observe.interrupted`)."""
@@ -364,7 +364,7 @@ class Journal:
         # Paths that need special handling
 
         self.conflicts = Notes(
-            texts, "conflict", Form("[{}]".format, lambda text: int(text[1:-1]))
+            texts, "conflict", TextCodec("[{}]".format, lambda text: int(text[1:-1]))
         )
         """Paths with several versions, and how many of these are deletions."""
         self.exclusions = Notes(texts, "place", TEXT)
