@@ -72,7 +72,7 @@ def as_json(shape: type[T]) -> TextCodec[T]:
     )
 
 
-class _Texts:
+class _RecordCache:
     """A cache of the table, without tombstones. A record's kind ends at the first space."""
 
     def __init__(self, file: LedgerFile) -> None:
@@ -151,7 +151,7 @@ class Value(Generic[T]):
 class Notes(Generic[T]):
     """The records of one kind, keyed by path."""
 
-    def __init__(self, texts: _Texts, kind: str, codec: TextCodec[T]) -> None:
+    def __init__(self, texts: _RecordCache, kind: str, codec: TextCodec[T]) -> None:
         self._texts = texts
         self._kind = f"{kind} "
         self._form = codec
@@ -199,7 +199,7 @@ class Tombstones:
     They may be many, so they stay on the disk.
     """
 
-    def __init__(self, file: LedgerFile, texts: _Texts) -> None:
+    def __init__(self, file: LedgerFile, texts: _RecordCache) -> None:
         self._file = file
         self._texts = texts
 
@@ -348,7 +348,7 @@ class Journal:
     """Whether the user has released `withheld` paths that no watching client has processed."""
 
     def __init__(self, file: LedgerFile) -> None:
-        self.texts = texts = _Texts(file)
+        self.texts = texts = _RecordCache(file)
 
         # Operations that were started and may not have completed
 
