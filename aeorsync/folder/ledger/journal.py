@@ -132,7 +132,7 @@ def _split(name: str) -> tuple[str, str]:
     return kind + blank, key
 
 
-class Value(Generic[T]):
+class NamedRecord(Generic[T]):
     """A descriptor for a single named record of the journal."""
 
     def __init__(self, name: str, codec: TextCodec[T]) -> None:
@@ -291,60 +291,60 @@ class Journal:
 
     # The server
 
-    cursor = Value("cursor", TEXT)
+    cursor = NamedRecord("cursor", TEXT)
     """The position up to which remote changes were read. None forces a full listing."""
-    cluster = Value("cluster", TEXT)
+    cluster = NamedRecord("cluster", TEXT)
     """Name of the cluster that the folder is synced with (`observe.changes`)."""
-    policies = Value("policies", TEXT)
+    policies = NamedRecord("policies", TEXT)
     """The server's policies at the cursor. Other policies may cause other conflicts."""
-    server_in_doubt = Value("doubt", FLAG)
+    server_in_doubt = NamedRecord("doubt", FLAG)
     """Whether the server may be a different one than before. This stays set while changes from
     such a server are pending (`observe.changes`), or until the user releases them."""
-    remote_gone = Value("remote-gone", FLAG)
+    remote_gone = NamedRecord("remote-gone", FLAG)
     """Whether the synced path itself is gone from the server (`plan.deletion_limit`)."""
 
     # The folder
 
-    root = Value("root", TEXT)
+    root = NamedRecord("root", TEXT)
     """Inode and file system of the folder (`disk.identity`)."""
-    folder_id = Value("folder id", TEXT)
+    folder_id = NamedRecord("folder id", TEXT)
     """The id in the folder; ledgers from before the ids have only `root`."""
-    generation = Value("generation", TEXT)
+    generation = NamedRecord("generation", TEXT)
     """Key, generation, and the next one while it is written (`observe.renewal`)."""
-    tag = Value("tag", TEXT)
+    tag = NamedRecord("tag", TEXT)
     """The tag in the names of this folder's temporary files."""
 
     # The rules that the last pass used
 
-    rules = Value("rules", TEXT)
+    rules = NamedRecord("rules", TEXT)
     """Digest of the patterns in the options."""
-    ignore_files = Value("ignore-files", as_json(dict[str, str]))
+    ignore_files = NamedRecord("ignore-files", as_json(dict[str, str]))
     """Digests of all ignore files, by their folders, at the last comparison of everything."""
-    deletions = Value("deletions", TEXT)
+    deletions = NamedRecord("deletions", TEXT)
     """Which directions of deletions were synced (`observe.state_reset`)."""
-    limit = Value("limit", TEXT)
+    limit = NamedRecord("limit", TEXT)
     """Its `DeleteLimit`; raising that for a single run is a confirmation."""
-    fresh_start = Value("fresh-start", NUMBER)
+    fresh_start = NamedRecord("fresh-start", NUMBER)
     """Set until a full pass has searched for `plan.stale_copies`. The value is 0, or the time in
     milliseconds since the Unix epoch after which a written file is not a stale copy."""
-    knows_permissions = Value("permissions", FLAG)
+    knows_permissions = NamedRecord("permissions", FLAG)
     """Whether the listing has started that fills in permissions missing from older ledgers."""
-    knows_exclusions = Value("places", FLAG)
+    knows_exclusions = NamedRecord("places", FLAG)
     """Whether `exclusions` includes those that an older release skipped without a record."""
 
     # For the user
 
-    last_full_pass_ms = Value("ended", NUMBER)
+    last_full_pass_ms = NamedRecord("ended", NUMBER)
     """End of the last full pass, in milliseconds since the Unix epoch."""
-    problems = Value("problems", as_json(list[tuple[str, str, str]]))
+    problems = NamedRecord("problems", as_json(list[tuple[str, str, str]]))
     """Path, reason and text of the last problems."""
-    waiting = Value("waiting", NUMBER)
+    waiting = NamedRecord("waiting", NUMBER)
     """How many changes of the server still had to be applied after the last pass."""
-    holds = Value("holds", as_json(list[Hold]))
+    holds = NamedRecord("holds", as_json(list[Hold]))
     """A summary of `held` for each side."""
-    released = Value("released", FLAG)
+    released = NamedRecord("released", FLAG)
     """Whether the user has released deletions in `held` that no pass has processed."""
-    rescan = Value("rescan", FLAG)
+    rescan = NamedRecord("rescan", FLAG)
     """Whether the user has released `withheld` paths that no watching client has processed."""
 
     def __init__(self, file: LedgerFile) -> None:
