@@ -148,7 +148,7 @@ class NamedRecord(Generic[T]):
         journal.texts.write(self._kind, {self._key: text})
 
 
-class Notes(Generic[T]):
+class PathRecords(Generic[T]):
     """The records of one kind, keyed by path."""
 
     def __init__(self, texts: _RecordCache, kind: str, codec: TextCodec[T]) -> None:
@@ -352,35 +352,35 @@ class Journal:
 
         # Operations that were started and may not have completed
 
-        self.sent = Notes(texts, "sent", as_json(list[SentChange]))
+        self.sent = PathRecords(texts, "sent", as_json(list[SentChange]))
         """Commits without a response, by ID, with the states to record if they succeeded."""
-        self.made = Notes(texts, "made", TextCodec(attrgetter("value"), ChangeKind))
+        self.made = PathRecords(texts, "made", TextCodec(attrgetter("value"), ChangeKind))
         """What this folder changed on the server since the cursor (`observe.changes`)."""
-        self.replacing = Notes(texts, "placing", FLAG)
+        self.replacing = PathRecords(texts, "placing", FLAG)
         """Paths whose synced versions are being replaced locally (`observe.interrupted`)."""
-        self.held = Notes(texts, "held", _HELD)
+        self.held = PathRecords(texts, "held", _HELD)
         """Deletions that wait for the user; whether they are released (`plan.holds`)."""
 
         # Paths that need special handling
 
-        self.conflicts = Notes(
+        self.conflicts = PathRecords(
             texts, "conflict", TextCodec("[{}]".format, lambda text: int(text[1:-1]))
         )
         """Paths with several versions, and how many of these are deletions."""
-        self.exclusions = Notes(texts, "place", TEXT)
+        self.exclusions = PathRecords(texts, "place", TEXT)
         """Automatically excluded paths and their kinds (`observe.exclusions`)."""
-        self.placeholders = Notes(texts, "elsewhere", FLAG)
+        self.placeholders = PathRecords(texts, "elsewhere", FLAG)
         """Paths that have a placeholder, or whose parent has one (`observe.placeholders`)."""
-        self.hidden = Notes(texts, "hidden", as_json(SyncedState))
+        self.hidden = PathRecords(texts, "hidden", as_json(SyncedState))
         """The former synced state of paths that this user may no longer see (`observe.unseen`)."""
-        self.forged = Notes(texts, "forged", _HELD)
+        self.forged = PathRecords(texts, "forged", _HELD)
         """Paths of a private folder that were changed without its key; whether they are released
         (`observe.forgeries`).
         """
-        self.accepted_rules = Notes(texts, "accepted-rules", as_json(list[str]))
+        self.accepted_rules = PathRecords(texts, "accepted-rules", as_json(list[str]))
         """The texts of the ignore files at the last full pass, by folder (`plan.withheld`)."""
-        self.withheld = Notes(texts, "withheld", NUMBER)
+        self.withheld = PathRecords(texts, "withheld", NUMBER)
         """Paths that used to be ignored, with the id of the directory they are in (likewise)."""
-        self.stale = Notes(texts, "stale", as_json(tuple[str, str]))
+        self.stale = PathRecords(texts, "stale", as_json(tuple[str, str]))
         """Stale copies that are not deleted yet, with the server's path and version of each."""
         self.tombstones = Tombstones(file, texts)

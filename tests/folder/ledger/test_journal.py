@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from aeorsync.core.versions import Kind
 from aeorsync.folder.ledger.database import RecordsError
-from aeorsync.folder.ledger.journal import ChangeKind, Notes
+from aeorsync.folder.ledger.journal import ChangeKind, PathRecords
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.local import Fingerprint, SyncedState
 from aeorsync.folder.model.steps import SentChange
@@ -93,7 +93,7 @@ def test_every_note_is_read_and_written_as_released_clients_do(
 ) -> None:
     add_row(ledger, name, text)
     found = getattr(ledger.journal, attribute)
-    if isinstance(found, Notes):
+    if isinstance(found, PathRecords):
         assert found.all() == value
         found.clear()
         assert rows(ledger) == {}
