@@ -39,7 +39,7 @@ from aeorsync.folder.model import local
 from aeorsync.folder.model.local import FOLDER, ConflictCopy, Fingerprint, SyncedState
 from aeorsync.folder.model.permissions import Permissions
 
-_REMEMBERED: Final = 4096
+_CACHE_SIZE: Final = 4096
 """Number of directory IDs that are cached."""
 _ROWS: Final = (
     "SELECT name, kind, size, disk_mtime, ctime, inode, executable, racy"
@@ -337,7 +337,7 @@ class Ledger(LedgerFile):
                     self._db.execute("INSERT INTO folders (path) VALUES (?)", (path,))
                     rows = self.select("SELECT last_insert_rowid()")
                 number = self._numbers[path] = int(rows[0][0])
-                if len(self._numbers) > _REMEMBERED:
+                if len(self._numbers) > _CACHE_SIZE:
                     self._numbers.popitem(last=False)
             if make:
                 self._clear_digests([number])
