@@ -13,7 +13,7 @@ import pytest
 
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.disk.leftovers import end_needless, sweep
-from aeorsync.folder.ledger.ledger import Ledger, Part
+from aeorsync.folder.ledger.ledger import Ledger, PartialDownload
 from aeorsync.runtime.clock import SystemClock
 from tests.folder.stories import Person, are_equal
 from tests.support.cycles import noise
@@ -111,7 +111,7 @@ def test_staged_files_go_but_for_downloads_to_resume_and_those_of_others(world: 
     foreign = ".aeorsync-tmp-ffffffff-s-0000000000000002"
     odd = ".aeorsync-tmp-of-somebody"
     world.make(kept, foreign, odd, ".aeorsync-tmp-0123abcd-s-0000000000000003")
-    world.ledger.begin_part(Part("large", kept, b""))
+    world.ledger.begin_part(PartialDownload("large", kept, b""))
     scan = world.look()
     assert list(scan.all()) == []
     assert sweep(world.root, world.ledger, scan.temps, SystemClock()) == []
@@ -140,7 +140,7 @@ def test_a_part_that_nobody_waits_for_goes_with_the_next_pass(world: World) -> N
     names = {path: temp_names.staged(world.root.tag) for path in ("needless", "awaited", "moving")}
     for path, name in names.items():
         world.make(name)
-        world.ledger.begin_part(Part(path, name, b""))
+        world.ledger.begin_part(PartialDownload(path, name, b""))
     world.ledger.add_pending({"awaited": b"what the server told"})
     end_needless(world.root, world.ledger, lambda path: path == "moving")
     assert {part.path for part in world.ledger.parts()} == {"awaited", "moving"}

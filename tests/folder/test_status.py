@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.folder.disk import temp_names
-from aeorsync.folder.ledger.ledger import Ledger, Part
+from aeorsync.folder.ledger.ledger import Ledger, PartialDownload
 from aeorsync.folder.model.events import Mended, PassEnded, Problem, ProblemReason, Side
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
@@ -134,7 +134,7 @@ def test_missing_content_is_requested_again_every_few_seconds() -> None:
 def _leave_partial_download(who: Person, path: str) -> str:
     with Ledger(who.ledger) as ledger:
         name = temp_names.staged(ledger.journal.tag)
-        ledger.begin_part(Part(path, name, b""))
+        ledger.begin_part(PartialDownload(path, name, b""))
     temp = f"{path.rpartition('/')[0]}/{name}"
     who.write(temp, "half")
     return temp

@@ -32,7 +32,7 @@ from aeorsync.folder.download.chunks import (
     find_sources,
 )
 from aeorsync.folder.download.placing import OpenDirectories, NoFolderError, LocalWriter, set_metadata
-from aeorsync.folder.ledger.ledger import Part
+from aeorsync.folder.ledger.ledger import PartialDownload
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.remote import decode
@@ -250,7 +250,7 @@ class LargeDownload(_Download):
         writing = super()._open(folder) if file is None else _PartialFile(file)
         try:
             if part is None or file is None:
-                ledger.begin_part(Part(self.path, writing.file.name, content))
+                ledger.begin_part(PartialDownload(self.path, writing.file.name, content))
             else:
                 file.size = 0
                 if part.content == content:

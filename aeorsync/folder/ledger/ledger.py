@@ -55,7 +55,7 @@ Row: TypeAlias = tuple[str, int, int, int, int, int, int, int]
 """A name, its fingerprint, and whether it is racy: what a scan compares."""
 
 
-class Part(msgspec.Struct, frozen=True):
+class PartialDownload(msgspec.Struct, frozen=True):
     """A download that was interrupted.
 
     Attributes:
@@ -299,7 +299,7 @@ class Ledger(LedgerFile):
 
     # Downloads that were interrupted.
 
-    def begin_part(self, part: Part) -> None:
+    def begin_part(self, part: PartialDownload) -> None:
         """Store that a download begins, in place of an earlier one at the path."""
         text = "INSERT OR REPLACE INTO partials VALUES (?,?,?,x'')"
         self.write(text, [(part.path, part.temp, part.content)])
@@ -308,9 +308,9 @@ class Ledger(LedgerFile):
         """Forget a download that is complete or was given up."""
         self.write("DELETE FROM partials WHERE path = ?", [(path,)])
 
-    def parts(self) -> list[Part]:
+    def parts(self) -> list[PartialDownload]:
         """Return the downloads that were begun and not ended."""
-        return [Part(*row) for row in self.select("SELECT path, temp, content FROM partials")]
+        return [PartialDownload(*row) for row in self.select("SELECT path, temp, content FROM partials")]
 
     # Directory IDs and their cache
 
