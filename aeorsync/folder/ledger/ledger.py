@@ -151,7 +151,7 @@ class Ledger(LedgerFile):
             return SyncedState(FOLDER)
         text = f"SELECT {_ENTRIES} WHERE folder = ? AND name = ?"
         rows = self.select(text, self._row_key(path))
-        return _to_agreed(rows[0][1:]) if rows else None
+        return _to_synced_state(rows[0][1:]) if rows else None
 
     def names(self, folder: str) -> list[str]:
         """Return the names of the entries of a folder, conflict copies included."""
@@ -168,7 +168,7 @@ class Ledger(LedgerFile):
         """Yield the synced states below a directory, each directory before its contents."""
         for number, path in self._subtree(folder):
             rows = self.select(f"SELECT {_ENTRIES} WHERE folder = ? ORDER BY name", (number,))
-            yield from [(local.join(path, row[1]), _to_agreed(row[1:])) for row in rows]
+            yield from [(local.join(path, row[1]), _to_synced_state(row[1:])) for row in rows]
 
     def by_content(self, content: bytes, limit: int = -1) -> list[tuple[str, SyncedState]]:
         """Return the synced files with this content hash, at most ``limit`` of them."""
@@ -177,7 +177,7 @@ class Ledger(LedgerFile):
             " WHERE kind = 2 AND content = ? LIMIT ?",
             (content, limit),
         )
-        return [(local.join(row[0], row[2]), _to_agreed(row[2:])) for row in rows]
+        return [(local.join(row[0], row[2]), _to_synced_state(row[2:])) for row in rows]
 
     def count(self) -> int:
         """Return the number of synced files and symlinks. This reads all rows."""
@@ -370,7 +370,7 @@ def _columns(entry: SyncedState) -> tuple[object, ...]:
     return *fingerprint, entry.mtime_ns, entry.content, entry.base, entry.version, entry.chunks
 
 
-def _to_agreed(row: tuple[Any, ...]) -> SyncedState:
+def _to_synced_state(row: tuple[Any, ...]) -> SyncedState:
     """Return the synced state from a row, starting at its name column."""
     _, *print_, racy, mtime, content, base, version, chunks, shared, on_disk = row
     fingerprint, bits = _to_fingerprint(*print_), None if shared is None else Permissions(shared, on_disk)
