@@ -21,7 +21,7 @@ from aeorsync.runtime import randomness
 
 _FLOCK: Final = struct.Struct("hhqqi4x")
 """``struct flock``: type, whence, start, length, process."""
-_SPACE: Final = 1 << 33
+_RANGE_SIZE: Final = 1 << 33
 """Size of each remote path's byte range. A lock's length encodes the 32-bit user ID."""
 _PLACES: Final = 1 << 29
 _TRIES: Final = 10
@@ -80,7 +80,7 @@ class KeeperLock:
         """Acquire the lock or raise `BusyError`. ``target`` names the cluster and path."""
         self._handle = -1
         digest = content_hash(target.encode(errors="surrogateescape"))
-        self._start = int.from_bytes(digest[:8]) % _PLACES * _SPACE
+        self._start = int.from_bytes(digest[:8]) % _PLACES * _RANGE_SIZE
         with suppress(OSError, AttributeError):
             self._handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
             holder = self._acquire()
@@ -108,7 +108,7 @@ class KeeperLock:
             if user is None:
                 return None
             # Both locked at the same time. Back off randomly, so that one of them wins.
-            self._lock(fcntl.F_UNLCK, _SPACE)
+            self._lock(fcntl.F_UNLCK, _RANGE_SIZE)
             time.sleep(randomness.fraction() * _PAUSE_S)
             user = self._other_holder()
         return user
