@@ -23,7 +23,7 @@ _FLOCK: Final = struct.Struct("hhqqi4x")
 """``struct flock``: type, whence, start, length, process."""
 _RANGE_SIZE: Final = 1 << 33
 """Size of each remote path's byte range. A lock's length encodes the 32-bit user ID."""
-_PLACES: Final = 1 << 29
+_RANGE_COUNT: Final = 1 << 29
 _TRIES: Final = 10
 _PAUSE_S: Final = 0.05
 
@@ -80,7 +80,7 @@ class KeeperLock:
         """Acquire the lock or raise `BusyError`. ``target`` names the cluster and path."""
         self._handle = -1
         digest = content_hash(target.encode(errors="surrogateescape"))
-        self._start = int.from_bytes(digest[:8]) % _PLACES * _RANGE_SIZE
+        self._start = int.from_bytes(digest[:8]) % _RANGE_COUNT * _RANGE_SIZE
         with suppress(OSError, AttributeError):
             self._handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
             holder = self._acquire()
