@@ -28,7 +28,7 @@ _TRIES: Final = 10
 _PAUSE_S: Final = 0.05
 
 
-def lock_soon(handle: int) -> None:
+def try_lock_briefly(handle: int) -> None:
     """Lock an open file, unless another process holds it for more than a moment. Blocking."""
     for _ in range(_TRIES):
         with suppress(BlockingIOError):

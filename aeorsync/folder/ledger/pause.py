@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.errors import BusyError
-from aeorsync.folder.ledger.lock import lock_soon
+from aeorsync.folder.ledger.lock import try_lock_briefly
 
 _FILE: Final = "pause"
 
@@ -26,7 +26,7 @@ def requested(record: Path) -> Iterator[None]:
     """
     handle = os.open(record / _FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
-        lock_soon(handle)  # `is_requested` holds the lock for a moment
+        try_lock_briefly(handle)  # `is_requested` holds the lock for a moment
         try:
             fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:

@@ -32,7 +32,7 @@ import msgspec
 
 from aeorsync.errors import BusyError
 from aeorsync.folder.ledger import heartbeat
-from aeorsync.folder.ledger.lock import PairLock, lock_of, lock_soon
+from aeorsync.folder.ledger.lock import PairLock, lock_of, try_lock_briefly
 from aeorsync.folder.model.events import Conflicted
 from aeorsync.folder.model.options import Options
 from aeorsync.runtime.disk import durable
@@ -238,7 +238,7 @@ class FolderRecord:
         try:
             with suppress(OSError):
                 # A caller of `is_running` or an exiting process may hold the lock briefly.
-                lock_soon(handle)
+                try_lock_briefly(handle)
             yield
         finally:
             os.close(handle)
