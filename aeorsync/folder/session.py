@@ -29,7 +29,7 @@ from aeorsync.folder.context import MAX_TRIES, PassStats, RemainingWork, Urgency
 from aeorsync.folder.disk import identity, names
 from aeorsync.folder.disk.root import DiskClock, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.lock import PairLock, lock_of
+from aeorsync.folder.ledger.lock import PairLock, lock_path
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import (
     Conflicted,
@@ -420,7 +420,7 @@ class FolderSync:
     def _open(self) -> None:
         names.require_utf8()
         with ExitStack() as held:
-            held.callback(PairLock(lock_of(self.ledger)).release)
+            held.callback(PairLock(lock_path(self.ledger)).release)
             self._pair = self._make_pair(held.enter_context(Ledger(self.ledger)))
             held.enter_context(self._pair.root)
             self._held = held.pop_all()

@@ -28,7 +28,7 @@ from aeorsync.cli.sync.watcher import Watcher, first_of
 from aeorsync.config.settings import Exit, Target
 from aeorsync.folder.disk import identity
 from aeorsync.folder.ledger import heartbeat, pause
-from aeorsync.folder.ledger.lock import PairLock, lock_of
+from aeorsync.folder.ledger.lock import PairLock, lock_path
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry
 from aeorsync.folder.model.events import Noted
 from tests.support.nodes import NodeProcess, wait_until
@@ -387,7 +387,7 @@ def test_a_busy_folder_is_waited_for_but_a_second_watching_client_exits(
     node: NodeProcess, laptop: FolderProcess
 ) -> None:
     laptop.once()
-    lock = PairLock(lock_of(record_of(laptop).ledger))
+    lock = PairLock(lock_path(record_of(laptop).ledger))
     laptop.start()
     await_client(laptop, ClientState.WAITING, "busy")
     lock.release()

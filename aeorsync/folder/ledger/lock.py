@@ -37,7 +37,7 @@ def try_lock_briefly(handle: int) -> None:
     return None
 
 
-def lock_of(ledger: Path) -> Path:
+def lock_path(ledger: Path) -> Path:
     """Return the file that a process locks while it uses a ledger."""
     return ledger.with_name(f"{ledger.name}.lock")
 

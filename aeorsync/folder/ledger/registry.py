@@ -32,7 +32,7 @@ import msgspec
 
 from aeorsync.errors import BusyError
 from aeorsync.folder.ledger import heartbeat
-from aeorsync.folder.ledger.lock import PairLock, lock_of, try_lock_briefly
+from aeorsync.folder.ledger.lock import PairLock, lock_path, try_lock_briefly
 from aeorsync.folder.model.events import Conflicted
 from aeorsync.folder.model.options import Options
 from aeorsync.runtime.disk import durable
@@ -218,7 +218,7 @@ class FolderRecord:
         Raises `BusyError` while a process syncs it. A watching client that only waits for it
         starts afresh later, unless ``dismiss_watchers`` is set.
         """
-        lock = PairLock(lock_of(self.ledger))
+        lock = PairLock(lock_path(self.ledger))
         try:
             if dismiss_watchers:
                 heartbeat.dismiss(self.folder)

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.settings import Exit
-from aeorsync.folder.ledger.lock import PairLock, lock_of
+from aeorsync.folder.ledger.lock import PairLock, lock_path
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, State
 from tests.cli.conftest import Call
 
@@ -47,7 +47,7 @@ def test_of_several_the_one_that_is_named_by_its_address_goes(aeorsync: Call, ho
 
 def test_a_folder_that_a_process_keeps_is_not_forgotten(aeorsync: Call, home: Path) -> None:
     place = synced(home, GOOD)
-    lock = PairLock(lock_of(place.ledger))
+    lock = PairLock(lock_path(place.ledger))
     assert "stop it first" in aeorsync("sync", "forget", home / "docs", code=Exit.DATA_LOCKED).err
     lock.release()
     assert place.ledger.exists()
