@@ -53,7 +53,7 @@ from aeorsync.errors import (
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.ledger import heartbeat
 from aeorsync.folder.ledger.database import LedgerFile, RecordsLostError
-from aeorsync.folder.ledger.lock import KeeperLock
+from aeorsync.folder.ledger.lock import FolderLock
 from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, SyncedWith
 from aeorsync.folder.model import events
@@ -261,7 +261,7 @@ class FolderRunner:
                 await bridge.run(self._refuse_overlaps)
                 await bridge.run(write_sync_marker, self._folder, self._record, self._status.note)
                 server = self._status.note.cluster or self._folder.remote.url
-                lock = await bridge.run(KeeperLock, root, f"{server}\0{self._folder.remote.path}")
+                lock = await bridge.run(FolderLock, root, f"{server}\0{self._folder.remote.path}")
                 stack.callback(lock.release)
                 await bridge.run(self._places.remove_obsolete, self._record, self._status.note)
 

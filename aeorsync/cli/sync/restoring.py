@@ -34,7 +34,7 @@ from aeorsync.errors import BusyError, OtherFolderError
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.lock import KeeperLock
+from aeorsync.folder.ledger.lock import FolderLock
 from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, SyncedWith
 from aeorsync.folder.model import local
@@ -219,7 +219,7 @@ class LocalFolder:
                 held.enter_context(pause.requested(self._record.folder))
                 run_with_client(self._node, lambda _: self._wait_until_closed())
                 place = f"{self._note.cluster or self._note.url}\0{self._note.path}"
-                held.callback(KeeperLock(self.folder.local, place).release)
+                held.callback(FolderLock(self.folder.local, place).release)
             except BusyError as error:
                 raise CommandError(error.message, Exit.DATA_LOCKED) from error
             held.enter_context(self._record.running())

@@ -66,7 +66,7 @@ class PairLock:
         os.close(self._handle)
 
 
-class KeeperLock:
+class FolderLock:
     """Held by the process that syncs a folder with one remote path, until `release` or exit.
 
     The kernel attaches the lock to the directory itself, so it needs no file and no write

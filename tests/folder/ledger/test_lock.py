@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.errors import BusyError
-from aeorsync.folder.ledger.lock import KeeperLock
+from aeorsync.folder.ledger.lock import FolderLock
 
 HOLD = """
 import os, sys
@@ -29,12 +29,12 @@ def test_a_folder_is_kept_equal_to_one_place_by_one_process_whatever_its_name(
     folder, link = tmp_path / "folder", tmp_path / "link"
     folder.mkdir()
     link.symlink_to(folder)
-    lock = KeeperLock(folder, "one /docs")
+    lock = FolderLock(folder, "one /docs")
     with pytest.raises(BusyError, match="you keep this folder"):
-        KeeperLock(link, "one /docs")
-    other = KeeperLock(link, "another /docs")
+        FolderLock(link, "one /docs")
+    other = FolderLock(link, "another /docs")
     lock.release()
-    KeeperLock(link, "one /docs").release()
+    FolderLock(link, "one /docs").release()
     other.release()
 
 
@@ -50,9 +50,9 @@ def test_another_user_is_named(tmp_path: Path) -> None:
         assert process.stdout is not None
         assert process.stdout.readline() == b"held\n"
         with pytest.raises(BusyError, match="nobody keeps this folder"):
-            KeeperLock(tmp_path, "cluster /docs")
+            FolderLock(tmp_path, "cluster /docs")
         process.kill()
-    KeeperLock(tmp_path, "cluster /docs").release()
+    FolderLock(tmp_path, "cluster /docs").release()
     os.close(folder)
 
 
@@ -61,4 +61,4 @@ def test_where_the_system_has_no_such_locks_the_folder_is_kept_all_the_same(
 ) -> None:
     monkeypatch.delattr(fcntl, "F_OFD_SETLK")
     for _ in range(2):
-        KeeperLock(tmp_path, "cluster /docs")
+        FolderLock(tmp_path, "cluster /docs")
