@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.cli.sync.messages import event_json
 from aeorsync.config import folders
-from aeorsync.folder.ledger.registry import Note, State
+from aeorsync.folder.ledger.registry import Note, FolderState
 from aeorsync.folder.model import events
 
 ROOT = Path(__file__).parents[2]
@@ -27,7 +27,7 @@ def unnamed(words: set[str]) -> set[str]:
     "words",
     [
         {why.value for why in events.ProblemReason},
-        {state.value for state in State},
+        {state.value for state in FolderState},
         {act.value for act in events.PlannedAction},
         {phase.value for phase in events.Phase},
         set(folders.KEYS),

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger import heartbeat, pause
 from aeorsync.folder.ledger.heartbeat import Liveness
-from aeorsync.folder.ledger.registry import FolderRecord, Note, State
+from aeorsync.folder.ledger.registry import FolderRecord, Note, FolderState
 from aeorsync.folder.model.events import Cause
 from aeorsync.runtime.command_lines import forget_command
 
@@ -32,13 +32,13 @@ class ClientState(Enum):
 
 
 _STATE_CODES: Final = {
-    State.NEW: Exit.OK,
-    State.SYNCED: Exit.OK,
-    State.WAITING: Exit.PROBLEMS,
-    State.CONFLICTS: Exit.CONFLICTS,
-    State.PROBLEMS: Exit.PROBLEMS,
-    State.OFFLINE: Exit.NODE_UNREACHABLE,
-    State.STOPPED: Exit.FAILED,
+    FolderState.NEW: Exit.OK,
+    FolderState.SYNCED: Exit.OK,
+    FolderState.WAITING: Exit.PROBLEMS,
+    FolderState.CONFLICTS: Exit.CONFLICTS,
+    FolderState.PROBLEMS: Exit.PROBLEMS,
+    FolderState.OFFLINE: Exit.NODE_UNREACHABLE,
+    FolderState.STOPPED: Exit.FAILED,
 }
 _CAUSES: Final[dict[str, tuple[Exit, str]]] = {
     Cause.SERVER.value: (Exit.NODE_UNREACHABLE, "the server responds again"),
@@ -132,12 +132,12 @@ def _corrected(note: Note, client: ClientState) -> FolderStatus:
 
 
 def _stopped(note: Note, reason: str) -> Note:
-    return replace(_unfinished(note), state=State.STOPPED, reason=reason)
+    return replace(_unfinished(note), state=FolderState.STOPPED, reason=reason)
 
 
 def _unfinished(note: Note) -> Note:
     """Return a note that claims neither a completed sync nor an earlier failure."""
-    return replace(note.without_failure(), state=State.WAITING)
+    return replace(note.without_failure(), state=FolderState.WAITING)
 
 
 def _is_writable(record: FolderRecord) -> bool:

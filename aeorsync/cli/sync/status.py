@@ -28,7 +28,7 @@ from aeorsync.folder.ledger.registry import (
     FolderRegistry,
     Late,
     Note,
-    State,
+    FolderState,
 )
 from aeorsync.runtime.redact import redact
 
@@ -43,22 +43,22 @@ _CLIENTS: Final = {
     ClientState.NOT_RESPONDING: "the client does not respond",
 }
 _STYLES: Final = {
-    State.NEW: "dim",
-    State.SYNCED: "green",
-    State.WAITING: "yellow",
-    State.CONFLICTS: "yellow",
-    State.OFFLINE: "yellow",
-    State.PROBLEMS: "red",
-    State.STOPPED: "red",
+    FolderState.NEW: "dim",
+    FolderState.SYNCED: "green",
+    FolderState.WAITING: "yellow",
+    FolderState.CONFLICTS: "yellow",
+    FolderState.OFFLINE: "yellow",
+    FolderState.PROBLEMS: "red",
+    FolderState.STOPPED: "red",
 }
 _WORST_FIRST: Final = (
-    State.STOPPED,
-    State.OFFLINE,
-    State.PROBLEMS,
-    State.WAITING,
-    State.CONFLICTS,
-    State.SYNCED,
-    State.NEW,
+    FolderState.STOPPED,
+    FolderState.OFFLINE,
+    FolderState.PROBLEMS,
+    FolderState.WAITING,
+    FolderState.CONFLICTS,
+    FolderState.SYNCED,
+    FolderState.NEW,
 )
 
 
@@ -127,7 +127,7 @@ def _lines(status: FolderStatus, code: str, width: int | None) -> Iterator[Text]
     yield from _prose(status.advice, width)
     if code:
         yield Text(f"  private; state {code}, the same on every device that is in sync")
-    if note.waiting and note.state is not State.WAITING:
+    if note.waiting and note.state is not FolderState.WAITING:
         yield Text(f"  {note.waiting} path{'s' * (note.waiting != 1)} not synced yet")
     for late in note.late[:_MAX_SHOWN]:
         yield Text.assemble("  ", (late.why, "yellow"), f" {redact(late.path)}{_share(late)}")
@@ -163,23 +163,23 @@ def _state(note: Note, client: ClientState) -> str:
     # Without a client, nothing is known about the time since the last pass.
     is_current = client is not ClientState.NONE
     match note.state:
-        case State.SYNCED:
+        case FolderState.SYNCED:
             text = "in sync" if is_current else "nothing was left to sync"
-        case State.WAITING:
+        case FolderState.WAITING:
             count = max(note.waiting, note.problem_count)
             left = f", {decimal(note.bytes_left)} to go" if note.bytes_left else ""
             text = "not in sync yet" + f": {count} path{'s' * (count != 1)}{left}" * bool(count)
-        case State.CONFLICTS:
+        case FolderState.CONFLICTS:
             text = "in sync, " * is_current + f"{note.conflict_count} in conflict"
-        case State.PROBLEMS:
+        case FolderState.PROBLEMS:
             text = f"not in sync: {note.problem_count} problem{'s' * (note.problem_count != 1)}"
-        case State.OFFLINE:
+        case FolderState.OFFLINE:
             since = ago(note.offline_since)
             text = f"offline for {_duration(since)}" if is_current else f"went offline {since}"
-        case State.STOPPED:
+        case FolderState.STOPPED:
             is_waiting = note.cause and is_current
             text = f"waiting for {_duration(ago(note.since))}" if is_waiting else "stopped"
-        case State.NEW:
+        case FolderState.NEW:
             text = "never completed a sync"
     return text
 

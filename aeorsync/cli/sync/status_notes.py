@@ -15,7 +15,7 @@ from typing import Any, Final
 import msgspec
 
 from aeorsync.config.folders import SyncFolder
-from aeorsync.folder.ledger.registry import MAX_LISTED, FolderRecord, Late, Note, State, Trouble
+from aeorsync.folder.ledger.registry import MAX_LISTED, FolderRecord, Late, Note, FolderState, Trouble
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Failure, Outcome, Problem
 from aeorsync.folder.session import Status
@@ -74,7 +74,7 @@ class StatusWriter:
             self._take_failure(failure)
         else:
             self.note = self.note.without_failure()
-            self._update(state=State.WAITING if self.note.last_pass else State.NEW)
+            self._update(state=FolderState.WAITING if self.note.last_pass else FolderState.NEW)
         self._update(is_starting=True, started_at=started_at, pid=pid, command=command)
         self._write()
 
@@ -83,7 +83,7 @@ class StatusWriter:
         offline_since = self.note.offline_since or self._clock.now_ms()
         self.note = self.note.without_failure()
         self.set(
-            state=State.OFFLINE if is_offline else State.STOPPED,
+            state=FolderState.OFFLINE if is_offline else FolderState.STOPPED,
             reason=reason,
             exit_code=exit_code,
             offline_since=offline_since if is_offline else 0,
@@ -152,7 +152,7 @@ class StatusWriter:
         note, now = self.note, self._clock.now_ms()
         is_offline = isinstance(failure, events.Offline)
         self._update(
-            state=State.OFFLINE if is_offline else State.STOPPED,
+            state=FolderState.OFFLINE if is_offline else FolderState.STOPPED,
             reason=failure.reason,
             exit_code=0,
             cause=failure.cause.value,
@@ -233,11 +233,11 @@ class StatusWriter:
             one for one in self._problems.values() if one.why not in events.EXPECTED_REASONS
         ]
         if any(problem.why is not events.ProblemReason.CHANGING for problem in failures):
-            state = State.PROBLEMS
+            state = FolderState.PROBLEMS
         elif failures or self._waiting or self.note.is_starting:
-            state = State.WAITING
+            state = FolderState.WAITING
         else:
-            state = State.CONFLICTS if self._conflicts else State.SYNCED
+            state = FolderState.CONFLICTS if self._conflicts else FolderState.SYNCED
         self.set(state=state)
         if state is not was:
             self._write()

@@ -47,7 +47,7 @@ _BLOCK: Final = 512
 """Bytes that `stat` counts as one block."""
 
 
-class State(Enum):
+class FolderState(Enum):
     """The sync state of a folder. The value appears in JSON output."""
 
     NEW = "new"
@@ -127,7 +127,7 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
     direction: str = "both"
     options: SyncedWith | None = None
     is_private: bool = False
-    state: State = State.NEW
+    state: FolderState = FolderState.NEW
     reason: str = ""
     exit_code: int = 0
     cause: str = ""

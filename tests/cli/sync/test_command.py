@@ -34,7 +34,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.folder.disk.root import RootGoneError
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, State
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, FolderState
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Outcome, Phase, PlannedAction, ProblemReason, Report, Side
 from aeorsync.folder.model.options import Options
@@ -142,7 +142,7 @@ def test_a_folder_in_sync_ends_with_0_and_is_noted(sync: Call, home: Path) -> No
     note = note_in(home)
     assert note.local == str(home / "docs")
     assert (note.url, note.path) == ("http://files.example:6830", "/docs")
-    assert note.state is State.SYNCED
+    assert note.state is FolderState.SYNCED
 
 
 def test_every_option_reaches_the_session(sync: Call) -> None:
@@ -365,7 +365,7 @@ def test_all_folders_of_the_file_are_kept_and_the_worst_decides(
 def test_a_bug_ends_a_single_run_and_is_noted(sync: Call, home: Path) -> None:
     Session.play = fails(ValueError("unforeseen"))
     assert "stopped: ValueError" in sync("docs", URL, code=Exit.FAILED).out
-    assert note_in(home).state is State.STOPPED
+    assert note_in(home).state is FolderState.STOPPED
 
 
 @pytest.fixture

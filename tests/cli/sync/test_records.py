@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.lock import PairLock, lock_path
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, State
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, FolderState
 from tests.cli.conftest import Call
 
 GOOD, WRONG = "http://files.example:6830", "http://flies.example:6830"
@@ -21,7 +21,7 @@ def home(tmp_path: Path) -> Iterator[Path]:
     assert (tmp_path / "docs/a.txt").read_text() == "a"
 
 
-def synced(home: Path, url: str, state: State = State.SYNCED) -> FolderRecord:
+def synced(home: Path, url: str, state: FolderState = FolderState.SYNCED) -> FolderRecord:
     place = FolderRegistry(home / "state/aeorsync").new(home / "docs", url, "/docs")
     place.make()
     place.write(Note(local=str(home / "docs"), url=url, path="/docs", state=state))
@@ -30,7 +30,7 @@ def synced(home: Path, url: str, state: State = State.SYNCED) -> FolderRecord:
 
 
 def test_a_forgotten_folder_counts_no_more(aeorsync: Call, home: Path) -> None:
-    place = synced(home, WRONG, State.OFFLINE)
+    place = synced(home, WRONG, FolderState.OFFLINE)
     aeorsync("sync", "status", code=Exit.NODE_UNREACHABLE)
     assert "remote files are unchanged" in aeorsync("sync", "forget", home / "docs").out
     assert not place.folder.exists()

@@ -8,7 +8,7 @@ from aeorsync.cli.sync import status_notes
 from aeorsync.cli.sync.status_notes import StatusWriter
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.core.paths import parse
-from aeorsync.folder.ledger.registry import FolderRecord, State
+from aeorsync.folder.ledger.registry import FolderRecord, FolderState
 from aeorsync.folder.model.events import Outcome, PassEnded, PassStarted, Problem, ProblemReason
 from aeorsync.folder.session import Status
 from aeorsync.folder.watch.watch import NOT_ALL_WATCHED
@@ -28,7 +28,7 @@ def noter(place: FolderRecord) -> StatusWriter:
     return StatusWriter(place, folder, is_real=True)
 
 
-def state(place: FolderRecord) -> State | None:
+def state(place: FolderRecord) -> FolderState | None:
     note = place.read()
     return None if note is None else note.state
 
@@ -37,9 +37,9 @@ async def test_that_a_folder_stands_otherwise_is_noted_at_once(place: FolderReco
     keeping = noter(place)
     async with keeping.writing(Status):
         for problems, expected in (
-            ((), State.SYNCED),
-            ((PROBLEM,), State.PROBLEMS),
-            ((), State.SYNCED),
+            ((), FolderState.SYNCED),
+            ((PROBLEM,), FolderState.PROBLEMS),
+            ((), FolderState.SYNCED),
         ):
             keeping.take(PassStarted("start", is_full=True))
             keeping.take(PassEnded(Outcome(problems=problems)))
