@@ -15,7 +15,7 @@ from typing import Any, Final
 import msgspec
 
 from aeorsync.config.folders import SyncFolder
-from aeorsync.folder.ledger.registry import MAX_LISTED, FolderRecord, Late, Note, FolderState, Trouble
+from aeorsync.folder.ledger.registry import MAX_LISTED, FolderRecord, Late, Note, FolderState, StoredProblem
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Failure, Outcome, Problem
 from aeorsync.folder.session import Status
@@ -60,7 +60,7 @@ class StatusWriter:
         self._is_full = True
         self._conflicts: dict[str, tuple[str, ...]] = {}
         self._problems: dict[str, Problem] = {}
-        self._remarks: dict[str, Trouble] = {}
+        self._remarks: dict[str, StoredProblem] = {}
         self._waiting = self._pending = 0
 
     def start(
@@ -136,7 +136,7 @@ class StatusWriter:
                 NOT_ALL_WATCHED
             ):
                 # No pass reports this. The folder is synced all the same, so it does not count.
-                self._remarks[message] = Trouble("", events.ProblemReason.DISK.value, message)
+                self._remarks[message] = StoredProblem("", events.ProblemReason.DISK.value, message)
             case events.PassEnded(outcome):
                 self._take_outcome(outcome)
             case events.Offline() | events.Blocked():
@@ -219,7 +219,7 @@ class StatusWriter:
             ),
             "problems": [
                 *self._remarks.values(),
-                *(Trouble(p.path, p.why.value, p.message) for p in problems[:MAX_LISTED]),
+                *(StoredProblem(p.path, p.why.value, p.message) for p in problems[:MAX_LISTED]),
             ],
         }
 

@@ -59,7 +59,7 @@ class FolderState(Enum):
     STOPPED = "stopped"
 
 
-class Trouble(msgspec.Struct, frozen=True):
+class StoredProblem(msgspec.Struct, frozen=True):
     """A path that could not be synced, with the reason."""
 
     path: str
@@ -144,7 +144,7 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
     conflict_count: int = 0
     conflicts: list[Conflicted] = []
     problem_count: int = 0
-    problems: list[Trouble] = []
+    problems: list[StoredProblem] = []
 
     def is_at(self, url: str) -> bool:
         """Whether the server was reached by this address."""

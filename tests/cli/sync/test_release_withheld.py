@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, Trouble
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, StoredProblem
 from tests.cli.conftest import Call
 
 URL = "http://files.example:6830"
@@ -19,7 +19,7 @@ def place(tmp_path: Path) -> FolderRecord:
     (tmp_path / "docs").mkdir()
     place = FolderRegistry(tmp_path / "state/aeorsync").new(tmp_path / "docs", URL, "/docs")
     place.make()
-    problems = [Trouble(path, "withheld", "") for path in PATHS]
+    problems = [StoredProblem(path, "withheld", "") for path in PATHS]
     place.write(Note(local=str(tmp_path / "docs"), url=URL, path="/docs", problems=problems))
     with Ledger(place.ledger) as ledger:
         ledger.journal.withheld.update(dict.fromkeys(PATHS, 0))
