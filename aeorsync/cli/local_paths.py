@@ -32,7 +32,7 @@ from aeorsync.config.values import RawValue, parse_path
 from aeorsync.config.xdg import app_directory
 from aeorsync.core import paths
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ class SyncedPath:
     """A path of this machine in a synced folder. It does not have to exist."""
 
     record: FolderRecord
-    note: Note
+    note: StatusRecord
     inside: Path  # relative to the folder
 
     @property
@@ -140,7 +140,7 @@ def _with_dot(local: Path) -> str:
     return shlex.quote(relative if starts_with_dot(relative) else f"./{relative}")
 
 
-def node_of(note: Note, server: Server) -> Target:
+def node_of(note: StatusRecord, server: Server) -> Target:
     """Return the server of a synced folder, with the key that the options or a login have."""
     if (server.url is not None or server.profile is not None) and note.is_at(server.node.url):
         return server.node
@@ -167,7 +167,7 @@ def _means_server_path(text: str, synced: SyncedPath, server: Server, node: Targ
     return not run_with_client(node, lambda client: _is_known(client, first))
 
 
-def _has_key_of_other(node: Target, note: Note, server: Server) -> bool:
+def _has_key_of_other(node: Target, note: StatusRecord, server: Server) -> bool:
     """Whether a folder's node would get a key that may have been given for the usual server."""
     is_same_key = node.key is not None and node.key == server.node.key
     return is_same_key and not (note.is_at(server.node.url) or target.is_stored(node))

@@ -55,7 +55,7 @@ from aeorsync.folder.model.local import (
 )
 from aeorsync.folder.model.remote import LosingVersion, RemoteState
 from aeorsync.folder.model.steps import Download, EditCopy, Upload
-from aeorsync.folder.upload.large_files import send_file, report_rejected
+from aeorsync.folder.upload.large_files import report_rejected, send_file
 from aeorsync.folder.upload.push import commit_file
 from aeorsync.runtime import bridge
 from aeorsync.runtime.disk.open_files import entries
@@ -74,7 +74,11 @@ _REFUSALS: Final = (
 
 
 async def update_conflict_copies(
-    context: PassContext, placer: LocalWriter, shown: Mapping[str, RemoteState | None], *, pushes: bool
+    context: PassContext,
+    placer: LocalWriter,
+    shown: Mapping[str, RemoteState | None],
+    *,
+    pushes: bool,
 ) -> None:
     """Update the conflict copies of the given paths to match the remote changes.
 

@@ -291,7 +291,9 @@ class PassContext(msgspec.Struct):
             if self.ledger.has_pending():
                 self.ledger.clear_pending(states.keys() - self.conflict_updates)
             gone = [path for path, synced in states.items() if synced is None]
-            were = [(path, was) for path in gone if (was := self.ledger.synced_state(path)) is not None]
+            were = [
+                (path, was) for path in gone if (was := self.ledger.synced_state(path)) is not None
+            ]
             self.ledger.journal.tombstones.add(were, self.began_ns)
             self.ledger.forget(gone)
             self.ledger.record(directory_ids.with_ids(self.root, self.ledger, states))

@@ -50,9 +50,9 @@ from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.observe.renewal import RelativeAge
 from aeorsync.folder.observe.unseen import (
     VersionStatus,
-    reread_for_upload,
     query_version_status,
     recheck_hidden,
+    reread_for_upload,
     withhold_hidden,
 )
 from aeorsync.folder.plan import (
@@ -509,7 +509,9 @@ class SyncPass:
         self._new_excluded_subtrees, self._last_scan = scan.apart, scan
         self._context.stats.unscanned |= scan.unread
         exclusions.keep_parent_directories(self._ledger, self._excluded_subtrees, found)
-        self._has_new_placeholders |= stand_ins.filter_local_changes(self._pair.root, self._ledger, found)
+        self._has_new_placeholders |= stand_ins.filter_local_changes(
+            self._pair.root, self._ledger, found
+        )
         return scan, found
 
     def _clean_temp_files(self, scan: Scan) -> None:
@@ -591,7 +593,11 @@ class SyncPass:
             found = local_changes.pop(path, None)
             found = None if path in self._context.recreated else found
             synced = (
-                None if is_new else self._ledger.synced_state(path) if found is None else found.synced
+                None
+                if is_new
+                else self._ledger.synced_state(path)
+                if found is None
+                else found.synced
             )
             synced = synced or response.resurrected.get(path)
             state = remote.decode(row)

@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.cli.sync.messages import event_json
 from aeorsync.config import folders
-from aeorsync.folder.ledger.registry import Note, FolderState
+from aeorsync.folder.ledger.registry import FolderState, StatusRecord
 from aeorsync.folder.model import events
 
 ROOT = Path(__file__).parents[2]
@@ -31,7 +31,7 @@ def unnamed(words: set[str]) -> set[str]:
         {act.value for act in events.PlannedAction},
         {phase.value for phase in events.Phase},
         set(folders.KEYS),
-        set(Note.__struct_fields__),
+        set(StatusRecord.__struct_fields__),
         set(re.findall(r"--[a-z]+(?:-[a-z]+)*", SYNC)) - {"--delete-local", "--delete-remote"},
     ],
     ids=["problems", "states", "acts", "phases", "keys", "fields of status", "flags"],

@@ -8,7 +8,7 @@ import httpx
 import pytest
 
 from aeorsync.config.settings import Exit
-from aeorsync.folder.ledger.registry import FolderRegistry, Note
+from aeorsync.folder.ledger.registry import FolderRegistry, StatusRecord
 from tests.nodes.conftest import Run, aeorsync, refused_start, told
 from tests.support.nodes import NO_TLS, NodeProcess, await_links, pair, service, settle, wait_until
 
@@ -234,7 +234,7 @@ def test_a_data_folder_in_a_folder_that_is_kept_is_warned_of(tmp_path: Path) -> 
     state = {"XDG_STATE_HOME": str(tmp_path / "state")}
     record = FolderRegistry(tmp_path / "state/aeorsync").new(notes, "cluster", "/notes")
     record.make()
-    record.write(Note(local=str(notes), url="http://a", path="/notes"))
+    record.write(StatusRecord(local=str(notes), url="http://a", path="/notes"))
     with NodeProcess(notes / "data.aeorsync", **state) as node:
         assert f"is inside the synced folder {notes}." in node.log
     with NodeProcess(tmp_path / "data.aeorsync", **state) as node:

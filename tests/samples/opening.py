@@ -96,7 +96,10 @@ def settle_in(sample: Sample, folder: Path, url: str | None) -> None:
     place.folder.rename(place.folder.with_name(blake3(three.encode()).hexdigest()[:24]))
     found = f"{folder.stat().st_ino}:{os.statvfs(folder).f_fsid}"
     tag = blake3(f"{folder}\0{note.path}\0ledger.sqlite3".encode()).hexdigest()[:8]
-    with closing(sqlite3.connect(places.records_for(folder, note.path)[0][0].ledger)) as ledger, ledger:
+    with (
+        closing(sqlite3.connect(places.records_for(folder, note.path)[0][0].ledger)) as ledger,
+        ledger,
+    ):
         ledger.execute("UPDATE notes SET value = ? WHERE name = 'root'", (found,))
         if ledger.execute("SELECT 1 FROM notes WHERE name = 'tag'").fetchone():
             return  # a stored tag does not depend on the path

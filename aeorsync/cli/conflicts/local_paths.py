@@ -19,7 +19,7 @@ from aeorsync.cli.local_paths import find_synced, node_of
 from aeorsync.client.model import ConflictVersion
 from aeorsync.core.copy_names import looks_like_copy, may_show
 from aeorsync.core.paths import parse
-from aeorsync.folder.ledger.registry import Note
+from aeorsync.folder.ledger.registry import StatusRecord
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +31,7 @@ class LocalPath:
     """
 
     local: Path
-    note: Note
+    note: StatusRecord
     path: str
     is_copy: bool
 
@@ -83,7 +83,7 @@ def find_local_path(text: str) -> LocalPath | None:
     return LocalPath(local, note, path, is_copy=original is not None)
 
 
-def _original(inside: str, note: Note) -> str | None:
+def _original(inside: str, note: StatusRecord) -> str | None:
     """Return the path that a conflict copy belongs to, by the status note or by its name."""
     for conflict in note.conflicts:
         if inside in conflict.copies:

@@ -213,7 +213,9 @@ def configured_folders() -> tuple[SyncFolder, ...]:
 
 def is_running(folder: SyncFolder) -> bool:
     """Whether a process of this user is syncing a folder now."""
-    records = FolderRegistry(app_directory("XDG_STATE_HOME")).records_for(folder.local, folder.remote.path)
+    records = FolderRegistry(app_directory("XDG_STATE_HOME")).records_for(
+        folder.local, folder.remote.path
+    )
     return any(record.is_running for record, _ in records)
 
 

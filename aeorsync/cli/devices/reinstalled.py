@@ -18,7 +18,7 @@ from aeorsync.config.settings import Exit, Target
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import BusyError
 from aeorsync.folder.ledger import pause
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.runtime.redact import printable
 
 _TRIES: Final = 40
@@ -70,6 +70,8 @@ def _forget(record: FolderRecord) -> bool:
     return False
 
 
-def _records(folder: SyncFolder) -> list[tuple[FolderRecord, Note]]:
-    records = FolderRegistry(app_directory("XDG_STATE_HOME")).records_for(folder.local, folder.remote.path)
+def _records(folder: SyncFolder) -> list[tuple[FolderRecord, StatusRecord]]:
+    records = FolderRegistry(app_directory("XDG_STATE_HOME")).records_for(
+        folder.local, folder.remote.path
+    )
     return [(record, note) for record, note in records if note.is_at(folder.remote.url)]

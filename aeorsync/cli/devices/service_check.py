@@ -20,7 +20,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import BusyError
 from aeorsync.folder.ledger import pause
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.runtime.clock import SystemClock
 
 _POLL_S: Final = 0.25
@@ -114,7 +114,7 @@ class ServiceCheck:
         text = f"the service is installed, but has not synced {self._folder.local}"
         return CommandError(f"{text}: {reason.rstrip('.')}. {advice}", code)
 
-    def _other_process(self, note: Note, stays: ServiceManager) -> CommandError:
+    def _other_process(self, note: StatusRecord, stays: ServiceManager) -> CommandError:
         reason = f"another aeorsync process watches it, through {note.url}"
         return self._failed(reason, Exit.DATA_LOCKED, _to_replace(note, stays))
 
@@ -132,7 +132,7 @@ class ServiceCheck:
         return self._failed(reason, Exit.PROBLEMS, f"It keeps trying. {check}")
 
 
-def _progress_of(note: Note) -> tuple[int, int, int]:
+def _progress_of(note: StatusRecord) -> tuple[int, int, int]:
     return note.waiting, note.bytes_left, sum(late.done for late in note.late)
 
 
@@ -141,7 +141,7 @@ def _to_restart(stays: ServiceManager) -> str:
     return f"To see its output, run `{_RUN_BY_HAND}`. When that works, run `{restart}` instead."
 
 
-def _to_replace(note: Note, stays: ServiceManager) -> str:
+def _to_replace(note: StatusRecord, stays: ServiceManager) -> str:
     return f"Run `kill {note.pid}`, then `{service.restart_command(SYNC_SERVICE, stays)}`."
 
 

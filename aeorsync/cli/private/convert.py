@@ -34,7 +34,7 @@ from aeorsync.errors import AeorError, NotFoundError, PreconditionError
 from aeorsync.folder.disk import identity
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.private_key import PrivateKey, read_key
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.runtime import bridge, private_marker, randomness
 from aeorsync.runtime.redact import printable
 
@@ -96,7 +96,7 @@ def _record_of(
 ) -> FolderRecord:
     """Return the sync record of the local folder; refuse one that does not belong to the path."""
 
-    def is_same_server(note: Note) -> bool:
+    def is_same_server(note: StatusRecord) -> bool:
         return note.is_at(where.node.url) or (bool(cluster) and note.cluster == cluster)
 
     synced = [(record, note) for record, note in registry.all() if record.ledger.exists()]
@@ -157,11 +157,11 @@ def _switch_local(
     private_marker.mark(local)
     stored = read_key(record.folder)
     if stored is None or stored.secret != key.secret:
-        old = record.read() or Note(local=str(local), url=where.node.url, path=where.path)
+        old = record.read() or StatusRecord(local=str(local), url=where.node.url, path=where.path)
         old = old.with_address(where.node.url, cluster)
         store_key(record, PrivateKey(where.path, key.secret, randomness.nonzero(63)))
         record.write(
-            Note(
+            StatusRecord(
                 local=old.local,
                 url=old.url,
                 path=old.path,

@@ -32,7 +32,7 @@ from aeorsync.wire.limits import MAX_PAGE
 if TYPE_CHECKING:
     from aeorsync.core.private.keys import FolderKey
     from aeorsync.folder.ledger.private_key import PrivateKey
-    from aeorsync.folder.ledger.registry import Note
+    from aeorsync.folder.ledger.registry import StatusRecord
 
 
 class _StatCachingClient(AsyncClient):
@@ -143,7 +143,7 @@ async def _key(client: AsyncClient, root: str, where: ServerPath) -> "FolderKey"
     return FolderKey(secrets.key)
 
 
-def _synced_private_folders() -> "Iterator[tuple[Note, PrivateKey]]":
+def _synced_private_folders() -> "Iterator[tuple[StatusRecord, PrivateKey]]":
     """Yield the private folders that this machine syncs."""
     state = app_directory("XDG_STATE_HOME")
     if not any(state.glob("folders/*/private.key")):

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger import heartbeat, pause
 from aeorsync.folder.ledger.heartbeat import Liveness
-from aeorsync.folder.ledger.registry import FolderRecord, Note, FolderState
+from aeorsync.folder.ledger.registry import FolderRecord, FolderState, StatusRecord
 from aeorsync.folder.model.events import Cause
 from aeorsync.runtime.command_lines import forget_command
 
@@ -66,7 +66,7 @@ class FolderStatus(msgspec.Struct, frozen=True):
         advice: What the user can do or expect; empty if there is nothing to say.
     """
 
-    note: Note
+    note: StatusRecord
     client: ClientState
     advice: str = ""
 
@@ -96,7 +96,7 @@ def read_status(record: FolderRecord) -> FolderStatus | None:
     return _corrected(note, client)
 
 
-def _client(note: Note, liveness: Liveness, *, is_running: bool) -> ClientState:
+def _client(note: StatusRecord, liveness: Liveness, *, is_running: bool) -> ClientState:
     if liveness is Liveness.HUNG:
         return ClientState.NOT_RESPONDING
     if liveness is Liveness.ALIVE and note.started_at:
@@ -110,7 +110,7 @@ def _client(note: Note, liveness: Liveness, *, is_running: bool) -> ClientState:
     return ClientState.NONE if liveness is Liveness.ABSENT else ClientState.STARTING
 
 
-def _corrected(note: Note, client: ClientState) -> FolderStatus:
+def _corrected(note: StatusRecord, client: ClientState) -> FolderStatus:
     restart = f"restart its service, or run `{note.command} --watch`."
     if client is ClientState.WAITING:
         _, when = _CAUSES.get(note.cause, _CAUSES[Cause.PRIVATE.value])
@@ -131,11 +131,11 @@ def _corrected(note: Note, client: ClientState) -> FolderStatus:
     return FolderStatus(note, client)
 
 
-def _stopped(note: Note, reason: str) -> Note:
+def _stopped(note: StatusRecord, reason: str) -> StatusRecord:
     return replace(_unfinished(note), state=FolderState.STOPPED, reason=reason)
 
 
-def _unfinished(note: Note) -> Note:
+def _unfinished(note: StatusRecord) -> StatusRecord:
     """Return a note that claims neither a completed sync nor an earlier failure."""
     return replace(note.without_failure(), state=FolderState.WAITING)
 

@@ -7,13 +7,13 @@ from typing import Any, Final
 
 from aeorsync.errors import AeorError
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.registry import FolderRecord, Note
+from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord
 from aeorsync.folder.plan import holds
 
 _COMMAND: Final = re.compile(r" `(aeorsync .+?)`(?:\.? |\.?\Z)")
 
 
-def held_facts(place: FolderRecord, note: Note) -> list[dict[str, Any]]:
+def held_facts(place: FolderRecord, note: StatusRecord) -> list[dict[str, Any]]:
     """Return one JSON object for each side of a folder on which deletions are held."""
     root = Path(note.local)
     with suppress(AeorError), Ledger(place.ledger, read_only=True) as ledger:

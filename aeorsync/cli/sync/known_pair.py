@@ -19,7 +19,7 @@ from aeorsync.folder.disk import identity
 from aeorsync.folder.disk.identity import RootId
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.registry import FolderRecord, Note
+from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord
 from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.runtime.command_lines import forget_command
 
@@ -44,7 +44,7 @@ class KnownPair:
         """Whether `learn` has found a ledger in which a pass has recorded the folder."""
         return self._root is not None
 
-    def learn(self, record: FolderRecord, note: Note) -> None:
+    def learn(self, record: FolderRecord, note: StatusRecord) -> None:
         """Read the pair from the record, as far as that knows it. Blocking."""
         self._was_synced |= bool(note.last_pass)
         self._cluster = self._cluster or note.cluster

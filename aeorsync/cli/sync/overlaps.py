@@ -31,7 +31,7 @@ from aeorsync.errors import UNREADABLE, AeorError, BadRequestError, StartupError
 from aeorsync.folder.disk import identity
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.folder.scan.ignore import Ignore, Selection
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.disk import mounts
@@ -42,7 +42,7 @@ _BYTES: Final = 8
 
 
 def refuse_overlaps(
-    registry: FolderRegistry, folder: SyncFolder, place: FolderRecord, note: Note
+    registry: FolderRegistry, folder: SyncFolder, place: FolderRecord, note: StatusRecord
 ) -> None:
     """Refuse a folder that overlaps with one that is or was synced. Blocking."""
     here = mounts.place_on_disk(note.local)
@@ -69,7 +69,7 @@ def refuse_overlaps(
             raise StartupError(_text(note, other), Exit.CONFIG)
 
 
-def _meet_on_server(one: Note, other: Note) -> bool:
+def _meet_on_server(one: StatusRecord, other: StatusRecord) -> bool:
     """Whether what one of two folders sends may come to the other."""
     if one.cluster and other.cluster:
         is_same = one.cluster == other.cluster
@@ -94,7 +94,7 @@ def _ignores(folder: SyncFolder, place: FolderRecord, inner: str) -> bool:
         return not Selection(root, rules).enters(inner)
 
 
-def _excludes(record: FolderRecord, note: Note, inner: str) -> bool:
+def _excludes(record: FolderRecord, note: StatusRecord, inner: str) -> bool:
     """Whether a previously synced folder excludes an inner folder."""
     if inner == "." or not note.last_pass:
         return False
@@ -103,7 +103,7 @@ def _excludes(record: FolderRecord, note: Note, inner: str) -> bool:
     return False
 
 
-def _text(one: Note, other: Note) -> str:
+def _text(one: StatusRecord, other: StatusRecord) -> str:
     return redact(
         f"{one.local} and {other.local} are nested, and so are {one.path} and {other.path} on "
         "the server, so each would copy the other endlessly. Nothing was changed. Use "
@@ -137,7 +137,7 @@ class SyncMarker(msgspec.Struct, frozen=True):
         return is_inside and not self.direction == other.direction != "both"
 
 
-def write_sync_marker(folder: SyncFolder, place: FolderRecord, note: Note) -> None:
+def write_sync_marker(folder: SyncFolder, place: FolderRecord, note: StatusRecord) -> None:
     """Mark a folder as synced, for other users. Blocking."""
     with suppress(OSError, AttributeError):
         data = msgspec.json.encode(_sign(folder, note))
@@ -145,13 +145,13 @@ def write_sync_marker(folder: SyncFolder, place: FolderRecord, note: Note) -> No
             os.setxattr(folder.local, _NAME + place.folder.name, data)
 
 
-def remove_sync_marker(place: FolderRecord, note: Note) -> None:
+def remove_sync_marker(place: FolderRecord, note: StatusRecord) -> None:
     """Remove the marker of a folder that is no longer synced. Blocking."""
     with suppress(OSError, AttributeError):
         os.removexattr(note.local, _NAME + place.folder.name)
 
 
-def refuse_others(folder: SyncFolder, note: Note, own: Collection[str]) -> None:
+def refuse_others(folder: SyncFolder, note: StatusRecord, own: Collection[str]) -> None:
     """Reject a folder inside another user's synced folder if their remote paths overlap.
 
     Blocking. ``own`` holds the names of this user's records, which `refuse_overlaps` checks.
@@ -166,7 +166,7 @@ def refuse_others(folder: SyncFolder, note: Note, own: Collection[str]) -> None:
                 raise StartupError(_text_of_sign(here, top, sign), Exit.CONFIG)
 
 
-def _sign(folder: SyncFolder, note: Note) -> SyncMarker:
+def _sign(folder: SyncFolder, note: StatusRecord) -> SyncMarker:
     paths = note.path.strip("/").split("/") if note.path != "/" else []
     above = ["/".join(paths[:count]) for count in range(len(paths) + 1)]
     server = note.cluster or note.url

@@ -12,7 +12,7 @@ from pathlib import Path
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.folder.disk import identity
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.observe.changes import server_recognizes_ledger
 from aeorsync.runtime import bridge
@@ -48,8 +48,8 @@ async def look_up_cluster(
 
 
 def _under_other_names(
-    places: FolderRegistry, folder: SyncFolder, known: list[tuple[FolderRecord, Note]]
-) -> list[tuple[FolderRecord, Note]]:
+    places: FolderRegistry, folder: SyncFolder, known: list[tuple[FolderRecord, StatusRecord]]
+) -> list[tuple[FolderRecord, StatusRecord]]:
     """Return also the records that this folder has under other paths; these first."""
     found = [
         (place, note)

@@ -17,7 +17,7 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.errors import BusyError, StartupError
 from aeorsync.folder.ledger import heartbeat
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.folder.model.events import ProblemReason, Side
 from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.plan import holds
@@ -126,7 +126,7 @@ def _only_held_side(ledger: Ledger, root: Path) -> list[Side]:
     return held
 
 
-def _find(text: str | None, verb: str) -> tuple[FolderRecord, Note]:
+def _find(text: str | None, verb: str) -> tuple[FolderRecord, StatusRecord]:
     """Find a synced folder by its path, or by the URL it was synced with.
 
     ``verb`` says what the command does with it, for the error if there is none or several.
@@ -151,5 +151,5 @@ def _find(text: str | None, verb: str) -> tuple[FolderRecord, Note]:
     return found[0]
 
 
-def _pair(note: Note) -> str:
+def _pair(note: StatusRecord) -> str:
     return redact(f"{note.local} <-> {note.url}{note.path}")

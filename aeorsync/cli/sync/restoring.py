@@ -36,7 +36,7 @@ from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import FolderLock
 from aeorsync.folder.ledger.private_key import read_key
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, SyncedWith
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord, SyncedWith
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import (
     EXPECTED_REASONS,
@@ -119,7 +119,7 @@ class LocalFolder:
         folder: The whole folder, with the options of its last sync.
     """
 
-    def __init__(self, where: ServerPath, record: FolderRecord, note: Note) -> None:
+    def __init__(self, where: ServerPath, record: FolderRecord, note: StatusRecord) -> None:
         self._node = where.node
         self._record = record
         self._note = note

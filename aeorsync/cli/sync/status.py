@@ -26,9 +26,9 @@ from aeorsync.folder.ledger.registry import (
     MAX_LISTED,
     FolderRecord,
     FolderRegistry,
-    Late,
-    Note,
     FolderState,
+    Late,
+    StatusRecord,
 )
 from aeorsync.runtime.redact import redact
 
@@ -158,7 +158,7 @@ def _prose(message: str, width: int | None) -> Iterator[Text]:
             yield Text(line)
 
 
-def _state(note: Note, client: ClientState) -> str:
+def _state(note: StatusRecord, client: ClientState) -> str:
     text = ""
     # Without a client, nothing is known about the time since the last pass.
     is_current = client is not ClientState.NONE

@@ -15,7 +15,14 @@ from typing import Any, Final
 import msgspec
 
 from aeorsync.config.folders import SyncFolder
-from aeorsync.folder.ledger.registry import MAX_LISTED, FolderRecord, Late, Note, FolderState, StoredProblem
+from aeorsync.folder.ledger.registry import (
+    MAX_LISTED,
+    FolderRecord,
+    FolderState,
+    Late,
+    StatusRecord,
+    StoredProblem,
+)
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Failure, Outcome, Problem
 from aeorsync.folder.session import Status
@@ -45,7 +52,7 @@ class StatusWriter:
         """Continue with the last note of a record; call it only while the folder is closed."""
         folder = self._folder
         stored = record.read()
-        last = stored or Note(
+        last = stored or StatusRecord(
             local=str(folder.local), url=folder.remote.url, path=folder.remote.path
         )
         with self._lock:
@@ -68,7 +75,7 @@ class StatusWriter:
     ) -> None:
         """Write that a client has yet to complete a pass. Blocking.
 
-        The arguments are those of a watching client; see `Note`.
+        The arguments are those of a watching client; see `StatusRecord`.
         """
         if failure is not None:
             self._take_failure(failure)
@@ -136,7 +143,9 @@ class StatusWriter:
                 NOT_ALL_WATCHED
             ):
                 # No pass reports this. The folder is synced all the same, so it does not count.
-                self._remarks[message] = StoredProblem("", events.ProblemReason.DISK.value, message)
+                self._remarks[message] = StoredProblem(
+                    "", events.ProblemReason.DISK.value, message
+                )
             case events.PassEnded(outcome):
                 self._take_outcome(outcome)
             case events.Offline() | events.Blocked():
@@ -168,12 +177,12 @@ class StatusWriter:
             late=[Late(one.path, one.why.value, one.done, one.size) for one in event.late],
         )
 
-    def set(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `Note`
+    def set(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `StatusRecord`
         """Change fields of the note."""
         self._update(**fields)
         self._changed.set()
 
-    def _update(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `Note`
+    def _update(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `StatusRecord`
         self.note = msgspec.structs.replace(self.note, **fields)
 
     async def write(self) -> None:
@@ -223,7 +232,7 @@ class StatusWriter:
             ],
         }
 
-    def _change(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `Note`
+    def _change(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `StatusRecord`
         """Change fields of the note and derive the state; a new state is written at once."""
         was = self.note.state
         self.set(**fields)

@@ -58,7 +58,8 @@ def find_sources(ledger: Ledger, download: Download) -> ChunkLocations:
     found: ChunkLocations = {}
     if download.synced is not None and download.fingerprint == download.synced.fingerprint:
         found = {
-            chunk.id: ChunkLocation(download.path, chunk) for chunk in chunk_ranges(download.synced.chunks)
+            chunk.id: ChunkLocation(download.path, chunk)
+            for chunk in chunk_ranges(download.synced.chunks)
         }
     if download.remote.size >= MIN_LOCAL_COPY_SIZE:
         for path, synced in ledger.by_content(download.remote.content, limit=2):
@@ -123,9 +124,15 @@ class ChunkSources:
             return None
 
 
-def find_delta_bases(download: Download, on_disk: Collection[bytes]) -> dict[bytes, tuple[bytes, ...]]:
+def find_delta_bases(
+    download: Download, on_disk: Collection[bytes]
+) -> dict[bytes, tuple[bytes, ...]]:
     """Return the delta bases of a file's new chunks: old chunks here that are probably similar."""
-    if download.synced is None or not download.synced.chunks or download.remote.size < MIN_DELTA_SIZE:
+    if (
+        download.synced is None
+        or not download.synced.chunks
+        or download.remote.size < MIN_DELTA_SIZE
+    ):
         return {}
     old = [(chunk.id, chunk.size) for chunk in chunk_ranges(download.synced.chunks)]
     sizes = dict(old)
@@ -164,7 +171,9 @@ async def fetch_chunks(
     chunks = [one for one in received if isinstance(one, Chunk)]
     if deltas := [one for one in received if isinstance(one, Delta) and one.id in known]:
         made = await bridge.run(_apply_deltas, context.root, deltas, known, on_disk)
-        chunks += made + await fetch_chunks(context, {one.id for one in deltas} - {one.id for one in made})
+        chunks += made + await fetch_chunks(
+            context, {one.id for one in deltas} - {one.id for one in made}
+        )
     return chunks
 
 

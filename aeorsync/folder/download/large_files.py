@@ -26,12 +26,17 @@ from aeorsync.folder.download.chunks import (
     ChunkLocations,
     ChunkSources,
     DamagedError,
-    find_delta_bases,
-    split_chunk_ids,
     fetch_chunks,
+    find_delta_bases,
     find_sources,
+    split_chunk_ids,
 )
-from aeorsync.folder.download.placing import OpenDirectories, NoFolderError, LocalWriter, set_metadata
+from aeorsync.folder.download.placing import (
+    LocalWriter,
+    NoFolderError,
+    OpenDirectories,
+    set_metadata,
+)
 from aeorsync.folder.ledger.ledger import PartialDownload
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import SyncedState
@@ -179,11 +184,15 @@ class _Download:
         chunks = await fetch_chunks(context, ids, on_disk, self._bases)
         # Fetch the chunks that were expected on the disk but are no longer there.
         if expected := [one for one in ids if one in on_disk]:
-            chunks += await fetch_chunks(context, await bridge.run(self._missing_locally, expected))
+            chunks += await fetch_chunks(
+                context, await bridge.run(self._missing_locally, expected)
+            )
         try:
             return await bridge.run(self._parts_of, ids, chunks)
         except DamagedError:
-            return await bridge.run(self._parts_of, ids, await fetch_chunks(context, ids, checked=True))
+            return await bridge.run(
+                self._parts_of, ids, await fetch_chunks(context, ids, checked=True)
+            )
 
     async def _append(self, writing: _PartialFile, number: int, found: _Parts) -> None:
         """Write a piece once those before it are written."""
@@ -278,7 +287,9 @@ class LargeDownload(_Download):
         return shown is not None and shown.content == self.take.remote.content
 
 
-async def fetch_file(context: PassContext, placer: LocalWriter, step: Download) -> SyncedState | None:
+async def fetch_file(
+    context: PassContext, placer: LocalWriter, step: Download
+) -> SyncedState | None:
     """Download and install a file of any size within a pass. Return None on failure."""
     # Do not resume: a partial file at this path belongs to a background transfer.
     download = _Download(context, step)

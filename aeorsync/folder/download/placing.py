@@ -35,7 +35,12 @@ from aeorsync.folder.disk.directory import (
     Staged,
 )
 from aeorsync.folder.disk.root import BadNameError, LostError, SafeRoot, disk_errors
-from aeorsync.folder.download.chunks import ChunkLocations, ChunkSources, DamagedError, split_chunk_ids
+from aeorsync.folder.download.chunks import (
+    ChunkLocations,
+    ChunkSources,
+    DamagedError,
+    split_chunk_ids,
+)
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import ProblemReason
@@ -181,15 +186,24 @@ class LocalWriter:
                     continue  # the later write reports the error
         if not refused:
             return downloads
-        return [download for download in downloads if refused.isdisjoint(local.path_and_ancestors(download.path))]
+        return [
+            download
+            for download in downloads
+            if refused.isdisjoint(local.path_and_ancestors(download.path))
+        ]
 
     def make_folders(self, downloads: Iterable[Download]) -> StateUpdates:
         """Create folders, the outer ones first, in place of files and symlinks."""
 
         def make(folders: OpenDirectories, download: Download) -> StateUpdates:
             folder, name = folders.parent_of(download.path), local.name(download.path)
-            if download.fingerprint is not None and download.fingerprint.kind is not Kind.DIRECTORY:
-                self._require_content(folder, download.path, download.fingerprint, download.local_content)
+            if (
+                download.fingerprint is not None
+                and download.fingerprint.kind is not Kind.DIRECTORY
+            ):
+                self._require_content(
+                    folder, download.path, download.fingerprint, download.local_content
+                )
                 folder.remove(name, download.fingerprint)
             folder.make_folder(name, download.remote.closed)
             return {
@@ -206,7 +220,9 @@ class LocalWriter:
         def make(folders: OpenDirectories, download: Download) -> StateUpdates:
             folder, remote_state = folders.parent_of(download.path), download.remote
             expected = self._prepare_target(folder, download)
-            with closing(folder.stage_link(remote_state.content.decode(), remote_state.mtime_ns)) as staged:
+            with closing(
+                folder.stage_link(remote_state.content.decode(), remote_state.mtime_ns)
+            ) as staged:
                 fingerprint = folder.place(staged, local.name(download.path), expected)
             return {download.path: self._synced_state(fingerprint, download, b"")}
 
@@ -223,7 +239,11 @@ class LocalWriter:
                 raise StaleError("it is not there any more")
             return {
                 download.path: self._touch(
-                    folder, download, download.fingerprint, download.local_content.chunks, syncs=syncs
+                    folder,
+                    download,
+                    download.fingerprint,
+                    download.local_content.chunks,
+                    syncs=syncs,
                 )
             }
 
@@ -237,7 +257,10 @@ class LocalWriter:
             source, download, chunks = step
             # The file keeps its permissions, so it also keeps their synced state.
             download = download._replace(synced=self._context.ledger.synced_state(source.path))
-            old, new = folders.parent_of(source.path, makes=False), folders.parent_of(download.path)
+            old, new = (
+                folders.parent_of(source.path, makes=False),
+                folders.parent_of(download.path),
+            )
             remote_state, name = download.remote, local.name(download.path)
             content = Content(remote_state.content, source.fingerprint.size, b"")
             self._require_content(old, source.path, source.fingerprint, content)
@@ -245,7 +268,10 @@ class LocalWriter:
             fingerprint = new.look(name)
             if fingerprint is None:
                 raise StaleError("it is not there any more")
-            is_touched = (fingerprint.mtime_ns, fingerprint.executable) != (remote_state.mtime_ns, remote_state.executable)
+            is_touched = (fingerprint.mtime_ns, fingerprint.executable) != (
+                remote_state.mtime_ns,
+                remote_state.executable,
+            )
             if is_touched or remote_state.closed or download.granted_bits:
                 synced = self._touch(new, download, fingerprint, chunks, syncs=syncs)
             else:
@@ -280,13 +306,21 @@ class LocalWriter:
 
         return self._apply_each([*leaves, *inner], remove)
 
-    def place(self, folder: Directory, download: Download, file: Staged, chunks: bytes) -> SyncedState:
+    def place(
+        self, folder: Directory, download: Download, file: Staged, chunks: bytes
+    ) -> SyncedState:
         """Rename a complete file into place. The caller syncs the directory."""
-        fingerprint = folder.place(file, local.name(download.path), self._prepare_target(folder, download))
+        fingerprint = folder.place(
+            file, local.name(download.path), self._prepare_target(folder, download)
+        )
         return self._synced_state(fingerprint, download, chunks)
 
     def _apply_each(
-        self, steps: Iterable[S], act: Callable[[OpenDirectories, S], StateUpdates], *, are_many: bool = False
+        self,
+        steps: Iterable[S],
+        act: Callable[[OpenDirectories, S], StateUpdates],
+        *,
+        are_many: bool = False,
     ) -> StateUpdates:
         """Run ``act`` for each step, continuing after errors, then sync the directories."""
         updates: StateUpdates = {}
@@ -320,7 +354,9 @@ class LocalWriter:
         if download.fingerprint is None:
             return None
         if download.fingerprint.kind is not Kind.DIRECTORY:
-            self._require_content(folder, download.path, download.fingerprint, download.local_content)
+            self._require_content(
+                folder, download.path, download.fingerprint, download.local_content
+            )
             return download.fingerprint
         if not folder.remove_folder(local.name(download.path)):
             raise NoFolderError(
@@ -330,7 +366,13 @@ class LocalWriter:
         return None
 
     def _touch(
-        self, folder: Directory, download: Download, fingerprint: Fingerprint, chunks: bytes, *, syncs: bool
+        self,
+        folder: Directory,
+        download: Download,
+        fingerprint: Fingerprint,
+        chunks: bytes,
+        *,
+        syncs: bool,
     ) -> SyncedState:
         remote_state, name = download.remote, local.name(download.path)
         closed = remote_state.closed if self._context.root.has_modes else 0
@@ -350,13 +392,19 @@ class LocalWriter:
         self, folder: Directory, path: str, fingerprint: Fingerprint, content: Content | None
     ) -> None:
         """Verify a file's content before it is removed, if timestamps are unreliable."""
-        if fingerprint.kind is not Kind.FILE or content is None or self._context.root.has_sure_dates:
+        if (
+            fingerprint.kind is not Kind.FILE
+            or content is None
+            or self._context.root.has_sure_dates
+        ):
             return
         if file_content.content_of(folder, local.name(path), Kind.FILE) != content.hash:
             self._context.ledger.mark_racy([path])
             raise ChangedError(f"{local.printable(path)} was edited meanwhile; it is kept")
 
-    def _synced_state(self, fingerprint: Fingerprint, download: Download, chunks: bytes) -> SyncedState:
+    def _synced_state(
+        self, fingerprint: Fingerprint, download: Download, chunks: bytes
+    ) -> SyncedState:
         """Return the synced state of an entry that was just installed."""
         # A program that writes to the file changes its mtime. So the file is racy only when the
         # mtime is too recent; the ctime, which the placing itself changed, does not count.
@@ -396,7 +444,9 @@ class DownloadBatch:
         lacking: Files with missing or damaged chunks.
     """
 
-    def __init__(self, context: PassContext, writer: LocalWriter, downloads: Sequence[Download]) -> None:
+    def __init__(
+        self, context: PassContext, writer: LocalWriter, downloads: Sequence[Download]
+    ) -> None:
         """Prepare; the caller calls `close`."""
         self.downloads = downloads
         self.are_few = should_fsync_each(context.root, len(downloads))
@@ -424,7 +474,9 @@ class DownloadBatch:
             try:
                 with disk_errors(download.path):
                     folder = self.folders.parent_of(download.path)
-                    self.state_updates[download.path] = self._placer.place(folder, download, file, chunks)
+                    self.state_updates[download.path] = self._placer.place(
+                        folder, download, file, chunks
+                    )
             except AeorError as error:
                 self._placer.report_failure(download.path, error)
 

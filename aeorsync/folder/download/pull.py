@@ -29,13 +29,19 @@ from aeorsync.folder.disk.root import DiskError
 from aeorsync.folder.download.chunks import (
     MIN_LOCAL_COPY_SIZE,
     ChunkLocations,
-    find_delta_bases,
-    split_chunk_ids,
     fetch_chunks,
+    find_delta_bases,
     find_sources,
+    split_chunk_ids,
 )
 from aeorsync.folder.download.large_files import PER_FILE_ERRORS, LargeDownload
-from aeorsync.folder.download.placing import MAX_OPEN_DIRECTORIES, Move, LocalWriter, StateUpdates, DownloadBatch
+from aeorsync.folder.download.placing import (
+    MAX_OPEN_DIRECTORIES,
+    DownloadBatch,
+    LocalWriter,
+    Move,
+    StateUpdates,
+)
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Deleted, Downloaded, Moved, Phase, ProblemReason, Side
 from aeorsync.folder.model.remote import is_folder
@@ -94,7 +100,11 @@ class _Pull:
         return error_text is None
 
     async def _skip_name_collisions(self, downloads: list[Download]) -> list[Download]:
-        return await bridge.run(self._writer.skip_name_collisions, downloads) if downloads else downloads
+        return (
+            await bridge.run(self._writer.skip_name_collisions, downloads)
+            if downloads
+            else downloads
+        )
 
     async def _place_leaves(self, downloads: list[Download]) -> None:
         downloads = await self._skip_name_collisions(downloads)
@@ -107,7 +117,9 @@ class _Pull:
         await self._step(self._writer.make_links, links)
         await self._files([step for step in downloads if step.remote.kind == Kind.FILE])
 
-    async def _step(self, act: Callable[[list[Download]], StateUpdates], downloads: list[Download]) -> None:
+    async def _step(
+        self, act: Callable[[list[Download]], StateUpdates], downloads: list[Download]
+    ) -> None:
         for at in range(0, len(downloads), MAX_FILES):
             some = downloads[at : at + MAX_FILES]
             await bridge.run(interrupted.log_replacements, self._context.ledger, some)
@@ -349,5 +361,7 @@ def _split_colliding(folders: list[Download]) -> tuple[list[Download], list[Down
     colliding = {step.path for step in folders if counts[names.fold(step.path)] > 1}
     parts: tuple[list[Download], list[Download]] = [], []
     for step in folders:
-        parts[not colliding.isdisjoint(local.path_and_ancestors(local.parent(step.path)))].append(step)
+        parts[not colliding.isdisjoint(local.path_and_ancestors(local.parent(step.path)))].append(
+            step
+        )
     return parts

@@ -310,7 +310,10 @@ class Ledger(LedgerFile):
 
     def parts(self) -> list[PartialDownload]:
         """Return the downloads that were begun and not ended."""
-        return [PartialDownload(*row) for row in self.select("SELECT path, temp, content FROM partials")]
+        return [
+            PartialDownload(*row)
+            for row in self.select("SELECT path, temp, content FROM partials")
+        ]
 
     # Directory IDs and their cache
 
@@ -373,7 +376,10 @@ def _columns(entry: SyncedState) -> tuple[object, ...]:
 def _to_synced_state(row: tuple[Any, ...]) -> SyncedState:
     """Return the synced state from a row, starting at its name column."""
     _, *print_, racy, mtime, content, base, version, chunks, shared, on_disk = row
-    fingerprint, bits = _to_fingerprint(*print_), None if shared is None else Permissions(shared, on_disk)
+    fingerprint, bits = (
+        _to_fingerprint(*print_),
+        None if shared is None else Permissions(shared, on_disk),
+    )
     return SyncedState(fingerprint, mtime, content, chunks, base, version, bool(racy), bits)
 
 

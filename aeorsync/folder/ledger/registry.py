@@ -90,7 +90,7 @@ class SyncedWith(msgspec.Struct, frozen=True):
         return cls(options.include, options.exclude, options.delete_local, options.delete_remote)
 
 
-class Note(msgspec.Struct, frozen=True, kw_only=True):
+class StatusRecord(msgspec.Struct, frozen=True, kw_only=True):
     """The last state of one folder. Times are milliseconds since the Unix epoch, 0 for never.
 
     Attributes:
@@ -150,13 +150,13 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
         """Whether the server was reached by this address."""
         return url == self.url or url in self.addresses
 
-    def without_failure(self) -> "Note":
+    def without_failure(self) -> "StatusRecord":
         """Return the note without its reason for being offline or stopped."""
         return msgspec.structs.replace(
             self, reason="", exit_code=0, offline_since=0, cause="", since=0
         )
 
-    def with_address(self, url: str, cluster: str) -> "Note":
+    def with_address(self, url: str, cluster: str) -> "StatusRecord":
         """Return the note with the address by which the server is reached now."""
         others = [one for one in (self.url, *self.addresses) if one != url][:_MAX_ADDRESSES]
         name = cluster or self.cluster
@@ -180,10 +180,10 @@ class FolderRecord:
         """Create the directory, for its owner only."""
         durable.make_folders(self.folder, mode=_MODE)
 
-    def read(self) -> Note | None:
+    def read(self) -> StatusRecord | None:
         """Return the stored status, or None if it is missing or unreadable."""
         try:
-            return msgspec.json.decode((self.folder / _NOTE).read_bytes(), type=Note)
+            return msgspec.json.decode((self.folder / _NOTE).read_bytes(), type=StatusRecord)
         except msgspec.DecodeError:
             return None
         except OSError as error:
@@ -191,7 +191,7 @@ class FolderRecord:
                 raise
             return None
 
-    def write(self, note: Note) -> None:
+    def write(self, note: StatusRecord) -> None:
         """Replace the stored status. On a full disk, its lists are cut to fit the old file."""
         try:
             durable.write_once(self.folder / _NOTE, msgspec.json.encode(note))
@@ -199,7 +199,7 @@ class FolderRecord:
             if error.errno not in _FULL or not self._overwrite(note):
                 raise
 
-    def _overwrite(self, note: Note) -> bool:
+    def _overwrite(self, note: StatusRecord) -> bool:
         """Write as much of a note as fits over the last one; False if that is too small."""
         with (self.folder / _NOTE).open("r+b", buffering=0) as file:
             last = os.fstat(file.fileno())
@@ -255,7 +255,7 @@ class FolderRecord:
         return False
 
 
-def _encoded(note: Note, listed: int) -> bytes:
+def _encoded(note: StatusRecord, listed: int) -> bytes:
     """Return a note with at most so many entries in each of its lists."""
     lists = {name: getattr(note, name)[:listed] for name in ("late", "conflicts", "problems")}
     return msgspec.json.encode(msgspec.structs.replace(note, **lists))
@@ -286,14 +286,14 @@ class FolderRegistry:
                 return record
             key += b"\0"
 
-    def records_for(self, local: Path, path: str) -> list[tuple[FolderRecord, Note]]:
+    def records_for(self, local: Path, path: str) -> list[tuple[FolderRecord, StatusRecord]]:
         """Return the records of a folder and a path on any server; the latest pass first."""
         found = [
             pair for pair in self.all() if (pair[1].local, pair[1].path) == (str(local), path)
         ]
         return sorted(found, key=lambda pair: -pair[1].last_pass)
 
-    def remove_obsolete(self, kept: FolderRecord, known: Note) -> None:
+    def remove_obsolete(self, kept: FolderRecord, known: StatusRecord) -> None:
         """Delete obsolete records of a folder that is being synced.
 
         These are records of an address that never responded, and of another address that turned
@@ -307,7 +307,7 @@ class FolderRegistry:
                 with suppress(BusyError, OSError):
                     record.forget()
 
-    def all(self) -> list[tuple[FolderRecord, Note]]:
+    def all(self) -> list[tuple[FolderRecord, StatusRecord]]:
         """Return every record that has a note, ordered by folder."""
         try:
             records = [FolderRecord(folder) for folder in self._home.iterdir()]
@@ -318,7 +318,7 @@ class FolderRegistry:
         noted = [(record, note) for record in records if (note := record.read()) is not None]
         return sorted(noted, key=lambda pair: (pair[1].local, pair[1].url, pair[1].path))
 
-    def containing(self, path: Path) -> list[tuple[FolderRecord, Note]]:
+    def containing(self, path: Path) -> list[tuple[FolderRecord, StatusRecord]]:
         """Return the records of the folders that contain a path, innermost first."""
         found = [(record, note) for record, note in self.all() if path.is_relative_to(note.local)]
         return sorted(found, key=lambda pair: -len(Path(pair[1].local).parts))

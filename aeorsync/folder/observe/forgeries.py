@@ -101,7 +101,9 @@ def _exempt_paths(
         is_deleted_again = state is None or (ended is not None and ended.version == state.version)
         return is_deleted_again or context.root.look(path) is not None
 
-    unseen = () if context.ledger.journal.server_in_doubt else filter(is_sent_again, response.unseen)
+    unseen = (
+        () if context.ledger.journal.server_in_doubt else filter(is_sent_again, response.unseen)
+    )
     return response.late.union(response.hidden, response.current, unseen)
 
 

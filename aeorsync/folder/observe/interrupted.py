@@ -186,7 +186,9 @@ def forget_replaced(ledger: Ledger, root: SafeRoot) -> bool:
     if not paths:
         return False
     with ledger.transaction():
-        known = {path: synced for path in paths if (synced := ledger.synced_state(path)) is not None}
+        known = {
+            path: synced for path in paths if (synced := ledger.synced_state(path)) is not None
+        }
         unknown = [path for path, synced in known.items() if root.look(path) != synced.fingerprint]
         ledger.forget(unknown)
         ledger.journal.replacing.remove(paths)

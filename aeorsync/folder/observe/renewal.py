@@ -112,15 +112,25 @@ def deletion_flags(options: Options) -> str:
     return f"{int(sends)}{int(takes)}"
 
 
-def discard_unreliable(ledger: Ledger, reasons: ResetReasons, local_changes: Iterable[LocalChange]) -> None:
+def discard_unreliable(
+    ledger: Ledger, reasons: ResetReasons, local_changes: Iterable[LocalChange]
+) -> None:
     """Discard the unreliable synced state. Blocking.
 
     ``local_changes`` are all paths that differ from their synced state.
     """
     is_old = reasons.age is not RelativeAge.SAME
-    known = [found for found in local_changes if found.synced is not None or found.copy is not None]
+    known = [
+        found for found in local_changes if found.synced is not None or found.copy is not None
+    ]
     gone = [found for found in known if found.fingerprint is None]
-    lost = known if reasons.age is RelativeAge.FOLDER_OLDER else gone if is_old or reasons.local_deletes_enabled else []
+    lost = (
+        known
+        if reasons.age is RelativeAge.FOLDER_OLDER
+        else gone
+        if is_old or reasons.local_deletes_enabled
+        else []
+    )
     journal = ledger.journal
     with ledger.transaction():
         if reasons.remote_deletes_enabled:
@@ -173,7 +183,11 @@ async def adopt_outdated_files(
     if not local_changes:
         return {}
     remote_states = {path: remote.decode(row) for path, row in remote_changes}
-    new = {path for path, found in local_changes.items() if found.synced is None and not remote_states.get(path)}
+    new = {
+        path
+        for path, found in local_changes.items()
+        if found.synced is None and not remote_states.get(path)
+    }
     copies = {path for path in new if looks_like_copy(local.name(path))}
     if not is_rolled_back:
         # Other files that the server has deleted are left to `plan.stale_copies`.
@@ -184,7 +198,8 @@ async def adopt_outdated_files(
     files = {
         path: found
         for path, found in local_changes.items()
-        if _is_file(found) and (path in new or _may_be_outdated(found, remote_states, is_rolled_back=is_rolled_back))
+        if _is_file(found)
+        and (path in new or _may_be_outdated(found, remote_states, is_rolled_back=is_rolled_back))
     }
     if not files:
         return {}
@@ -201,16 +216,24 @@ async def adopt_outdated_files(
 
 
 async def record_as_outdated(
-    context: PassContext, local_changes: dict[str, LocalChange], older: Collection[str], pending: Container[str]
+    context: PassContext,
+    local_changes: dict[str, LocalChange],
+    older: Collection[str],
+    pending: Container[str],
 ) -> dict[str, bytes]:
     """Record files as synced in their local state, so that the remote state wins.
 
     The ``older`` files are removed from ``local_changes``, unless they changed again. ``pending``
     are the paths with a pending remote change. Returns the new pending deletions.
     """
-    contents = await bridge.run(read_contents, context, {path: local_changes[path] for path in older})
+    contents = await bridge.run(
+        read_contents, context, {path: local_changes[path] for path in older}
+    )
     gone = {path: b"" for path in contents if path not in pending}
-    states = [(path, unversioned_state(local_changes.pop(path), contents[path])) for path in sorted(contents)]
+    states = [
+        (path, unversioned_state(local_changes.pop(path), contents[path]))
+        for path in sorted(contents)
+    ]
 
     def record() -> None:
         with context.ledger.transaction():
@@ -265,9 +288,14 @@ def _compare(
     alike = set()
     for path, content in contents.items():
         at = original_paths[path]
-        remote_state = remote_states[at] if at in remote_states else context.ledger.synced_state(at)
+        remote_state = (
+            remote_states[at] if at in remote_states else context.ledger.synced_state(at)
+        )
         losers = remote_state.losers if isinstance(remote_state, RemoteState) else ()
-        if remote_state is not None and content.hash in {remote_state.content, *(x.content for x in losers)}:
+        if remote_state is not None and content.hash in {
+            remote_state.content,
+            *(x.content for x in losers),
+        }:
             alike.add(path)
     return contents, alike
 

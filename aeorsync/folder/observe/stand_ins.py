@@ -86,7 +86,9 @@ class Placeholders:
         return bool(odd) and not odd.isdisjoint(names.in_encodings(local.name(path)))
 
 
-def filter_local_changes(root: SafeRoot, ledger: Ledger, local_changes: dict[str, LocalChange]) -> bool:
+def filter_local_changes(
+    root: SafeRoot, ledger: Ledger, local_changes: dict[str, LocalChange]
+) -> bool:
     """Remove placeholders and the paths they represent from the local changes. Blocking.
 
     Returns:

@@ -77,7 +77,9 @@ class VersionStatus(msgspec.Struct, frozen=True):
     confirmed: frozenset[str] = frozenset()
 
 
-async def query_version_status(context: PassContext, remote_changes: Iterable[tuple[str, bytes]]) -> VersionStatus:
+async def query_version_status(
+    context: PassContext, remote_changes: Iterable[tuple[str, bytes]]
+) -> VersionStatus:
     """Query the status of versions that remote changes would delete, replace or restore.
 
     Local edits that the server does not report are queried too (`PassContext.unreported_edits`).
@@ -87,7 +89,11 @@ async def query_version_status(context: PassContext, remote_changes: Iterable[tu
     """
     rows = {**dict.fromkeys(context.unreported_edits, b""), **dict(remote_changes)}
     held, resurrected = await bridge.run(_versions_at_risk, context, rows) if rows else ({}, {})
-    bare = await bridge.run(_deleted_folders, context.ledger, rows, resurrected) if rows else set[str]()
+    bare = (
+        await bridge.run(_deleted_folders, context.ledger, rows, resurrected)
+        if rows
+        else set[str]()
+    )
     held |= dict.fromkeys(bare, Held("", "", deleted=True))
     if not held:
         return VersionStatus()
@@ -112,8 +118,14 @@ async def query_version_status(context: PassContext, remote_changes: Iterable[tu
     )  # edits that the server has seen
     for path in sorted(late):
         context.report_problem(path, ProblemReason.UNHEARD, _LATE)
-    superseded = {path for path in resurrected.keys() - not_seen if _is_superseded(rows[path], resurrected[path].version)}
-    await bridge.run(context.ledger.add_pending, dict.fromkeys(superseded, b""))  # known to be deleted
+    superseded = {
+        path
+        for path in resurrected.keys() - not_seen
+        if _is_superseded(rows[path], resurrected[path].version)
+    }
+    await bridge.run(
+        context.ledger.add_pending, dict.fromkeys(superseded, b"")
+    )  # known to be deleted
     context.remaining.retry_paths |= superseded
     resurrected = {path: one for path, one in resurrected.items() if path in not_seen}
     emptied = _directories_of_deleted(rows, resurrected)
@@ -165,7 +177,9 @@ def _deleted_folders(
     shown = {path for path, row in rows.items() if row}
     folders = {path for path in shown if remote.is_folder(remote.decode(rows[path]))}
     folders -= local.folders_above(shown.difference(folders, resurrected))
-    return {one for one in folders if tombstones.has_folder(one) and ledger.synced_state(one) is None}
+    return {
+        one for one in folders if tombstones.has_folder(one) and ledger.synced_state(one) is None
+    }
 
 
 def _versions_at_risk(
@@ -185,8 +199,12 @@ def _versions_at_risk(
                 held[path] = Held(gone.version, gone.base, deleted=True)
         elif path not in context.recreated and _needs_query(synced, row):
             held[path] = Held(synced.version, synced.base)
-    shown = {path for path, one in held.items() if _has_version(remote.decode(rows[path]), one.version)}
-    return {path: one for path, one in held.items() if path not in shown - resurrected.keys()}, resurrected
+    shown = {
+        path for path, one in held.items() if _has_version(remote.decode(rows[path]), one.version)
+    }
+    return {
+        path: one for path, one in held.items() if path not in shown - resurrected.keys()
+    }, resurrected
 
 
 def _needs_query(synced: SyncedState, row: bytes) -> bool:
@@ -237,7 +255,10 @@ async def recheck_hidden(context: PassContext) -> None:
         return
     absolute = context.scope.absolute
     reply = await context.server.seen(
-        {absolute(path): Held(synced.version, synced.base) for path, synced in hidden_states.items()}
+        {
+            absolute(path): Held(synced.version, synced.base)
+            for path, synced in hidden_states.items()
+        }
     )
     hidden = set(reply.hidden)
     seen = {path: synced for path, synced in hidden_states.items() if absolute(path) not in hidden}
@@ -251,7 +272,11 @@ def _restore_hidden(context: PassContext, seen: Mapping[str, SyncedState]) -> No
     for path, was in seen.items():
         fingerprint = context.root.look(path)
         # A partial pass may have recorded a newer state in the meantime.
-        if fingerprint is not None and fingerprint.kind is was.kind and context.ledger.synced_state(path) is None:
+        if (
+            fingerprint is not None
+            and fingerprint.kind is was.kind
+            and context.ledger.synced_state(path) is None
+        ):
             there.append((path, was))
     with context.ledger.transaction():
         context.ledger.record(there)
@@ -277,13 +302,17 @@ def withhold_hidden(context: PassContext, plan: Plan) -> None:
             return True
         if upload.synced is None and upload.fingerprint.inode in inodes:
             new = upload.path, upload.fingerprint
-            return any(is_same_file(context.root, old=old, new=new) for old in inodes[new[1].inode])
+            return any(
+                is_same_file(context.root, old=old, new=new) for old in inodes[new[1].inode]
+            )
         return False
 
     kept = {upload.path for upload in plan.uploads if is_hidden(upload)}
     for path in sorted(kept):
         context.report_problem(path, ProblemReason.REFUSED, _HIDDEN)
     # Also skip directories that contain nothing else.
-    sent = [upload.path for upload in plan.uploads if upload.fingerprint.kind is not Kind.DIRECTORY]
+    sent = [
+        upload.path for upload in plan.uploads if upload.fingerprint.kind is not Kind.DIRECTORY
+    ]
     kept |= local.folders_above(kept) - local.folders_above(set(sent) - kept)
     plan.uploads = [upload for upload in plan.uploads if upload.path not in kept]

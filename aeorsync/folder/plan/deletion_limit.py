@@ -453,7 +453,9 @@ class DeletionGuard:
         """Return the number of synced files, including those that this pass first finds equal."""
         settled = self._plan.state_updates.items()
         equal = (path for path, now in settled if now and now.kind is not Kind.DIRECTORY)
-        return self._ledger.count() + sum(self._ledger.synced_state(path) is None for path in equal)
+        return self._ledger.count() + sum(
+            self._ledger.synced_state(path) is None for path in equal
+        )
 
     def _unchecked(self, paths: set[str]) -> set[str]:
         """Return the given paths that this pass has not checked, so they may still be missing."""

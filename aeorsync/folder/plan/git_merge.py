@@ -33,7 +33,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import StaleError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.root import BadNameError, DiskError
-from aeorsync.folder.download.chunks import DamagedError, split_chunk_ids, fetch_chunks, unpack
+from aeorsync.folder.download.chunks import DamagedError, fetch_chunks, split_chunk_ids, unpack
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.local import Fingerprint, LocalChange
@@ -217,7 +217,9 @@ class _RepositoryMerge:
     def _unchanged_remotely(self, names: Iterable[str]) -> set[str]:
         """Return the branches whose remote files are unchanged since the last sync. Blocking."""
         unreported = (name for name in names if self._prefix + name not in self._rows)
-        return {name for name in unreported if self._context.ledger.synced_state(self._prefix + name)}
+        return {
+            name for name in unreported if self._context.ledger.synced_state(self._prefix + name)
+        }
 
     def _local_branches(self) -> dict[str, str]:
         """Return the tips of the local branches and tags that need merging. Blocking."""

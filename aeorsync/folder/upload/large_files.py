@@ -77,7 +77,9 @@ async def send_file(context: PassContext, step: Upload, *, durable: bool = False
     await task_group(*(send() for _ in range(IN_FLIGHT)))
 
 
-async def read_all_chunks(context: PassContext, uploads: Sequence[Upload]) -> AsyncIterator[list[Chunk]]:
+async def read_all_chunks(
+    context: PassContext, uploads: Sequence[Upload]
+) -> AsyncIterator[list[Chunk]]:
     """Yield all chunks of some files, a few at a time, for a commit that sends them along.
 
     Raises:
@@ -164,7 +166,9 @@ class LargeUpload:
         """Read the file if that was not done, and return the chunks that the server lacks."""
         if self.give.is_unread:
             may_grow = self.context.keeps_changing(self.path)
-            content = await bridge.run(read_edited, self.context.root, self.give, may_grow=may_grow)
+            content = await bridge.run(
+                read_edited, self.context.root, self.give, may_grow=may_grow
+            )
             self.give = self.give.with_content(content)
         first = {chunk_range.id: chunk_range for chunk_range in _chunk_ranges_of(self.give)}
         needed = await find_missing_chunks(self.context, [self.give])
@@ -217,7 +221,9 @@ class NewUpload(LargeUpload):
             content = Content(self._cutting.hash, self._cutting.size, b"".join(self._cut))
             with disk_errors(self.path):
                 fingerprint, may_grow = self.give.fingerprint, self._may_grow
-                await bridge.run(require_content, self._handle, fingerprint, content, may_grow=may_grow)
+                await bridge.run(
+                    require_content, self._handle, fingerprint, content, may_grow=may_grow
+                )
             self.give = self.give.with_content(content)
         await self.close()
 
@@ -271,7 +277,10 @@ class LargeUploads:
     def is_large(self, path: str, size: int) -> bool:
         """Return whether a file is transferred in the background."""
         # A running transfer continues, even if the file would now fit into a commit.
-        return size > self._context.request_sizer.request_bytes or path in self._context.traffic.uploads
+        return (
+            size > self._context.request_sizer.request_bytes
+            or path in self._context.traffic.uploads
+        )
 
     def collect_or_start(self, step: Upload) -> Upload | None:
         """Return the step to commit if its transfer is done. Otherwise start the transfer."""

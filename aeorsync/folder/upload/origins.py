@@ -102,7 +102,10 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
 
 def _moved_files(root: SafeRoot, plan: Plan, files: list[Upload]) -> dict[str, MoveSource]:
     """Return where files and symlinks were moved from, by their new paths."""
-    left = {source.synced.fingerprint.inode: source for source in _vacated_paths(plan.remote_deletes, files)}
+    left = {
+        source.synced.fingerprint.inode: source
+        for source in _vacated_paths(plan.remote_deletes, files)
+    }
     moved: dict[str, MoveSource] = {}
     if not left:
         return moved
@@ -117,12 +120,16 @@ def _moved_files(root: SafeRoot, plan: Plan, files: list[Upload]) -> dict[str, M
         {g.path: g.fingerprint for g in files},
     )
     for path, delete in plan.moves().items():
-        if delete.path not in used and _is_unchanged(fingerprints[path], delete.synced.fingerprint):
+        if delete.path not in used and _is_unchanged(
+            fingerprints[path], delete.synced.fingerprint
+        ):
             moved.setdefault(path, MoveSource(delete.path, delete.synced, delete.base))
     return moved
 
 
-def _vacated_paths(deletes: Iterable[DeleteRemote], files: Iterable[Upload]) -> Iterator[MoveSource]:
+def _vacated_paths(
+    deletes: Iterable[DeleteRemote], files: Iterable[Upload]
+) -> Iterator[MoveSource]:
     """Yield the synced files and symlinks that are no longer at their paths."""
     for delete in deletes:
         if delete.kind is not Kind.DIRECTORY:
@@ -146,7 +153,11 @@ def _is_same_file(top: int, upload: Upload, before: Fingerprint) -> bool:
 
 
 def _is_unchanged(fingerprint: Fingerprint, before: Fingerprint) -> bool:
-    return (fingerprint.kind, fingerprint.size, fingerprint.mtime_ns) == (before.kind, before.size, before.mtime_ns)
+    return (fingerprint.kind, fingerprint.size, fingerprint.mtime_ns) == (
+        before.kind,
+        before.size,
+        before.mtime_ns,
+    )
 
 
 def _was_renamed_earlier(ledger: Ledger, upload: Upload, before: SyncedState) -> bool:
@@ -167,7 +178,11 @@ def _directories(
     dropped = {delete.path for delete in plan.remote_deletes}
     above = local.folders_above([*dropped, *(upload.path for upload in plan.uploads)]) - dropped
     rows = ((path, ledger.synced_state(path)) for path in above)
-    synced = {path: before for path, before in rows if before is not None and before.kind is Kind.DIRECTORY}
+    synced = {
+        path: before
+        for path, before in rows
+        if before is not None and before.kind is Kind.DIRECTORY
+    }
     now = directory_ids.read_ids(root, synced)
     refilled = _refilled(ledger, plan, {*dropped, *renamed})
     replaced = {

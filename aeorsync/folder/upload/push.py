@@ -65,7 +65,7 @@ from aeorsync.folder.model.local import Content, chunk_ids, folders_above, path_
 from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.folder.model.steps import DeleteRemote, Plan, SentChange, Upload
 from aeorsync.folder.observe import exclusions, interrupted
-from aeorsync.folder.upload.large_files import LargeUploads, report_rejected, read_all_chunks
+from aeorsync.folder.upload.large_files import LargeUploads, read_all_chunks, report_rejected
 from aeorsync.folder.upload.origins import Origins, find_origins
 from aeorsync.folder.upload.recipes import RecipeSender, find_missing_chunks
 from aeorsync.runtime import bridge
@@ -91,7 +91,9 @@ MAX_REFUSED: Final = 100
 """After so many refusals in one pass, the rest is not sent."""
 _SMALL: Final = 32 * KIB
 _DELETE_DENIED: Final = "this key may not delete it on the server, so it will be downloaded again"
-_NOT_EMPTY_REMOTELY: Final = "it contains unsynced files on the server, so it will be created again, empty"
+_NOT_EMPTY_REMOTELY: Final = (
+    "it contains unsynced files on the server, so it will be created again, empty"
+)
 _FAR_DATE: Final = "servers store dates from 1823 to 2116, so it got the nearest such date there"
 
 
@@ -232,7 +234,9 @@ class _Push:
         for path in sorted(left):
             report_rejected(self._context, path, error)
 
-    def _read_ahead(self, ahead: deque[asyncio.Task[_Ready]], waiting: Iterator[CommitBatch]) -> None:
+    def _read_ahead(
+        self, ahead: deque[asyncio.Task[_Ready]], waiting: Iterator[CommitBatch]
+    ) -> None:
         while len(ahead) < READ_AHEAD_BATCHES and (batch := next(waiting, None)) is not None:
             self._begun.append(batch)
             ahead.append(asyncio.create_task(self._prepare(batch)))
@@ -286,7 +290,9 @@ class _Push:
                 name for step in new if step.content for name in chunk_ids(step.content.chunks)
             }
         async with turn:
-            chunks, failed = await bridge.run(read_wanted, self._context.root, files, wanted, fresh)
+            chunks, failed = await bridge.run(
+                read_wanted, self._context.root, files, wanted, fresh
+            )
         if batch.size > MAX_UNCHECKED_BYTES and any(step.synced for step in files):
             chunks = await RecipeSender(self._context).send(files, chunks)
         return self._without(batch, failed), chunks
@@ -313,7 +319,9 @@ class _Push:
             self._context.urgency.touched.update(row.path for row in rows)
             op = await bridge.run(interrupted.log_commit, self._context, rows)
             whole = [step for step in batch.uploads if step.path in self._whole]
-            stated = self._origins.paths_for_commit([row.path for row in rows], (g.path for g in batch.uploads))
+            stated = self._origins.paths_for_commit(
+                [row.path for row in rows], (g.path for g in batch.uploads)
+            )
             origins = self._origins.for_request(stated, self._context.scope)
             try:
                 began = self._context.request_sizer.start_time()
@@ -388,7 +396,9 @@ class _Push:
             report_rejected(self._context, path, error)
         return batch.without(*paths)
 
-    async def _with_modes(self, batch: CommitBatch) -> tuple[CommitBatch, Mapping[str, int] | None]:
+    async def _with_modes(
+        self, batch: CommitBatch
+    ) -> tuple[CommitBatch, Mapping[str, int] | None]:
         """Read the permission bits that are not known yet, and leave out what is gone by now.
 
         Without them the commit cannot say who may read or run a file that may be created again.
@@ -417,11 +427,18 @@ class _Push:
             step.path
             for step in uploads
             if step.synced
-            and self._context.root.is_replaced(step.path, step.synced.fingerprint, step.fingerprint)
+            and self._context.root.is_replaced(
+                step.path, step.synced.fingerprint, step.fingerprint
+            )
         }
 
     async def _record(
-        self, batch: CommitBatch, op: str, rows: list[SentChange], reply: CommitReply, since: str | None
+        self,
+        batch: CommitBatch,
+        op: str,
+        rows: list[SentChange],
+        reply: CommitReply,
+        since: str | None,
     ) -> None:
         # `PassContext.mark_if_racy` still marks as racy what was saved just before the pass.
         await bridge.run(self._context.record_commit, op, rows, reply, since, is_racy=False)
@@ -522,7 +539,10 @@ class _Push:
 
     def _report_unsent(self, batch: CommitBatch) -> None:
         text = f"it was not sent: the server refused {MAX_REFUSED} others before it"
-        for path in (*(step.path for step in batch.uploads), *(step_.path for step_ in batch.deletes)):
+        for path in (
+            *(step.path for step in batch.uploads),
+            *(step_.path for step_ in batch.deletes),
+        ):
             self._context.report_problem(path, ProblemReason.REFUSED, text)
 
 
@@ -536,7 +556,9 @@ def _changes(
     for step in plan.uploads:
         was = moves.get(step.path)
         if was is not None:
-            yield CommitBatch([] if was.path in gone else [was], [step], moves={step.path: was.path})
+            yield CommitBatch(
+                [] if was.path in gone else [was], [step], moves={step.path: was.path}
+            )
             continue
         # If only times or the executable bit changed, there are no bytes to send.
         is_sent = step.is_unread or step.content is not None
@@ -559,13 +581,19 @@ def _ordered_deletes(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]
             turned.add(step.path)
     drops.sort(key=lambda step_: step_.path.split("/"), reverse=True)
     blocking = [
-        step_ for step_ in drops if turned and not turned.isdisjoint(path_and_ancestors(step_.path))
+        step_
+        for step_ in drops
+        if turned and not turned.isdisjoint(path_and_ancestors(step_.path))
     ]
     return blocking, drops
 
 
 def _request(
-    batch: CommitBatch, scope: RemoteScope, op: str, since: str | None, modes: Mapping[str, int] | None
+    batch: CommitBatch,
+    scope: RemoteScope,
+    op: str,
+    since: str | None,
+    modes: Mapping[str, int] | None,
 ) -> CommitRequest:
     """Return the request that commits a batch, of which all files were read.
 

@@ -67,7 +67,10 @@ def _unknown(context: PassContext, uploads: Iterable[Upload]) -> set[bytes]:
         if content is None:
             continue
         if synced is None and content.size >= MIN_LOCAL_COPY_SIZE:
-            synced = next((duplicate for _, duplicate in context.ledger.by_content(content.hash, limit=1)), None)
+            synced = next(
+                (duplicate for _, duplicate in context.ledger.by_content(content.hash, limit=1)),
+                None,
+            )
         own = chunk_ids(content.chunks)
         names.update(own if synced is None else set(own).difference(chunk_ids(synced.chunks)))
     return names

@@ -12,7 +12,7 @@ from aeorsync.cli.conflicts.local_paths import (
     version_shown,
 )
 from aeorsync.client.model import ConflictVersion
-from aeorsync.folder.ledger.registry import FolderRegistry, Note
+from aeorsync.folder.ledger.registry import FolderRegistry, StatusRecord
 from aeorsync.folder.model.events import Conflicted
 
 COPY = "a (conflict ab12 2026-11-21 10-00-00).txt"
@@ -33,7 +33,7 @@ def docs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (docs / f"sub/{COPY}").write_bytes(b"beside")
     place = FolderRegistry(tmp_path / "state/aeorsync").place(docs, "http://h:1", "/team")
     place.make()
-    note = Note(
+    note = StatusRecord(
         local=str(docs),
         url="http://h:1",
         path="/team",

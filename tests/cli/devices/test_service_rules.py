@@ -17,7 +17,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.core import own_files
 from aeorsync.core.paths import parse
 from aeorsync.folder.ledger import pause
-from aeorsync.folder.ledger.registry import Note
+from aeorsync.folder.ledger.registry import StatusRecord
 
 ROOT = Path(__file__).parents[3]
 URL = "https://nas.example"
@@ -149,7 +149,9 @@ def test_the_wait_for_the_service_is_bounded_only_while_it_makes_no_progress(
 
     def status(_: object) -> FolderStatus:
         left = 60 - minutes[0] * makes_progress
-        note = Note(local=str(tmp_path), url=URL, path="/notes", started_at=1, waiting=left)
+        note = StatusRecord(
+            local=str(tmp_path), url=URL, path="/notes", started_at=1, waiting=left
+        )
         return FolderStatus(note, ClientState.STARTING if left else ClientState.WATCHING)
 
     clock = SimpleNamespace(now_ms=lambda: 1, monotonic=lambda: minutes[0] * 60)
@@ -179,7 +181,7 @@ def test_under_cron_an_earlier_watcher_that_takes_the_folder_late_is_restarted(
             started_at[0] = 3
 
     def status(_: object) -> FolderStatus:
-        note = Note(local=str(tmp_path), url=URL, path="/notes", started_at=started_at[0])
+        note = StatusRecord(local=str(tmp_path), url=URL, path="/notes", started_at=started_at[0])
         return FolderStatus(note, ClientState.WATCHING if seconds[0] > 5 else ClientState.NONE)
 
     clock = SimpleNamespace(now_ms=lambda: 2, monotonic=lambda: seconds[0])

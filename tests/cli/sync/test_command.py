@@ -34,7 +34,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.folder.disk.root import RootGoneError
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, FolderState
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, FolderState, StatusRecord
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Outcome, Phase, PlannedAction, ProblemReason, Report, Side
 from aeorsync.folder.model.options import Options
@@ -129,7 +129,7 @@ def sync(aeorsync: Call) -> Call:
     return partial(aeorsync, "sync")
 
 
-def note_in(home: Path) -> Note:
+def note_in(home: Path) -> StatusRecord:
     ((_, note),) = FolderRegistry(home / "state" / "aeorsync").all()
     return note
 

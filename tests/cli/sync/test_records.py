@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.lock import PairLock, lock_path
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, FolderState
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, FolderState, StatusRecord
 from tests.cli.conftest import Call
 
 GOOD, WRONG = "http://files.example:6830", "http://flies.example:6830"
@@ -24,7 +24,7 @@ def home(tmp_path: Path) -> Iterator[Path]:
 def synced(home: Path, url: str, state: FolderState = FolderState.SYNCED) -> FolderRecord:
     place = FolderRegistry(home / "state/aeorsync").new(home / "docs", url, "/docs")
     place.make()
-    place.write(Note(local=str(home / "docs"), url=url, path="/docs", state=state))
+    place.write(StatusRecord(local=str(home / "docs"), url=url, path="/docs", state=state))
     place.ledger.touch()
     return place
 

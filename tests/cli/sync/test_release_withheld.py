@@ -7,7 +7,12 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Note, StoredProblem
+from aeorsync.folder.ledger.registry import (
+    FolderRecord,
+    FolderRegistry,
+    StatusRecord,
+    StoredProblem,
+)
 from tests.cli.conftest import Call
 
 URL = "http://files.example:6830"
@@ -20,7 +25,9 @@ def place(tmp_path: Path) -> FolderRecord:
     place = FolderRegistry(tmp_path / "state/aeorsync").new(tmp_path / "docs", URL, "/docs")
     place.make()
     problems = [StoredProblem(path, "withheld", "") for path in PATHS]
-    place.write(Note(local=str(tmp_path / "docs"), url=URL, path="/docs", problems=problems))
+    place.write(
+        StatusRecord(local=str(tmp_path / "docs"), url=URL, path="/docs", problems=problems)
+    )
     with Ledger(place.ledger) as ledger:
         ledger.journal.withheld.update(dict.fromkeys(PATHS, 0))
     return place

@@ -6,12 +6,12 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from aeorsync.folder.ledger.registry import FolderRecord, Note, FolderState, StoredProblem
+from aeorsync.folder.ledger.registry import FolderRecord, FolderState, StatusRecord, StoredProblem
 from tests.support.small_disk import fill, tmpfs
 
 
 def test_on_a_full_disk_the_note_tells_how_the_folder_stands_now(tmp_path: Path) -> None:
-    note = Note(local="/f", url="http://a:1", path="/")
+    note = StatusRecord(local="/f", url="http://a:1", path="/")
     problems = [StoredProblem(f"file {number}", "disk", "No space left") for number in range(1000)]
     full = replace(note, state=FolderState.PROBLEMS, problem_count=1000, problems=problems)
     with tmpfs(tmp_path / "small", "1m") as small:

@@ -17,7 +17,7 @@ from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.config.profiles import Profile, Profiles
 from aeorsync.config.settings import AuthMode, Settings
 from aeorsync.core.auth.tokens import SigningKey
-from aeorsync.folder.ledger.registry import FolderRecord, Note
+from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord
 from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import SystemClock
@@ -188,7 +188,7 @@ def _acts(base: Path, number: int) -> list[Callable[[], object]]:
     return [
         login,
         place.make,
-        lambda: place.write(Note(local="/l", url="u", path="/", waiting=number)),
+        lambda: place.write(StatusRecord(local="/l", url="u", path="/", waiting=number)),
     ]
 
 

@@ -13,7 +13,7 @@ from typing import Any, Self
 
 import msgspec
 
-from aeorsync.folder.ledger.registry import FolderRegistry, Note
+from aeorsync.folder.ledger.registry import FolderRegistry, StatusRecord
 from tests.support.nodes import wait_until
 
 
@@ -88,7 +88,7 @@ class FolderProcess:
     def note(self) -> dict[str, Any]:
         """The same from its note, for who asks often: the command costs a process each time."""
         found = FolderRegistry(self.state / "aeorsync").containing(self.root.resolve())
-        note = found[0][1] if found else Note(local="", url="", path="")
+        note = found[0][1] if found else StatusRecord(local="", url="", path="")
         return dict(msgspec.to_builtins(note))
 
     def await_state(self, state: str) -> None:
