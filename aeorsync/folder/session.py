@@ -47,9 +47,9 @@ from aeorsync.folder.model.events import (
 )
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
-from aeorsync.folder.observe import renewal
+from aeorsync.folder.observe import state_reset
 from aeorsync.folder.observe.private_folders import PrivateFolders
-from aeorsync.folder.observe.renewal import generation_key
+from aeorsync.folder.observe.state_reset import generation_key
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.sync_pass import ScanScope, SyncPair, SyncPass
 from aeorsync.folder.transfers import TransferManager
@@ -403,7 +403,7 @@ class FolderSync:
             return
         if key := generation_key(pair.ledger, pair.scope):
             with suppress(AeorError, OSError):
-                renewal.increment_generation(pair.root, pair.ledger, key)
+                state_reset.increment_generation(pair.root, pair.ledger, key)
                 pair.is_generation_current, self._generation_incremented_at = (
                     True,
                     self._clock.monotonic(),

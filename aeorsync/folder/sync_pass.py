@@ -44,10 +44,10 @@ from aeorsync.folder.model.local import Content, LocalChange
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.observe import exclusions, interrupted, renewal, stand_ins
+from aeorsync.folder.observe import exclusions, interrupted, stand_ins, state_reset
 from aeorsync.folder.observe.changes import RemoteChangeReader
 from aeorsync.folder.observe.private_folders import PrivateFolders
-from aeorsync.folder.observe.renewal import RelativeAge
+from aeorsync.folder.observe.state_reset import RelativeAge
 from aeorsync.folder.observe.unseen import (
     VersionStatus,
     query_version_status,
@@ -302,7 +302,7 @@ class SyncPass:
         )
         await bridge.run(adopt_conflict_copies, self._context, local_changes, remote_changes)
         if pair.is_rolled_back or self._options.direction is not Direction.PUSH:
-            gone = await renewal.adopt_outdated_files(
+            gone = await state_reset.adopt_outdated_files(
                 self._context, local_changes, remote_changes, is_rolled_back=pair.is_rolled_back
             )
             remote_changes = sorted([*remote_changes, *gone.items()])
@@ -437,14 +437,14 @@ class SyncPass:
         if journal.rules != salt:
             with self._ledger.transaction():
                 journal.cursor, journal.rules = None, salt
-                renewal.begin_fresh_start(self._ledger)
+                state_reset.begin_fresh_start(self._ledger)
         self._needs_listing = journal.cursor is None
 
     def _discard_unreliable_state(self) -> None:
         pair, ledger = self._pair, self._ledger
-        key = renewal.generation_key(ledger, pair.scope)
-        age = renewal.compare_generations(pair.root, ledger, key) if key else RelativeAge.SAME
-        needed = renewal.find_reset_reasons(ledger, self._options, age)
+        key = state_reset.generation_key(ledger, pair.scope)
+        age = state_reset.compare_generations(pair.root, ledger, key) if key else RelativeAge.SAME
+        needed = state_reset.find_reset_reasons(ledger, self._options, age)
         if needed.is_needed:
             self._rules = replace(self._rules, copies=ignore_files_first.copies(ledger))
             scan = self._new_scan()
@@ -455,10 +455,10 @@ class SyncPass:
                 self._clean_temp_files(scan)
                 problems = list(self._problems)
                 local_changes = list(self._new_scan().all())
-            renewal.discard_unreliable(ledger, needed, local_changes)
+            state_reset.discard_unreliable(ledger, needed, local_changes)
             self._problems[:] = problems
         if not self._options.dry_run:
-            ledger.journal.deletions = renewal.deletion_flags(self._options)
+            ledger.journal.deletions = state_reset.deletion_flags(self._options)
         pair.is_rolled_back = age is not RelativeAge.SAME
         if pair.is_rolled_back:
             text = f"{age.value}: both sides will be compared again"

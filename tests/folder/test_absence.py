@@ -15,7 +15,7 @@ from aeorsync.core.paths import parse
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.options import Options
-from aeorsync.folder.observe import renewal
+from aeorsync.folder.observe import state_reset
 from aeorsync.folder.scan import listing
 from aeorsync.runtime.disk import birth, mounts
 from aeorsync.storage.maintenance.collector import Collector
@@ -218,7 +218,7 @@ def test_a_disk_that_one_computer_sees_as_a_share_is_known_to_both(
         versions(b, f"after {number}")
         with (
             patch.object(mounts, "kind", lambda _: "nfs4"),
-            patch.object(renewal, "_ATTRIBUTE", "user.unseen."),
+            patch.object(state_reset, "_ATTRIBUTE", "user.unseen."),
         ):
             at_work.sync()
         assert [text for name, text in a.texts.items() if name[0] != "."] == [f"after {number}"]

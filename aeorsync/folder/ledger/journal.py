@@ -310,7 +310,7 @@ class Journal:
     folder_id = NamedRecord("folder id", TEXT)
     """The id in the folder; ledgers from before the ids have only `root`."""
     generation = NamedRecord("generation", TEXT)
-    """Key, generation, and the next one while it is written (`observe.renewal`)."""
+    """Key, generation, and the next one while it is written (`observe.state_reset`)."""
     tag = NamedRecord("tag", TEXT)
     """The tag in the names of this folder's temporary files."""
 

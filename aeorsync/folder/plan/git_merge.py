@@ -38,7 +38,7 @@ from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.local import Fingerprint, LocalChange
 from aeorsync.folder.model.remote import RemoteState
-from aeorsync.folder.observe.renewal import record_as_outdated
+from aeorsync.folder.observe.state_reset import record_as_outdated
 from aeorsync.folder.scan.program_files import is_note
 from aeorsync.runtime import bridge
 from aeorsync.wire.limits import MIB

@@ -41,7 +41,7 @@ from aeorsync.folder.model.events import Noted, Planned, PlannedAction, ProblemR
 from aeorsync.folder.model.local import FOLDER, LocalChange, SyncedState
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import is_folder
-from aeorsync.folder.observe.renewal import read_contents, unversioned_state
+from aeorsync.folder.observe.state_reset import read_contents, unversioned_state
 from aeorsync.folder.plan import withheld
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.scan import program_files
