@@ -44,7 +44,7 @@ from aeorsync.folder.model.local import Content, LocalChange
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.observe import exclusions, interrupted, stand_ins, state_reset
+from aeorsync.folder.observe import exclusions, interrupted, placeholders, state_reset
 from aeorsync.folder.observe.changes import RemoteChangeReader
 from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.observe.state_reset import RelativeAge
@@ -509,7 +509,7 @@ class SyncPass:
         self._new_excluded_subtrees, self._last_scan = scan.apart, scan
         self._context.stats.unscanned |= scan.unread
         exclusions.keep_parent_directories(self._ledger, self._excluded_subtrees, found)
-        self._has_new_placeholders |= stand_ins.filter_local_changes(
+        self._has_new_placeholders |= placeholders.filter_local_changes(
             self._pair.root, self._ledger, found
         )
         return scan, found
@@ -554,7 +554,7 @@ class SyncPass:
         notes, growing = self._not_to_upload(local_changes)
         planner = Planner(policy, self._conflicted, notes.keys() | growing)
         selection = Selection(self._pair.root, self._rules)
-        elsewhere = stand_ins.Placeholders(self._pair.root)
+        elsewhere = placeholders.Placeholders(self._pair.root)
         is_all = self._scan_scope.paths is None or self._scan_scope.all_pending
         self._remote_excluded_subtrees = exclusions.find_remote_own_data(
             self._ledger, dict(remote_changes), is_all=is_all

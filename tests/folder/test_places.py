@@ -340,7 +340,7 @@ def test_a_stand_in_that_an_older_client_sent_is_not_deleted_here_when_it_goes_t
     a: Person, b: Person
 ) -> None:
     a.write("report.txt.nextcloud", " ")
-    with patch("aeorsync.folder.observe.stand_ins.program_files._ENDS", ()):
+    with patch("aeorsync.folder.observe.placeholders.program_files._ENDS", ()):
         sync(a, b)
         b.delete("report.txt.nextcloud")
         b.sync()

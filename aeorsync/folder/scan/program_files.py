@@ -23,7 +23,7 @@ There are four kinds, recognised by names that nothing else has:
         FETCH_HEAD, the lists that `git gc` writes, and the like
 
     stand-ins                   of other sync clients: NAME is in their cloud and not here. They
-                                never travel, and NAME is not deleted (`observe.stand_ins`)
+                                never travel, and NAME is not deleted (`observe.placeholders`)
         NAME.nextcloud          of one byte; likewise NAME.owncloud
         .NAME.icloud            some hundred bytes
         NAME.cloud, .cloudf     empty: odrive, for files and for folders
