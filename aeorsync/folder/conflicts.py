@@ -42,7 +42,7 @@ from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.disk.file_content import content_of, modes_of
 from aeorsync.folder.disk.root import LostError
 from aeorsync.folder.download.large_files import fetch_file
-from aeorsync.folder.download.placing import LocalWriter
+from aeorsync.folder.download.local_writer import LocalWriter
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Conflicted, ProblemReason, Settled, Uploaded

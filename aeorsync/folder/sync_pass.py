@@ -35,7 +35,7 @@ from aeorsync.folder.disk import directory_ids, identity, temp_names
 from aeorsync.folder.disk.file_content import read_fresh
 from aeorsync.folder.disk.leftovers import end_needless, sweep
 from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.download.placing import LocalWriter, apply_case_renames
+from aeorsync.folder.download.local_writer import LocalWriter, apply_case_renames
 from aeorsync.folder.download.pull import pull
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.download.placing import OpenDirectories
+from aeorsync.folder.download.local_writer import OpenDirectories
 from tests.tools.crashes.folder import STORIES, FolderStory
 from tests.tools.crashes.stories import cut_everywhere, cut_here_and_there, record
 from tests.tools.crashes.test_recorder import left

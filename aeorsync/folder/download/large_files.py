@@ -31,7 +31,7 @@ from aeorsync.folder.download.chunks import (
     find_sources,
     split_chunk_ids,
 )
-from aeorsync.folder.download.placing import (
+from aeorsync.folder.download.local_writer import (
     LocalWriter,
     NoFolderError,
     OpenDirectories,

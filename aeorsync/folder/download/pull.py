@@ -35,7 +35,7 @@ from aeorsync.folder.download.chunks import (
     split_chunk_ids,
 )
 from aeorsync.folder.download.large_files import PER_FILE_ERRORS, LargeDownload
-from aeorsync.folder.download.placing import (
+from aeorsync.folder.download.local_writer import (
     MAX_OPEN_DIRECTORIES,
     DownloadBatch,
     LocalWriter,

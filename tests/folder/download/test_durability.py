@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.folder.download import placing
+from aeorsync.folder.download import local_writer
 from aeorsync.runtime.disk import durable, mounts
 from tests.folder.stories import Person, share
 
-NAMES = [f"d{n}/f" for n in range(2 * placing.MAX_INDIVIDUAL_FSYNCS)]
+NAMES = [f"d{n}/f" for n in range(2 * local_writer.MAX_INDIVIDUAL_FSYNCS)]
 
 
 @pytest.fixture

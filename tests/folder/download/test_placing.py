@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from aeorsync.core.versions import Kind
-from aeorsync.folder.download.placing import _move_records
+from aeorsync.folder.download.local_writer import _move_records
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.local import ConflictCopy, Fingerprint
 

@@ -16,7 +16,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError, NotFoundError, OverloadedError, UnavailableError
 from aeorsync.folder.context import PassContext, synced_states_after_commit
 from aeorsync.folder.disk.root import RootGoneError
-from aeorsync.folder.download.placing import StateUpdates
+from aeorsync.folder.download.local_writer import StateUpdates
 from aeorsync.folder.download.pull import _Pull
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.options import Options

@@ -31,7 +31,7 @@ from aeorsync.core.paths import parse
 from aeorsync.core.versions import Content, Kind, decode_entry
 from aeorsync.folder import transfers
 from aeorsync.folder.disk import temp_names
-from aeorsync.folder.download import placing
+from aeorsync.folder.download import local_writer
 from aeorsync.folder.model.events import Outcome
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.session import FolderSync
@@ -139,7 +139,7 @@ class Server:
     def sync(self, base: Path) -> Outcome:
         """Make a folder equal to it, as a client does in one pass."""
         with ExitStack() as stack:
-            stack.enter_context(patch.object(placing, "MAX_INDIVIDUAL_FSYNCS", self.few))
+            stack.enter_context(patch.object(local_writer, "MAX_INDIVIDUAL_FSYNCS", self.few))
             for name in ("LEAST", "MOST", "FIRST"):
                 stack.enter_context(patch.object(transfers, name, _LARGE))
             return run(self._sync(base), 60)
