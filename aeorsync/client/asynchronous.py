@@ -1,19 +1,11 @@
 """The asynchronous client."""
 
+from abc import ABCMeta
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
+from aeorsync.client.base import BaseClient
 from aeorsync.client.call import PATIENCE_S, connect, consistency_headers
-from aeorsync.client.calls.conflicts import ConflictCalls
-from aeorsync.client.calls.downloading import DownloadCalls
-from aeorsync.client.calls.keys import KeyCalls
-from aeorsync.client.calls.queries import QueryCalls
-from aeorsync.client.calls.searching import SearchCalls
-from aeorsync.client.calls.server import NodeCalls
-from aeorsync.client.calls.snapshots import VersionCalls
-from aeorsync.client.calls.timelines import TimelineCalls
-from aeorsync.client.calls.trees import TreeCalls
-from aeorsync.client.calls.writing import WriteCalls
 from aeorsync.core.paths import parse
 from aeorsync.remote.connection import Connection
 
@@ -21,18 +13,7 @@ if TYPE_CHECKING:
     from aeorsync.client.private.folder import AsyncPrivateFolder
 
 
-class AsyncClient(  # one client class combines all groups of calls
-    DownloadCalls,
-    WriteCalls,
-    TreeCalls,
-    SearchCalls,
-    VersionCalls,
-    TimelineCalls,
-    ConflictCalls,
-    QueryCalls,
-    KeyCalls,
-    NodeCalls,
-):
+class AsyncClient(BaseClient, metaclass=ABCMeta):
     """An asynchronous client for one server, bound to one event loop.
 
     Methods raise the exceptions in `aeorsync.errors`, for example `NotFoundError` if a path does
@@ -101,6 +82,8 @@ class AsyncClient(  # one client class combines all groups of calls
         """
         from aeorsync.client.private import folder, vault  # noqa: PLC0415  # loads the ciphers
 
+        # Programs written for earlier releases may test a folder with ``isinstance``.
+        AsyncClient.register(folder.AsyncPrivateFolder)
         key, _ = await vault.unlock(self, parse(path), passphrase)
         return folder.AsyncPrivateFolder(self, parse(path), key)
 

@@ -19,7 +19,7 @@ from functools import partial, wraps
 from pathlib import Path
 from queue import SimpleQueue
 from types import TracebackType
-from typing import Any, Concatenate, Final, Literal, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Final, Literal, ParamSpec, Self, TypeVar
 from weakref import WeakSet
 
 from aeorsync.client.asynchronous import AsyncClient
@@ -29,6 +29,9 @@ from aeorsync.client.flow import Flow
 from aeorsync.client.model import Entry
 from aeorsync.runtime.concurrency.loop_thread import Calls, Portal
 from aeorsync.wire.limits import MIB
+
+if TYPE_CHECKING:
+    from aeorsync.client.private.folder import AsyncPrivateFolder
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -308,7 +311,8 @@ class Client:
             consistency=consistency,
             read=read,
         )
-        self.inner, self.portal = self._make(), Portal()
+        self.inner: AsyncClient | AsyncPrivateFolder = self._make()
+        self.portal = Portal()
         _clients.add(self)
 
     def __reduce__(self) -> tuple[object, ...]:

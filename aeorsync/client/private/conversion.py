@@ -20,7 +20,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
-from aeorsync.client.asynchronous import AsyncClient
+from aeorsync.client.base import BaseClient
 from aeorsync.client.calls.downloading import Progress
 from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder
@@ -67,7 +67,7 @@ class Conversion:
         files: Files and symlinks that were found in the private folder before the purge.
     """
 
-    def __init__(self, node: AsyncClient, root: str, progress: Progress) -> None:
+    def __init__(self, node: BaseClient, root: str, progress: Progress) -> None:
         self._node = node
         self._root = root
         self._staging = root + STAGING

@@ -35,6 +35,15 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
     a node withholds a file or serves an older version.
     """
 
+    async def private(self, path: str, *, passphrase: str) -> NoReturn:
+        """Raise `BadRequestError`, because private folders cannot be nested."""
+        del path, passphrase
+        raise BadRequestError(f"{self.root} is private already. Nothing was sent")
+
+    async def make_private(self, path: str, *, passphrase: str) -> NoReturn:
+        """Raise `BadRequestError`, because private folders cannot be nested."""
+        await self.private(path, passphrase=passphrase)
+
     async def search_texts(self, *_words: Any, **_how: Any) -> NoReturn:  # noqa: ANN401
         """Raise `BadRequestError`. Use `search` or `query`, which match names locally."""
         raise BadRequestError(f"{self.root} is private: nodes cannot search it")

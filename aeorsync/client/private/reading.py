@@ -1,6 +1,6 @@
 """Reads metadata, lists folders and reads files in a private folder.
 
-The classes in this package override methods of `AsyncClient`. All other methods use a connection
+The classes in this package override methods of `BaseClient`. All other methods use a connection
 that rejects every request, so none of them can leak a plaintext name or content to a node.
 """
 
@@ -10,8 +10,8 @@ from typing import Any, Final, NoReturn
 
 from msgspec.structs import replace
 
-from aeorsync.client.asynchronous import AsyncClient
-from aeorsync.client.call import Consistency, Query
+from aeorsync.client.base import BaseClient
+from aeorsync.client.call import PATIENCE_S, Consistency, Query
 from aeorsync.client.calls.reading import Download
 from aeorsync.client.model import Entry
 from aeorsync.client.private.pieces import PrivateDownload
@@ -58,15 +58,17 @@ class _RejectingConnection(Connection):
         )
 
 
-class PrivateReads(AsyncClient):
+class PrivateReads(BaseClient):
     """Stat, list and read calls for a private folder.
 
     Attributes:
         root: The path of the private folder.
     """
 
-    def __init__(self, node: AsyncClient, root: str, key: FolderKey) -> None:
-        super().__init__(node.address, connection=_RejectingConnection(node.address, root))
+    is_private = True
+
+    def __init__(self, node: BaseClient, root: str, key: FolderKey) -> None:
+        super().__init__(_RejectingConnection(node.address, root), PATIENCE_S)
         self.root = root
         self.store = EncryptedStore(node, root, key)
         self._node = node
@@ -176,8 +178,8 @@ class PrivateReads(AsyncClient):
             wanted = [one for one in wanted if not remote[one].is_folder]
             wanted = [one for one in wanted if depth < 0 or len(names[one]) <= depth + 1]
         yield await self._decrypt_entries(
-            {one: remote[one] for one in sorted(wanted, key=names.get)}, state
-        )  # type: ignore[arg-type]  # all are there
+            {one: remote[one] for one in sorted(wanted, key=names.__getitem__)}, state
+        )
 
     async def _query_pages(
         self,

@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from aeorsync.client.asynchronous import AsyncClient
+from aeorsync.client.base import BaseClient
 from aeorsync.client.calls.downloading import Progress
 from aeorsync.client.model import Entry
 from aeorsync.client.private import vault
@@ -74,7 +74,7 @@ class RenewalResult(NamedTuple):
     passphrases: dict[str, str]
 
 
-async def begin(node: AsyncClient, root: str, passphrase: str) -> UnlockedFolder:
+async def begin(node: BaseClient, root: str, passphrase: str) -> UnlockedFolder:
     """Unlock a folder with its old passphrase, even after an interrupted renewal.
 
     Raises:
@@ -98,7 +98,7 @@ async def begin(node: AsyncClient, root: str, passphrase: str) -> UnlockedFolder
 
 
 async def renew(
-    node: AsyncClient,
+    node: BaseClient,
     begun: UnlockedFolder,
     passphrase: str,
     progress: Progress,
@@ -154,7 +154,7 @@ async def _require_successor(aside: EncryptedStore, root: str) -> None:
     )
 
 
-async def _create_new_store(node: AsyncClient, root: str, passphrase: str) -> AsyncPrivateFolder:
+async def _create_new_store(node: BaseClient, root: str, passphrase: str) -> AsyncPrivateFolder:
     """Create an empty private folder next to ``root``, with a name unique to this renewal."""
     above, _, name = root.rpartition("/")
     left = paths.literal(name + _NEW) + "?" * 8

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
-from aeorsync.client.asynchronous import AsyncClient
+from aeorsync.client.base import BaseClient
 from aeorsync.client.call import Backoff
 from aeorsync.client.model import FILE, SYMLINK, Entry
 from aeorsync.client.private import vault
@@ -92,7 +92,7 @@ class Sealed(NamedTuple):
 class EncryptedStore:
     """The encrypted store of a private folder, bound to one event loop. Paths are absolute."""
 
-    def __init__(self, node: AsyncClient, root: str, key: FolderKey) -> None:
+    def __init__(self, node: BaseClient, root: str, key: FolderKey) -> None:
         self.node = node
         self.root = root
         self.key = key
