@@ -1,20 +1,20 @@
-"""One folder below the root, held open, and the changes to its entries, by name.
+"""Race-safe operations on the entries of one open directory below the root.
 
-New files and symlinks are *staged* under a temporary name before they take their place.
+New files and symlinks are *staged* under a temporary name before they are renamed into place.
 
-Names are single components, checked by `names.flaw`; no symlink is followed. A call that changes
-an entry says what it expects there: a fingerprint that was seen, or None for "nothing". The user
-may change anything at any moment, also between the check and the rename, so no call relies on the
+Names are single components, validated by `names.path_error`, and no symlink is followed. A call
+that changes an entry states what it expects to find: a fingerprint, or None for no entry. The user
+may change anything at any time, even between the check and the rename, so no call relies on the
 check alone:
 
-    put over nothing     the rename itself fails if the name is taken
-    put over something   both swap names; then what came away is compared with what was expected
-    delete               the entry gets a temporary name; then it is compared; then it is deleted
+    create     the rename itself fails if the name exists
+    replace    the two entries are exchanged, then the old one is compared with the expected one
+    delete     the entry is renamed to a temporary name, then compared, then deleted
 
-If what came away is not as expected, or another program has it open for writing, it goes back to
-its name, and the call raises `ChangedError`. If the user has taken that name meanwhile, it gets
-another one beside it (``name (rescued 1f3a)``). So no bytes of the user are ever lost. At worst, a
-name stands for the wrong one of two versions for some microseconds.
+If the old entry is not as expected, or another program has it open for writing, it gets its name
+back and the call raises `ChangedError`. If the user has reused that name in the meantime, the
+entry gets a similar one (``name (rescued 1f3a)``). User data is therefore never lost. At worst, a
+name refers to the wrong one of two versions for some microseconds.
 """
 
 import errno
@@ -54,11 +54,11 @@ class ChangedError(StaleError):
 
 
 class ReplacedError(ChangedError):
-    """It was put in its place, and is there no more: a program has moved or replaced it."""
+    """Another program moved or replaced the entry right after it was installed."""
 
 
 class NameTakenError(ConflictError):
-    """The disk takes the name for that of another entry, which is kept."""
+    """The file system treats the name as that of another entry, which is kept."""
 
 
 class Handle(int):
@@ -74,13 +74,13 @@ class Handle(int):
 
 
 class Owner(msgspec.Struct, frozen=True):
-    """What all folders below a root share.
+    """Settings shared by all directories below a root.
 
     Attributes:
-        tag: Stands in the names of temporary files.
-        device: Device of the root; an entry on another one takes no part.
+        tag: The tag in the names of temporary files.
+        device: Device of the root. Entries on other devices are not synced.
         mode: Permission bits that new entries may have.
-        leads_to: Whether a path from the root still leads to a folder that is held open.
+        leads_to: Tests whether a path from the root still leads to an open directory.
     """
 
     tag: str
@@ -94,8 +94,8 @@ class Access(NamedTuple):
     """The local metadata of a file, which the file that replaces it inherits.
 
     Attributes:
-        people: Its access control list, as Linux stores it; empty for none.
-        attributes: Names and values of its extended attributes in ``user.``, such as tags.
+        acl: The access control list as Linux stores it, or empty for none.
+        attributes: Names and values of the extended attributes in ``user.``, such as tags.
     """
 
     mode: int
@@ -106,7 +106,7 @@ class Access(NamedTuple):
 
     @classmethod
     def of(cls, handle: int) -> "Access":
-        """Return that of an open file."""
+        """Return the metadata of an open file."""
         found = os.fstat(handle)
         people = b""
         with suppress(OSError, AttributeError):
@@ -115,9 +115,9 @@ class Access(NamedTuple):
         return cls(found.st_mode & 0o777, found.st_uid, found.st_gid, people, attributes)
 
     def give(self, handle: int) -> None:
-        """Give an open file the same owner, group, list and attributes, as far as possible.
+        """Apply the owner, group, ACL and attributes to an open file, as far as possible.
 
-        Only root may give files away; others may choose among their own groups.
+        Only root may change the owner. Other users may choose among their own groups.
         """
         # These come first: they need write permission, which the owner and the list may take away.
         for name, value in self.attributes:
@@ -221,12 +221,12 @@ class Directory:
             return None
 
     def look(self, name: str) -> Fingerprint | None:
-        """Return how an entry looks; None when it does not exist, or is a special file."""
+        """Return the fingerprint of an entry, or None if it is missing or a special file."""
         found = self.stat(name)
         return found and Fingerprint.of(found)
 
     def access(self, name: str) -> Access | None:
-        """Return who may use a file; None when it does not exist."""
+        """Return the inheritable metadata of a file, or None if it does not exist."""
         try:
             with self.open(name) as handle:
                 return Access.of(handle)
@@ -250,7 +250,7 @@ class Directory:
         return Handle(handle)
 
     def open_whole(self, name: str) -> Handle:
-        """Open a file to learn its content, which holds for as long as it looks the same."""
+        """Open a file for hashing, so that a later write changes its fingerprint."""
         handle = self.open(name)
         leases.date_next_write(handle)
         return handle
@@ -344,13 +344,13 @@ class Directory:
         return Staged(self.handle, name, -1, local.inode(found), self.owner.mode)
 
     def place(self, staged: Staged, name: str, expected: Fingerprint | None) -> Fingerprint:
-        """Give a staged file or symlink its name, in place of what is expected; return its look.
+        """Rename a staged entry over the ``expected`` one, and return its fingerprint.
 
         Raises:
-            ChangedError: Something else is there; it is kept, and so is the staged file.
-            ReplacedError: It had its place, and a program has moved or replaced it since.
-            NameTakenError: The disk takes the name for that of another entry; both are kept.
-            OSError: The disk refused; both are kept.
+            ChangedError: Another entry is there. It is kept, and so is the staged file.
+            ReplacedError: A program moved or replaced the entry right after the rename.
+            NameTakenError: The name collides with that of another entry. Both are kept.
+            OSError: The file system reported an error. Both are kept.
         """
         self._require_place()
         staged.folder = self.handle
@@ -436,7 +436,7 @@ class Directory:
         durable.sync_handle(self.handle)
 
     def give_back(self, away: str, name: str) -> str:
-        """Give an entry its own name back, or one beside it when that is taken; return which."""
+        """Restore an entry's name, or use a similar one if it is taken. Return the name."""
         wanted = name
         while True:
             try:
@@ -471,7 +471,7 @@ class Directory:
         self._keep_end(name, os.unlink)
 
     def _keep_end(self, name: str, undo: Callable[..., None]) -> None:
-        """Undo what was just created if the disk has cut off the end of its name."""
+        """Undo a creation if the file system truncated the end of the name."""
         try:
             names.require_kept(self.handle, name)
         except OSError:
@@ -499,7 +499,7 @@ class Directory:
         self._changed(name)
 
     def _put_over_plainly(self, staged: Staged, name: str, expected: Fingerprint) -> None:
-        """Replace an entry where names cannot be swapped: for a moment nothing has the name."""
+        """Replace an entry without an atomic exchange. The name is briefly missing."""
         away = self._displace(name, expected)
         try:
             # After a crash here, the next run gives the user's file its name back.
@@ -551,13 +551,13 @@ class Directory:
         return os.fstat(self.handle)
 
     def _require_place(self) -> None:
-        """Raise if the folder was moved: what is written into it might be outside of the root."""
+        """Raise if the directory was moved, because it may now be outside the root."""
         if not self.owner.leads_to(self.path, self._itself):
             shown = local.printable(self.path)
             raise ChangedError(f"{shown} was moved away meanwhile; it is looked at again")
 
     def require_exact(self, name: str, *, in_any_form: bool = False) -> None:
-        """Raise `NameTakenError` if the disk takes a name for that of another entry."""
+        """Raise `NameTakenError` if the file system resolves a name to another entry."""
         if names.is_misnamed(self.handle, name, in_any_form=in_any_form):
             shown = local.printable(local.join(self.path, name))
             raise NameTakenError(

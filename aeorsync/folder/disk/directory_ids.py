@@ -1,12 +1,11 @@
-"""Remembers which directory on the disk each agreed directory is.
+"""Records which on-disk directory each synced directory is.
 
-A directory's *id* is a hash of its inode number and birth time. It survives a rename, and a new
-directory under the same name has another one. The ledger stores it as `SyncedState.mtime_ns`,
-which directories do not use otherwise, so it is forgotten with its row and released clients ignore
-it.
+A directory's *ID* is a hash of its inode number and birth time. It survives a rename, and a new
+directory with the same name has a different one. The ledger stores it as `SyncedState.mtime_ns`,
+which directories do not otherwise use, so it is dropped with its row and older releases ignore it.
 
-The upper bits are those of the top folder. After the whole folder was copied or restored they
-differ, and the ids from before count as unknown. Blocking.
+The upper bits identify the root. They change when the whole folder is copied or restored, and
+earlier IDs then count as unknown. Blocking.
 """
 
 import os
@@ -43,16 +42,16 @@ def is_comparable(one: int, other: int) -> bool:
 
 
 def id_of(agreed: SyncedState | None) -> int:
-    """Return the id that is stored for an agreed directory; `UNKNOWN` for anything else."""
+    """Return the stored ID of a synced directory, or `UNKNOWN` for anything else."""
     return agreed.mtime_ns if agreed is not None and agreed.kind is Kind.DIRECTORY else UNKNOWN
 
 
 def with_ids(
     root: SafeRoot, ledger: Ledger, settled: Mapping[str, SyncedState | None]
 ) -> Iterable[tuple[str, SyncedState]]:
-    """Return the rows to record for newly agreed states, each directory with its id.
+    """Return the rows to record for new synced states, adding each directory's ID.
 
-    A stored id stays: if the directory on the disk is another one, the server has yet to hear it.
+    A stored ID is kept. If the directory was replaced, the server has yet to be told.
     """
     rows = {path: one for path, one in settled.items() if one is not None}
     directories = [path for path, one in rows.items() if one.kind is Kind.DIRECTORY]
@@ -64,7 +63,7 @@ def with_ids(
 
 
 def store_ids(ledger: Ledger, ids: Mapping[str, int]) -> None:
-    """Store the ids of those paths that are agreed directories."""
+    """Store the IDs of those paths that are synced directories."""
     with ledger.transaction(durable=False):
         rows = ((path, ledger.synced_state(path)) for path in ids)
         known = [(path, was) for path, was in rows if was and was.kind is Kind.DIRECTORY]

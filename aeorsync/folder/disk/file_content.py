@@ -1,9 +1,9 @@
-"""Reads local files for the server: their hashes, their chunks, and who may use them.
+"""Reads local files for upload: their hashes, chunks and permissions.
 
-What is read counts only if the file looks afterwards as it did before, or if each chunk has the
-hash that was expected. A long file is read once for both its hash and its chunks: one thread reads
-and cuts; another one hashes the last piece, as a whole and by chunks, which takes about as long.
-At most three pieces are in memory.
+Data is accepted only if the file's fingerprint is unchanged afterwards, or if each chunk has the
+expected hash. A large file is read once for both its hash and its chunks. One thread reads and
+splits it, while another hashes the previous piece as a whole and by chunks, which takes about as
+long. At most three pieces are in memory.
 """
 
 import os
@@ -41,9 +41,9 @@ class Fresh(msgspec.Struct):
     """The result of reading files that the scan left unread.
 
     Attributes:
-        modes: Their permission bits while they had that content.
-        chunks: Their chunks, by id.
-        spoiled: Files that have changed or cannot be read, and why.
+        modes: The permission bits that the files had with this content.
+        chunks: The chunks of the files, by ID.
+        failed: Files that have changed or cannot be read, with the error.
     """
 
     contents: dict[str, Content] = msgspec.field(default_factory=dict)
@@ -54,9 +54,9 @@ class Fresh(msgspec.Struct):
 
 
 def read_fresh(root: SafeRoot, looks: Mapping[str, Fingerprint], *, keeps: bool = True) -> Fresh:
-    """Read some files once, as a whole, if they look as at the scan. Blocking.
+    """Read whole files whose fingerprints are unchanged since the scan. Blocking.
 
-    With ``keeps`` their bytes are returned, so all of them together have to fit into memory.
+    With ``keep_data`` their data is returned too, so all of them must fit into memory.
     """
     found = Fresh()
     with Holder(root) as held:
@@ -71,7 +71,7 @@ def read_fresh(root: SafeRoot, looks: Mapping[str, Fingerprint], *, keeps: bool 
                         require_unchanged(handle, here)  # else a long file is read in vain
                         data, cuts = b"", []
                         content = read(handle, root.chunking, here.size)
-                    # Whatever happened since the scan has changed how the file looks.
+                    # Any write since the scan would have changed the fingerprint.
                     found.modes[path] = require_unchanged(handle, here)
             except AeorError as error:
                 found.spoiled[path] = error
@@ -93,11 +93,11 @@ def read_edited(root: SafeRoot, source: Upload, *, may_grow: bool) -> Content:
 
 
 def require_content(handle: int, here: Fingerprint, found: Content, *, may_grow: bool) -> None:
-    """Raise `StaleError` unless an open file, which looked like ``here``, has the content read.
+    """Raise `StaleError` unless an open file still has the content that was read.
 
-    With ``may_grow`` it is enough that the file begins with that content, as a log does that grows
-    all the time. The content is read again: if it is the same both times, the file had all of it
-    at one moment in between.
+    With ``may_grow`` it is enough that the file begins with that content, like a growing log. The
+    content is then read again. If both reads match, the file had all of it at one moment in
+    between.
     """
     seen = os.fstat(handle)
     if found.size == here.size:
@@ -112,9 +112,9 @@ def require_content(handle: int, here: Fingerprint, found: Content, *, may_grow:
 def read_wanted(
     root: SafeRoot, sources: Iterable[Upload], wanted: Iterable[bytes], fresh: Fresh
 ) -> tuple[list[Chunk], dict[str, AeorError]]:
-    """Read those chunks of some files that the server wants, each once. Blocking.
+    """Read the wanted chunks of some files, each chunk once. Blocking.
 
-    Those of the ``fresh`` files are in memory already. Also returns what is `Fresh.spoiled`.
+    The chunks of the ``fresh`` files are already in memory. Also returns the errors by path.
     """
     chunks, spoiled, left = list[Chunk](), dict[str, AeorError](), set(wanted)
     with Holder(root) as held:
@@ -142,7 +142,7 @@ def read_some(root: SafeRoot, source: Upload, places: list[ChunkRange]) -> list[
 
 
 class Holder:
-    """Keeps the folder of the last path open, since the next path is mostly in the same one."""
+    """Keeps the last path's parent directory open, since the next path often shares it."""
 
     def __init__(self, root: SafeRoot) -> None:
         self._root = root
@@ -197,7 +197,7 @@ def modes_of(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:
 
 
 def require_unchanged(handle: int, here: Fingerprint) -> int:
-    """Return the permission bits of an open file; `StaleError` if it looks different."""
+    """Return the permission bits of an open file. Raise `StaleError` if it has changed."""
     found = os.fstat(handle)
     looks = found.st_size, found.st_mtime_ns, found.st_ctime_ns, found.st_ino
     # The quick comparison mostly suffices; else compare the fingerprints.
@@ -213,7 +213,7 @@ def _hashers() -> ThreadPoolExecutor:
 
 
 def read_file(folder: Directory, name: str) -> tuple[Fingerprint, Content]:
-    """Return how a file looks, and the content that belongs to it; `StaleError` if it changes."""
+    """Return a file's fingerprint and content. Raise `StaleError` if it changes."""
     with folder.open_whole(name) as handle:
         seen = Fingerprint.of(os.fstat(handle))
         found = seen and read(handle, folder.owner.chunking, seen.size)
@@ -239,9 +239,9 @@ def _hash(handle: int, most: int | None = None) -> bytes:
 
 
 def read(handle: int, chunking: Chunking, hint: int, most: int | None = None) -> Content:
-    """Return the content of an open file, or of its first ``most`` bytes.
+    """Return the content of an open file, or of its first ``max_bytes`` bytes.
 
-    ``hint`` is the size that it probably has.
+    ``hint`` is its probable size.
     """
     if most is not None and most <= MIN_CHUNK:
         return of(os.pread(handle, most, 0), chunking)
@@ -254,10 +254,10 @@ def read(handle: int, chunking: Chunking, hint: int, most: int | None = None) ->
 
 
 class Cutting:
-    """Reads an open file once, from its start to its end. For one thread at a time."""
+    """Hashes an open file and splits it into chunks in one read. For one thread at a time."""
 
     def __init__(self, handle: int, chunking: Chunking, most: int | None = None) -> None:
-        """Take an open file, to be read up to ``most`` bytes; the caller closes it."""
+        """Read at most ``max_bytes`` of an open file, which the caller closes."""
         self._handle = handle
         self._chunking = chunking
         self._most = most
@@ -315,9 +315,9 @@ def cut_up(data: bytes, chunking: Chunking) -> tuple[Content, list[Cut]]:
 def read_place(
     handle: int, place: ChunkRange, chunking: Chunking
 ) -> tuple[bytes, memoryview | bytes]:
-    """Return the bytes at a place of an open file, and the chunk that holds them.
+    """Return the data in a range of an open file, and the chunk that holds it.
 
-    Raises `StaleError` if other bytes are there by now.
+    Raises `StaleError` if the data no longer matches the chunk's ID.
     """
     data = os.pread(handle, place.size, place.start)
     name, _, chunk = _cut(data, chunking)

@@ -112,7 +112,7 @@ def is_replaced(folder: int, mark: str) -> bool:
 
 
 def known(ledger: Ledger) -> RootId | None:
-    """Return which folder a ledger is about; None before anything was agreed."""
+    """Return the folder identity stored in a ledger, or None before the first sync."""
     text = ledger.journal.root
     return None if text is None else RootId.parse(text, ledger.journal.folder_id or "")
 
@@ -148,7 +148,7 @@ def _at(path: Path) -> RootId | None:
 
 
 def remember(ledger: Ledger, found: RootId) -> None:
-    """Note which folder it is, unless the ledger knows."""
+    """Store the folder's identity in the ledger, if it differs from the stored one."""
     if known(ledger) != found:
         with ledger.transaction():
             ledger.journal.root = str(found)
@@ -156,12 +156,12 @@ def remember(ledger: Ledger, found: RootId) -> None:
 
 
 def give(top: Directory, mark: str) -> str:
-    """Give a folder an id, durably, before a ledger notes it.
+    """Durably write an ID into a folder, before a ledger records it.
 
-    ``mark`` is the id that it had; empty for a new one.
+    ``mark`` is the folder's previous ID, or empty to create a new one.
 
     Returns:
-        The id that is in the folder now; empty where the disk takes none.
+        The ID that the folder has now, or an empty string if the disk cannot store one.
     """
     mark = mark or randomness.token_hex(_SIZE // 2)
     with suppress(OSError):

@@ -1,16 +1,16 @@
-"""Cleans up temporary files after a crash: deletes our own, and gives the user's files back.
+"""Cleans up after a crash: deletes the client's temporary files and restores the user's.
 
-    the name says           and the file is       then
-    -------------           ---------------       ----
-    of another sync pair    young                 it is left alone: that pair may be running
-    staged                  a download to resume  it is left alone
-    staged                  anything else         it is deleted
-    about to swap places    what was staged       it is deleted
-    about to swap places    a file of the user    it gets its name back, or one beside
-    displaced               a file of the user    it gets its name back, or one beside
+    temporary name          the file is           action
+    --------------          -----------           ------
+    of another sync pair    recent                keep it: that pair may be running
+    staged                  a download to resume  keep it
+    staged                  anything else         delete it
+    about to be exchanged   the staged file       delete it
+    about to be exchanged   a user's file         restore its name, or use a similar one
+    displaced               a user's file         restore its name, or use a similar one
 
-By its inode, the ledger tells which file of the user it was. If its name is taken by the file that
-was to replace it, it is kept only if it differs from the agreed state.
+The ledger identifies the user's file by its inode. If its replacement already has the name, the
+file is kept only if it differs from the synced state.
 """
 
 import os
@@ -58,9 +58,9 @@ def sweep(root: SafeRoot, ledger: Ledger, found: Iterable[str], clock: WallClock
 
 
 def end_needless(root: SafeRoot, ledger: Ledger, travels: Callable[[str], bool]) -> None:
-    """Delete partial downloads that no change of the server needs any more. Blocking.
+    """Delete partial downloads that no pending remote change needs. Blocking.
 
-    Those stay of which ``travels`` says that they are under way.
+    Downloads for which ``is_running`` returns true are kept.
     """
     for part in ledger.parts():
         if travels(part.path) or ledger.pending_at(part.path) is not None:
@@ -95,7 +95,7 @@ def _clean_up(folder: Directory, ledger: Ledger, name: str, temp: Temp) -> Probl
 
 
 def _is_needless(folder: Directory, ledger: Ledger, wanted: str, seen: Fingerprint) -> bool:
-    """Whether a displaced file is not needed: it has its old name, too, or is the agreed state."""
+    """Whether a displaced file is a hard link of its old name, or equals the synced state."""
     there = folder.look(wanted)
     if there is None:
         return False

@@ -1,21 +1,21 @@
-"""Names of files: which of them may travel, and how disks spell them.
+"""Validates file names, and handles file systems that alter or conflate them.
 
-A local name that the server would refuse, and a server's name that the disk cannot hold, are
-reported (`flaw`): the client never renames, shortens or guesses. Some disks take several names for
-one, or list another name than they were given:
+A local name that the server would reject, or a remote name that the disk cannot store, is reported
+(`path_error`). The client never renames, shortens or guesses. Some file systems treat several
+names as one, or list a different name than they were given:
 
-    the disk                        takes these for one name
-    --------                        ------------------------
+    file system                     treats as the same name
+    -----------                     -----------------------
     FAT, exFAT, NTFS, SMB, APFS     README, readme
     HFS+, APFS                      é as one character, é as two
-    FAT, exFAT, SMB                 ``Inc.``, ``Inc``: dots and blanks at the end are cut off
+    FAT, exFAT, SMB                 ``Inc.``, ``Inc``: trailing dots and spaces are removed
 
-A name that would stand for another entry is refused, and reported. HFS+ also lists é in two parts
-when it was given as one character. That is the same name, so it is read as it was given, or as one
-character if we did not give it (`as_given`).
+A name that would resolve to another entry is refused and reported. HFS+ also lists é in decomposed
+form when it was given as one character. That is the same name, so it is read as it was given, or
+in composed form if this client did not create it (`as_given`).
 
-A disk that is mounted with another encoding than before, and programs such as ``convmv`` and old
-archivers, spell all but plain letters with other bytes, or with question marks (`in_encodings`).
+A disk mounted with a different encoding, and programs such as ``convmv`` and old archivers, write
+non-ASCII characters as other bytes or as question marks (`in_encodings`).
 """
 
 import errno
@@ -91,9 +91,9 @@ def rescued(name: str) -> str:
 
 
 def require_utf8() -> None:
-    """Refuse to look at a folder where Python reads names in another encoding.
+    """Raise `StartupError` unless Python decodes file names as UTF-8.
 
-    The command line sees to that itself; another program that keeps folders has to.
+    The command line ensures this itself. Other programs that sync folders must do the same.
     """
     encoding = sys.getfilesystemencoding()
     if encoding != "utf-8":
@@ -135,7 +135,7 @@ def is_respelled(folder: int, name: str) -> bool:
 
 
 def respell(folder: int, name: str, wanted: str) -> bool:
-    """Give a folder another spelling if the disk takes both for one name; return whether."""
+    """Rename a directory if the disk treats both names as one. Return whether it did."""
     if not _is_there(folder, wanted) or not is_respelled(folder, wanted):
         return False
     os.rename(name, wanted, src_dir_fd=folder, dst_dir_fd=folder)

@@ -1,25 +1,26 @@
-"""The user's folder, opened so that nothing outside of it is ever touched.
+"""The synced folder, opened so that nothing outside it is ever accessed.
 
-The folder is held open. Every path below is walked from there, component by component, on folders
-that are held open, and never through a symlink (``O_NOFOLLOW``). No path is remembered as safe: a
-program may replace a folder by a symlink at any moment. A walk ends in a `directory.Directory`.
+The folder is held open. Every path is resolved from there one component at a time, using open
+directories and never following a symlink (``O_NOFOLLOW``). No path is remembered as safe, because
+a program may replace a directory with a symlink at any time. The result is a
+`directory.Directory`.
 
     with root.folder("a/b") as folder:
-        folder.look("c.txt")
+        folder.fingerprint("c.txt")
 
-The folder may be *gone*: `check` compares what is at its path with what is held open, and
-`identity` with what an earlier run saw. A disk that is not mounted is an error, not an empty
-folder. So is a backup that was copied over the open folder and brought another id with it.
+The folder may be *gone*. `check` compares the directory at its path with the open one, and
+`identity` compares it with that of an earlier run. An unmounted disk is an error, not an empty
+folder. So is a backup that was copied over the open folder and has a different ID.
 
-A file whose dates, size and inode stay the same is taken for unchanged. Two things have to hold
-for that. They do on the file systems of Linux; of other disks a temporary file of ours tells:
+A file whose timestamps, size and inode stay the same is assumed to be unchanged. That needs two
+conditions. Linux file systems meet both, and other disks are probed with a temporary file:
 
-    each change is dated    by the ctime, which no program can set. FAT, exFAT and sshfs show the
-                            mtime in its place: who edits a file and sets its old date again
-                            leaves no trace, so a file is read before it is replaced or deleted
-    by a clock we know      a file that changed just now may change again without another date
-                            (`local.is_recent_timestamp`). A file server dates by its own clock,
-                            which may be behind ours or ahead of it (`DiskClock`)
+    every change sets a     No program can set the ctime. FAT, exFAT and sshfs report the mtime
+    new ctime               instead, so an edit that restores the old mtime leaves no trace. On
+                            those disks a file is read before it is replaced or deleted.
+    the clock is known      A file that just changed may change again with the same timestamp
+                            (`local.is_recent_timestamp`). A file server uses its own clock,
+                            which may be behind or ahead of the local one (`DiskClock`).
 """
 
 import errno
@@ -53,7 +54,7 @@ _UNDATED: Final = frozenset(("vfat", "msdos", "exfat"))
 """Some kernels show a ctime for these, which is lost once the disk is unmounted."""
 _LONG_AGO_NS: Final = 1_000_000_000 * 1_000_000_000
 _LASTS_NS: Final = 600 * 1_000_000_000
-"""So long the clock of a disk counts as known, for both clocks may be set."""
+"""How long a measured clock offset stays valid, since either clock may be adjusted."""
 
 
 class RootGoneError(UnavailableError):
@@ -61,15 +62,15 @@ class RootGoneError(UnavailableError):
 
 
 class LostError(StaleError):
-    """A folder on the way is gone, or is no folder any more; nothing was changed."""
+    """A parent directory is missing or is no longer a directory. Nothing was changed."""
 
 
 class DiskError(UnavailableError):
-    """The disk refused; what was there is as it was."""
+    """The file system reported an error. Existing data is unchanged."""
 
 
 class BadNameError(BadRequestError):
-    """The disk cannot hold this name."""
+    """The file system cannot store this name."""
 
 
 class SafeRoot:
@@ -147,7 +148,7 @@ class SafeRoot:
 
     @cached_property
     def has_sure_dates(self) -> bool:
-        """Whether a file that looks as before has not changed, whatever a program dated."""
+        """Whether an unchanged fingerprint proves that a file is unchanged."""
         kind = mounts.kind(self._handle)
         if mounts.is_linux(kind) or kind in _UNDATED:
             return kind not in _UNDATED
@@ -259,7 +260,7 @@ class SafeRoot:
         return found.st_size if found and stat.S_ISREG(found.st_mode) else None
 
     def confirm_permissions(self, path: str, agreed: local.SyncedState) -> local.SyncedState:
-        """Return an agreed state with its permissions as they are recorded for the disk's copy."""
+        """Return a synced state with the permissions to record for the local entry."""
         if agreed.permissions is None:
             return agreed
         found = self._stat(path) if self.has_modes else None
@@ -286,7 +287,7 @@ class SafeRoot:
         return not Path(os.path.realpath(f"{top}/{path}")).is_relative_to(top)
 
     def look(self, path: str) -> local.Fingerprint | None:
-        """Return how an entry looks; None when nothing is there, or a special file."""
+        """Return the fingerprint of an entry, or None if it is missing or a special file."""
         with suppress(LostError), self.folder(local.parent(path)) as folder:
             return folder.look(local.name(path)) if path else local.FOLDER
         return None
@@ -350,7 +351,7 @@ def _takes_modes(top: Directory) -> bool:
 
 
 class DiskClock:
-    """A clock that tells the time at which the disk of a folder dates a change of now."""
+    """A clock that returns the timestamp that the folder's disk would give a change now."""
 
     def __init__(self, root: SafeRoot, clock: WallClock) -> None:
         self._root = root

@@ -63,7 +63,7 @@ def staged(tag: str) -> str:
 
 
 def armed(tag: str, inode: int) -> str:
-    """Return a new name for staged content that is about to swap places."""
+    """Return a new name for a staged file that is about to be exchanged with another."""
     return f"{PREFIX}{tag}-x{inode:x}-{randomness.token_hex(8)}"
 
 

@@ -1,1 +1,1 @@
-"""Finds out what changed in the folder."""
+"""Detects changes in the local folder."""

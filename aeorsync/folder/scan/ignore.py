@@ -1,34 +1,33 @@
-"""Ignore rules: which paths take no part, by patterns in gitignore syntax.
+"""Ignore rules: patterns in gitignore syntax that exclude paths from sync.
 
-    from                            holds for                   against the others
-    ----                            ---------                   ------------------
-    temporary names (`temp_names`)  the whole folder            always
+    source                          applies to                  precedence
+    ------                          ----------                  ----------
+    temporary names (`temp_names`)  the whole folder            always ignored
     ``--exclude``                   the whole folder            before any ignore file
-    ``.aeorsyncignore`` in a        that folder and below       deeper ones first
-    folder (an *ignore file*)
-    ``--include``                   the whole folder            only what matches takes part;
-                                                                a folder matches with all in it
-    marks of open files, and        the whole folder            after all others
-    system files (`program_files`)
-    places that are not the         at and below the place      always
-    folder's own (`observe.exclusions`)
-    private folders inside          at and below the folder     always
+    ``.aeorsyncignore`` in a        that directory and below    deeper files first
+    directory (an *ignore file*)
+    ``--include``                   the whole folder            only matches are synced, and a
+                                                                directory includes its contents
+    lock files and system files     the whole folder            after all other rules
+    (`program_files`)
+    automatic exclusions            at and below the path       always ignored
+    (`observe.exclusions`)
+    nested private folders          at and below the folder     always ignored
 
-In one ignore file the last pattern that matches decides, and what lies in an ignored folder cannot
-be taken back in, as with git. The file itself is synced like any other, so that patterns are
-shared.
+As in git, the last matching pattern of an ignore file decides, and the contents of an ignored
+directory cannot be included again. The ignore file itself is synced, so its patterns are shared.
 
-A path that takes no part is neither sent nor deleted nor overwritten, on either side. The ledger
-forgets what was agreed about it: should the path take part again some day, both sides are compared
-anew, and nothing seems to have been deleted meanwhile. Local files are uploaded then only with the
-user's consent (`plan.withheld`).
+An ignored path is never uploaded, deleted or overwritten, on either side. The ledger drops its
+synced state. If the path is included again later, both sides are compared again and nothing
+appears to have been deleted. Local files are then uploaded only with the user's consent
+(`plan.withheld`).
 
-Where an ignore file cannot be read for certain, it is not known what it protects, so its folder is
-*closed*: nothing in it travels, and nothing of it is forgotten. Only the ignore file itself
-travels, so that it can be repaired on any machine.
+If an ignore file cannot be read reliably, it is unknown what it protects, so its directory is
+*closed*: nothing in it is synced, and no synced state is dropped. Only the ignore file itself is
+synced, so that it can be repaired on any machine.
 
-A scan carries the rules down as it walks; `Selection` finds those of any path, also of one that
-exists only on the server.
+A scan passes the rules down as it walks. `Selection` finds the rules for any path, including one
+that exists only on the server.
 """
 
 import os
@@ -53,24 +52,24 @@ from aeorsync.runtime.disk import encryption, leases
 
 FILE_NAME: Final = ".aeorsyncignore"
 MAX_FILE: Final = 1 << 20
-"""Bytes of one ignore file."""
+"""Maximum size of an ignore file in bytes."""
 _MEANING: Final = b"4"
-"""To be changed whenever a scan comes to treat the same patterns in another way."""
+"""Change this whenever the scan starts to interpret the same patterns differently."""
 _REMEMBERED: Final = 4096
 
 
 class Apart(msgspec.Struct, frozen=True):
-    """The places in a folder, and below it, that take no part whatever the patterns say.
+    """The paths below a directory that are excluded regardless of the patterns.
 
     Attributes:
-        inside: What is apart in a folder, by its name; None for a name that is such a place.
+        inside: The exclusions below each entry, by name. None if the entry itself is excluded.
     """
 
     inside: Mapping[str, "Apart | None"] = {}
 
     @classmethod
     def of(cls, paths: Iterable[str]) -> "Apart":
-        """Return them by their paths from the folder."""
+        """Build the tree from paths relative to the directory."""
         names: dict[str, list[str] | None] = {}
         for path in paths:
             name, slash, rest = path.partition("/")
@@ -97,7 +96,7 @@ class _Level(NamedTuple):
     inner: str = ""
 
     def verdict(self, name: str, *, is_folder: bool) -> bool | None:
-        """Whether the patterns take an entry out (True), or back in; None when none matches."""
+        """Return True if an entry is ignored, False if re-included, None if nothing matches."""
         return self.patterns.verdict(self.inner, name, is_folder=is_folder)
 
     def enter(self, name: str) -> "_Level":
@@ -106,7 +105,7 @@ class _Level(NamedTuple):
 
 
 class _UnclearError(Exception):
-    """An ignore file cannot be read for certain."""
+    """An ignore file cannot be read reliably."""
 
     def __init__(self, why: ProblemReason, reason: str) -> None:
         super().__init__(reason)
@@ -114,27 +113,27 @@ class _UnclearError(Exception):
 
 
 class Ignore(msgspec.Struct, frozen=True):
-    """The ignore rules of one folder; made for the top by `parse`, for others by `enter`.
+    """The ignore rules of one directory. `parse` creates the root's, `enter` the others.
 
     Attributes:
-        salt: Differs whenever the rules do; empty when there are none.
-        is_in_git: Whether the folder is a ``.git`` folder, or in one.
-        excluded: Patterns of ``--exclude``, and of other versions of an ignore file in conflict.
+        salt: A digest that changes whenever the rules do. Empty if there are none.
+        is_in_git: Whether the directory is a ``.git`` directory or inside one.
+        excluded: Patterns of ``--exclude``, and of conflicting versions of an ignore file.
         included: Patterns of ``--include``.
-        levels: Patterns of ignore files, the deepest first.
-        is_included: Whether the folder itself matches ``--include``, so that all in it does.
-        only: None where all is well. Where the folder's ignore file cannot be read for certain:
-            the only name in the folder that takes part, empty for none.
-        tell: Takes what is wrong with an ignore file.
-        files: Digests of all ignore files that were met, by their folders; shared by all rules
-            that come from one `parse`.
-        copies: Paths of the conflict copies of ignore files. Until the user has resolved the
-            conflict, what any of the versions ignores takes no part.
-        apart: Places that are not the folder's own. The salt does not tell of them: whoever notes
-            one forgets what was agreed there.
-        texts: The texts of the ignore files that were met, by their folders: that of the file,
-            then those of its conflict copies; none if it could not be read. Shared like ``files``.
-        is_private: Says whether an open directory is a private folder, which is never entered.
+        levels: Patterns of ignore files, deepest first.
+        is_included: Whether the directory itself matches ``--include``, and so all its contents.
+        only: Normally None. If the directory's ignore file is unreadable, this is the only name in
+            the directory that is synced, or empty for none.
+        on_problem: Called with each problem of an ignore file.
+        files: Digests of all ignore files found, by directory. Shared by all rules that derive
+            from one `parse`.
+        copies: Paths of the conflict copies of ignore files. Until the conflict is resolved, a
+            path is ignored if any version ignores it.
+        exclusions: Automatic exclusions. They do not affect the salt, because recording one drops
+            its synced state.
+        texts: The texts of the ignore files found, by directory: the file's own, then those of its
+            conflict copies. Empty if it was unreadable. Shared like ``files``.
+        is_private: Tests whether an open directory is a private folder, which is never entered.
     """
 
     salt: bytes
@@ -174,16 +173,16 @@ class Ignore(msgspec.Struct, frozen=True):
 
     @property
     def is_closed(self) -> bool:
-        """Whether nothing in the folder may travel or be forgotten now."""
+        """Whether nothing in the directory may be synced or dropped from the ledger now."""
         return self.only is not None
 
     @property
     def has_any(self) -> bool:
-        """Whether anything but marks and temporary files may be ignored."""
+        """Whether anything besides the default and temporary names may be ignored."""
         return bool(self.salt or self.apart.inside)
 
     def without(self, places: Iterable[str]) -> "Ignore":
-        """Return the rules of the top folder with some places in it that take no part."""
+        """Return the root's rules with the given paths excluded."""
         return msgspec.structs.replace(self, apart=Apart.of(places))
 
     def enter(self, name: str, folder: Directory | None) -> "Ignore":
@@ -203,10 +202,10 @@ class Ignore(msgspec.Struct, frozen=True):
         return inner if folder is None else inner.with_file(folder)
 
     def ignores(self, name: str, *, is_folder: bool) -> bool:
-        """Whether an entry of this folder takes no part, with all that is in it.
+        """Whether an entry of this directory is ignored, with all its contents.
 
-        A folder that does not match ``--include`` is not ignored, since something in it may match:
-        see `passes`.
+        A directory that does not match ``--include`` is not ignored, since something in it may
+        match. See `is_traversed_only`.
         """
         if temp_names.is_temp(name) or self.apart.inside.get(name, _NOTHING) is None:
             return True
@@ -222,11 +221,11 @@ class Ignore(msgspec.Struct, frozen=True):
             return False
 
     def passes(self, name: str) -> bool:
-        """Whether a folder takes no part itself, though something in it may."""
+        """Whether a directory is not synced itself, although its contents may be."""
         return not self._is_wanted(name, is_folder=True)
 
     def takes(self, name: str, *, is_folder: bool) -> bool:
-        """Whether an entry of this folder takes part itself."""
+        """Whether an entry of this directory is synced itself."""
         return not (self.ignores(name, is_folder=is_folder) or (is_folder and self.passes(name)))
 
     def _takes_out(self, name: str, *, is_folder: bool) -> bool:
@@ -267,8 +266,8 @@ class Ignore(msgspec.Struct, frozen=True):
         except _UnclearError as error:
             self._tell(folder.path, error.why, f": {error}. Until then nothing there is synced")
             levels, digest, texts = self.levels, b"", []
-            # While it is half written it does not travel: elsewhere the missing patterns would let
-            # files through.
+            # Do not sync it while half written. The missing patterns would let other machines
+            # upload ignored files.
             only = "" if error.why is ProblemReason.CHANGING else FILE_NAME
         self.files[folder.path] = digest.hex()
         self.texts[folder.path] = texts
@@ -291,7 +290,7 @@ class Ignore(msgspec.Struct, frozen=True):
         )
 
     def _tell(self, folder: str, why: ProblemReason, what: str) -> None:
-        """Report what is wrong with a folder's ignore file, as a trouble of the folder."""
+        """Report a problem with a directory's ignore file as a problem of the directory."""
         shown = local.printable(local.join(folder, FILE_NAME))
         self.tell(Problem(local.printable(folder), why, shown + what))
 
@@ -318,23 +317,23 @@ class Selection:
         self._known: OrderedDict[str, Ignore | None] = OrderedDict()
 
     def takes(self, path: str, *, is_folder: bool) -> bool:
-        """Whether a path takes part."""
+        """Whether a path is synced."""
         folder, _, name = path.rpartition("/")
         rules = self._rules_of(folder)
         return rules is not None and rules.takes(name, is_folder=is_folder)
 
     def ignores(self, path: str, *, is_folder: bool) -> bool:
-        """Whether a path takes no part, with all that is in it."""
+        """Whether a path is ignored, with all its contents."""
         folder, _, name = path.rpartition("/")
         rules = self._rules_of(folder)
         return rules is None or rules.ignores(name, is_folder=is_folder)
 
     def enters(self, folder: str) -> bool:
-        """Whether anything in a folder may take part."""
+        """Whether anything in a directory may be synced."""
         return self._rules_of(folder) is not None
 
     def _rules_of(self, folder: str) -> Ignore | None:
-        """Return the rules of a folder; None when the folder takes no part itself."""
+        """Return the rules of a directory, or None if the directory is ignored."""
         if folder in self._known:
             self._known.move_to_end(folder)
             return self._known[folder]
@@ -365,7 +364,7 @@ class Selection:
         except LostError:
             return above.enter(name, None)
         except DiskError:
-            # It may not be read, which the scan reports. What changed in it waits until it may.
+            # The directory is unreadable, which the scan reports. Its remote changes stay pending.
             return None
 
 

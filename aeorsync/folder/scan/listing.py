@@ -21,10 +21,10 @@ from aeorsync.runtime import private_marker
 from aeorsync.runtime.disk.open_files import entries
 
 SLICE: Final = 4096
-"""Entries that are looked at together."""
+"""Number of entries that are passed to `stat` as one slice."""
 
 Look: TypeAlias = tuple[int, int, int, int, int]
-"""What counts of a `stat`: mode, size in bytes, mtime and ctime in nanoseconds, inode."""
+"""The relevant `stat` fields: mode, size, mtime and ctime in nanoseconds, inode."""
 
 GONE: Final[Look] = (0, 0, 0, 0, 0)
 """Stands for an entry that does not exist any more."""
@@ -37,15 +37,15 @@ _look: Final = operator.attrgetter("st_mode", "st_size", "st_mtime_ns", "st_ctim
 
 
 class Listing(msgspec.Struct):
-    """The entries of one folder; all lists are sorted.
+    """The entries of one directory. All lists are sorted.
 
     Attributes:
-        folders: Names of folders.
-        others: Names of everything else.
-        temps: Names of temporary files, which are in no other list. The file with the folder's id
-            and the private marker are in none.
+        folders: Names of directories.
+        others: Names of all other entries.
+        temps: Names of temporary files, which are in no other list. The folder's ID file and the
+            private marker are in no list.
         broken: Names that are not UTF-8, which are in no other list.
-        looks: The stats of ``others``; None when these are too many for one slice.
+        stats: The stats of ``others``, or None if there are too many for one slice.
     """
 
     folders: list[str] = []
@@ -86,7 +86,7 @@ def read(handle: int, known: Collection[str] | None = None) -> Listing:
 
 
 def some(handle: int, names: Iterable[str]) -> Listing:
-    """Look at some entries of a folder that is held open; a missing one is in no list."""
+    """List only the given entries of an open directory. Missing ones are omitted."""
     found, seen = Listing(), list[Look]()
     for name in sorted(names):
         look = _look_safely(handle, name)

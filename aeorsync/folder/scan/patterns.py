@@ -65,9 +65,9 @@ class Patterns:
         self._set = _compile([_FOLDER, *(expression for _, expression in patterns)])
 
     def verdict(self, folder: str, name: str, *, is_folder: bool) -> bool | None:
-        """Whether the list takes an entry out (True), or back in; None when no pattern matches.
+        """Return True if an entry is ignored, False if re-included, None if nothing matches.
 
-        ``folder`` leads from the folder of the list to that of the entry, and ends with a slash.
+        ``folder`` is the path from the list's directory to the entry's, with a trailing slash.
         Raises `UnicodeEncodeError` for a name that is not UTF-8.
         """
         path = f"{folder}{name}\0" if is_folder else folder + name
@@ -78,10 +78,10 @@ class Patterns:
 
 
 def parse(lines: Iterable[str], pass_over: Callable[[int, str], None]) -> Patterns:
-    """Return the patterns of a list, one a line, without comments and line ends.
+    """Parse a list of patterns, one per line, without comments or line endings.
 
-    ``pass_over`` takes the number and the text of each line that can match nothing. Raises
-    `BadRequestError` if there are more than can be used.
+    ``on_invalid`` is called with the number and text of each line that can match nothing. Raises
+    `BadRequestError` if the list exceeds the limits.
     """
     found: list[tuple[bool, str]] = []
     stars = 0
@@ -124,7 +124,7 @@ def _trimmed(line: str) -> str:
 
 
 def _pattern(text: str) -> tuple[bool, str] | None:
-    """Return whether a pattern takes out, and its expression; None if it can match nothing."""
+    """Return whether a pattern ignores, and its regex. None if it can match nothing."""
     glob = text.removeprefix("!").removesuffix("/")
     is_path = "/" in glob
     expression = _translate(glob.removeprefix("/"), is_path=is_path)

@@ -1,11 +1,11 @@
-r"""Files that belong to a program on one machine, though they lie in a folder that several share.
+"""Recognizes files that belong to a program on one machine, inside a shared folder.
 
-There are four kinds, recognised by names that nothing else has:
+There are four kinds, each recognized by its distinctive names:
 
-    marks of open files         take no part (`is_mark`), unless an ignore file takes them in
+    lock files                  are ignored (`is_lock_file`), unless an ignore file includes them
         .~lock.NAME#            LibreOffice has NAME open
         ~$NAME                  Microsoft Office has NAME open
-        .NAME.swp, swo, swn     Vim has NAME open; holds what was not saved yet
+        .NAME.swp, swo, swn     Vim has NAME open; contains the unsaved changes
         *.lock in `.git`        git is writing there; no branch can have such a name
         .#NAME                  Emacs has NAME open
         NAME.crdownload         Chrome is downloading NAME
@@ -14,18 +14,18 @@ There are four kinds, recognised by names that nothing else has:
         .DS_Store, ._NAME       Finder's view settings; the extended attributes of NAME on macOS
         Thumbs.db, desktop.ini  thumbnails and view settings of Windows
 
-    git's own records           travel, but are never in conflict: one version stands (`is_note`)
-        index                   what is staged, and how files looked. Without it the next commit at
-                                the other end would take back what was committed here
-        logs                    what each branch was on this machine; its commits stay all the same
-                                But that of the stash is its only list, and keeps all versions
-        refs/remotes            what the last fetch saw. A conflict copy there would break the next
+    git's bookkeeping files     are synced without conflicts (`is_git_bookkeeping`)
+        index                   the staged state and file stats. Without it, the next commit on
+                                another machine would revert what was committed here
+        logs                    the earlier tips of each branch; the commits are kept anyway.
+                                The stash's log is its only list, so it keeps all versions
+        refs/remotes            the result of the last fetch. A conflict copy would break the next
         FETCH_HEAD, the lists that `git gc` writes, and the like
 
-    stand-ins                   of other sync clients: NAME is in their cloud and not here. They
-                                never travel, and NAME is not deleted (`observe.placeholders`)
-        NAME.nextcloud          of one byte; likewise NAME.owncloud
-        .NAME.icloud            some hundred bytes
+    placeholders                of other sync clients, which keep NAME in their cloud. They are
+                                never synced, and NAME is not deleted (`observe.placeholders`)
+        NAME.nextcloud          one byte; likewise NAME.owncloud
+        .NAME.icloud            a few hundred bytes
         NAME.cloud, .cloudf     empty: odrive, for files and for folders
         NAME.rsls               empty: Resilio Sync
 """
@@ -50,12 +50,12 @@ _STAND_INS: Final = (
     ("", ".cloudf", 0),
     ("", ".rsls", 0),
 )
-"""Beginning and end of their names, and the most bytes that they have."""
+"""The name prefix, name suffix and maximum size of each kind of placeholder."""
 _ENDS: Final = tuple(end for _, end, _ in _STAND_INS)
 
 
 def is_stand_in(name: str, size: int) -> bool:
-    """Whether a file of so many bytes only stands for one that is in another program's cloud."""
+    """Whether a file with this name and size is another sync client's placeholder."""
     return name.endswith(_ENDS) and any(
         size <= most and name.startswith(begin) and name[len(begin) + 1 :].endswith(end)
         for begin, end, most in _STAND_INS
@@ -63,7 +63,7 @@ def is_stand_in(name: str, size: int) -> bool:
 
 
 def stand_ins_of(name: str) -> Iterator[str]:
-    """Yield the names that stand-ins of a file or a folder have."""
+    """Yield the names that placeholders of a file or directory would have."""
     return (f"{begin}{name}{end}" for begin, end, _ in _STAND_INS)
 
 
@@ -87,11 +87,11 @@ def is_mark(name: str, *, is_in_git: bool) -> bool:
 
 
 def is_note(path: str) -> bool:
-    """Whether git keeps a file for itself, so that no user ever compares its versions."""
+    """Whether a file is internal to git, so that no user ever compares its versions."""
     return _NOTE.fullmatch(path) is not None
 
 
 def head_log(path: str) -> str:
-    """Return the log that grows with each commit of the repository a git record is in."""
+    """Return the HEAD reflog of the repository that a bookkeeping file belongs to."""
     found = _NOTE.fullmatch(path)
     return f"{found[1]}logs/HEAD" if found else ""

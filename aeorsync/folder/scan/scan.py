@@ -1,28 +1,28 @@
-"""Finds what changed on the disk since both sides last agreed.
+"""Finds the local paths that differ from their synced state.
 
-A scan lists every folder and calls `stat` for every entry, since nothing else tells what a program
-did. It reads only files that do not look as agreed. Names come sorted, a folder before what is in
-it, so two scans of the same state report the same.
+A scan lists every directory and calls `stat` for every entry, since nothing else reveals what a
+program did. It reads only files whose fingerprint has changed. Names are sorted, with a directory
+before its contents, so two scans of the same state give the same result.
 
-    the folder's listing            then
-    --------------------            ----
-    has the digest in the ledger    nothing in it changed: its rows are not read (`Ledger.seen`)
+    the directory's listing         action
+    -----------------------         ------
+    has the digest in the ledger    none: its rows are not read (`Ledger.listing_digest`)
     has another digest              it is compared with its rows, slice by slice
 
-    the entry                       then
-    ---------                       ----
-    looks as its row                nothing, unless the row is racy: then as below
-    a file, other times or inode    it is read; the same content means only that it was touched
-    a file, other size; a new one   it is read when it is sent (`LocalChange.is_unread`)
-    a symlink, other times          its target is read
-    gone, or of another kind now    everything agreed below it is gone as well
+    the entry                       action
+    ---------                       ------
+    matches its row                 none, unless the row is racy: then as below
+    a file, new times or inode      it is read. The same content means it was only touched
+    a new file, or a new size       it is read when it is uploaded (`LocalChange.is_unread`)
+    a symlink, new times            its target is read
+    missing, or of another kind     everything that was synced below it is missing too
 
-A file that changes while it is read is left out and reported; the next scan finds it. Also left
-out and reported are names that cannot travel, special files and entries that may not be read. What
-is not the folder's own, such as another file system in it, is left out and collected
-(`Scan.apart`). Nothing that is left out counts as deleted.
+A file that changes while it is read is skipped and reported, and the next scan finds it. Invalid
+names, special files and unreadable entries are also skipped and reported. Automatic exclusions,
+such as another file system, are skipped and collected (`Scan.exclusions`). A skipped path never
+counts as deleted.
 
-Memory is bounded by the largest single folder: its names, and the stats of one slice.
+Memory use is bounded by the largest single directory: its names, and the stats of one slice.
 """
 
 import os
@@ -55,9 +55,9 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.disk import encryption
 
 DISK: Final = "disk"
-"""What a place is that has a file system of its own; see `Scan.apart`."""
+"""The exclusion kind of a separate file system. See `Scan.exclusions`."""
 PRIVATE: Final = "private folder"
-"""What a place is that only its own, encrypted sync may upload."""
+"""The exclusion kind of a folder that only its own encrypted sync may upload."""
 _BATCH: Final = 512
 _HELD: Final = 64
 """Levels of folders that are held open; deeper ones are opened again from the root."""
@@ -80,16 +80,16 @@ class _Frame(msgspec.Struct):
 
 
 class Scan:
-    """A scan of the whole folder, or of some paths. For one thread at a time; blocking.
+    """A scan of the whole folder or of some paths. Blocking. For one thread at a time.
 
     Attributes:
-        temps: Paths of the temporary files that the scan has met.
-        apart: Places that are not the folder's own (`observe.exclusions`): `DISK`, `PRIVATE`, or
-            one of `Own`.
-        ignore_texts: The ignore files that the scan has met; see `Ignore.texts`.
+        temps: Paths of the temporary files found.
+        exclusions: Paths to exclude automatically (`observe.exclusions`), each with its kind:
+            `DISK`, `PRIVATE` or one of `Own`.
+        ignore_texts: The ignore files found. See `Ignore.texts`.
         unread: Paths that could not be read or listed, or that changed while they were read.
-        fresh: Paths that look different though their content and times are as agreed: the new
-            fingerprint, and whether it is racy.
+        refreshed: Paths with a new fingerprint but unchanged content and mtime, each with the new
+            fingerprint and whether it is racy.
     """
 
     def __init__(
@@ -100,7 +100,7 @@ class Scan:
         clock: WallClock,
         tell: Callable[[Problem], None],
     ) -> None:
-        """Prepare; ``tell`` takes what has to be left out."""
+        """Prepare the scan. ``on_problem`` is called for each skipped path."""
         self._root = root
         self.ignore_texts: dict[str, list[str]] = {}
         self._rules = replace(rules, texts=self.ignore_texts)
@@ -115,11 +115,11 @@ class Scan:
         self.fresh: list[tuple[str, Fingerprint, bool]] = []
 
     def all(self) -> Iterator[LocalChange]:
-        """Yield everything that is not as agreed.
+        """Yield all local changes.
 
         Raises:
-            RootGoneError: The folder does not exist (any more); what was yielded before is void.
-            UnavailableError: The disk refused the folder itself, or the ledger.
+            RootGoneError: The folder no longer exists. Changes yielded earlier are invalid.
+            UnavailableError: The folder itself or the ledger cannot be accessed.
         """
         self._root.check()
         yield from self._walk(self._top())
@@ -127,9 +127,9 @@ class Scan:
         self._flush()
 
     def some(self, paths: Iterable[str]) -> Iterator[LocalChange]:
-        """Yield what is not as agreed at and below some paths; only these are looked at.
+        """Yield the local changes at and below the given paths.
 
-        It raises as `all` does.
+        Raises the same errors as `all`.
         """
         self._root.check()
         done: set[str] = set()
@@ -196,7 +196,7 @@ class Scan:
             return _Frame(Directory(top.owner, os.dup(top.handle), ""), rules)
 
     def _reach(self, path: str) -> _Frame | None:
-        """Open a folder by its path; None when it takes no part."""
+        """Open a directory by its path. Return None if it is ignored or cannot be opened."""
         frame = self._top()
         for name in path.split("/") if path else ():
             below = None
@@ -306,7 +306,7 @@ class Scan:
         return True
 
     def _is_own(self, frame: _Frame, found: listing.Listing | None = None) -> bool:
-        """Note what in a folder belongs to aeorsync itself; return whether all of it does."""
+        """Exclude aeorsync's own files in a directory. Return whether all of it is excluded."""
         folder = frame.folder
         found = found or listing.read(folder.handle)
         names = {*found.folders, *found.others}
@@ -327,7 +327,7 @@ class Scan:
         return False
 
     def _taking_part(self, frame: _Frame, folders: list[str]) -> list[str]:
-        """Return those folders that take part."""
+        """Return the directories that are not ignored."""
         if not frame.rules.has_any:
             return folders
         return [name for name in folders if not frame.rules.ignores(name, is_folder=True)]
@@ -343,12 +343,12 @@ class Scan:
 
 
 class Comparison:
-    """Compares one folder with its rows.
+    """Compares one directory with its rows in the ledger.
 
     Attributes:
-        is_settled: Whether all in it is as agreed, and old enough: then the next scan may skip the
-            folder while its listing stays the same.
-        closed: Names of folders in it that take no part.
+        is_clean: Whether all entries are in sync and none is racy. If so, later scans may skip the
+            directory while its listing stays the same.
+        closed: Names of subdirectories that must not be entered.
     """
 
     def __init__(self, scan: Scan, folder: Directory, rules: Ignore, since_ns: int) -> None:
@@ -364,7 +364,7 @@ class Comparison:
         self.closed: set[str] = set()
 
     def run(self, found: Listing) -> Iterator[LocalChange]:
-        """Yield what in the folder is not as agreed, sorted by name, slice by slice."""
+        """Yield the changes in the directory, sorted by name, slice by slice."""
         for name in found.broken:
             if not self._rules.ignores(name, is_folder=False):
                 self._leave(name, ProblemReason.NAME, "is left out: the name is not UTF-8")
@@ -378,7 +378,7 @@ class Comparison:
             stop = bisect_left(found.folders, last) if last else len(found.folders)
             yield from self._folders(found.folders[start:stop], known)
             yield from self._gone(known)
-            # What changed so recently may change again, and look the same.
+            # A very recent entry may change again without getting a new fingerprint.
             if self.is_settled and any(
                 local.is_recent_timestamp(look[3], self._since) for look in looks
             ):
@@ -387,7 +387,7 @@ class Comparison:
         yield from self._copies_gone(found)
 
     def run_some(self, found: Listing, names: AbstractSet[str]) -> Iterator[LocalChange]:
-        """Yield which of some entries are not as agreed; ``found`` lists those that exist."""
+        """Yield the changes among some entries. ``found`` lists those that exist."""
         known = {row[0]: row[1:] for row in self._ledger.rows_of(self._folder.path, names)}
         yield from self._others(found.others, found.looks or [], known)
         yield from self._folders(found.folders, known)
@@ -414,7 +414,7 @@ class Comparison:
                     self._forget(name, row)
 
     def _other(self, path: str, name: str, look: Look, row: Row | None) -> Iterator[LocalChange]:
-        """Yield a file, symlink or special file that does not look as its row, or has none."""
+        """Yield the change for a non-directory entry that has no row or differs from it."""
         copy = self._copies.pop(path, None)
         if look == GONE:
             self._leave(name, ProblemReason.CHANGING, "is being changed; the next scan sees to it")
@@ -488,7 +488,7 @@ class Comparison:
         return found
 
     def _may_wait(self, name: str, was: SyncedState | None, now: Fingerprint) -> bool:
-        """Whether the upload may read a file: it certainly changed, or it is large."""
+        """Whether to defer reading a file to the upload: it certainly changed or is large."""
         is_alike = was is not None and (was.kind, was.fingerprint.size) == (now.kind, now.size)
         if is_alike and now.size <= transfers.MAX_REQUEST_BYTES:
             return False
@@ -530,12 +530,12 @@ class Comparison:
                 yield from self._gone_below(path)
 
     def _is_gone(self, name: str) -> bool:
-        """Ask for a name that the folder does not list; report it if it is there all the same."""
+        """Confirm with `stat` that an unlisted name is missing. Report it if it exists."""
         try:
             if self._folder.stat(name) is None:
                 return True
             if names.is_respelled(self._folder.handle, name):
-                return True  # ``Docs`` was renamed to ``docs``, which this disk takes for one name
+                return True  # ``Docs`` became ``docs`` on a case-insensitive disk
         except OSError as error:
             self._refuse(name, error)
             return False
@@ -544,7 +544,7 @@ class Comparison:
         return False
 
     def _gone_below(self, path: str) -> Iterator[LocalChange]:
-        """Yield what was agreed in a folder that is gone; forget what is ignored by now."""
+        """Yield the synced paths below a deleted directory, and drop those now ignored."""
         ledger, ignored = self._ledger, list[str]()
         for folder, entries in groupby(ledger.below(path), lambda one: local.parent(one[0])):
             takes = self._took_part_in(folder)
@@ -560,7 +560,7 @@ class Comparison:
                 yield from self._without(below, copy)
 
     def _took_part_in(self, gone: str) -> Callable[[str, bool], bool]:
-        """Return what tells if a name, of a folder or not, takes part in a folder that is gone."""
+        """Return a test of whether a name in a deleted directory would be synced."""
         rules, path = self._rules, self._folder.path
         if not rules.salt:
             return lambda *_: True
@@ -569,7 +569,7 @@ class Comparison:
                 return lambda *_: False
             rules, path = rules.enter(name, None), local.join(path, name)
             if self._ledger.synced_state(local.join(path, FILE_NAME)) is not None:
-                # Its patterns went with it, and may have taken back in what was agreed.
+                # Its ignore file is gone too, and may have re-included the synced paths.
                 return lambda *_: True
         return lambda name, is_folder: rules.takes(name, is_folder=is_folder)
 
@@ -594,8 +594,8 @@ class Comparison:
             yield self._found(LocalChange(path, None, copy=copy))
 
     def _forget(self, name: str, row: Row | None, *, below: bool = True) -> None:
-        """Forget what was agreed about an entry that takes no part: it never seems deleted."""
-        # In a closed folder it takes no part only until the ignore file can be read again.
+        """Drop the synced state of an ignored entry, so that it never appears deleted."""
+        # In a closed directory it is ignored only until the ignore file is readable again.
         if row is None or self._rules.is_closed:
             return
         path = local.join(self._folder.path, name)
@@ -621,7 +621,7 @@ class Comparison:
 
 
 def _is_as(row: Row, look: Look) -> bool:
-    """Whether a file or a symlink looks as its row says, and the row is not racy."""
+    """Whether a file or symlink matches its row, and the row is not racy."""
     mode = look[0]
     if row[6] or row[1:5] != look[1:]:
         return False
@@ -631,6 +631,6 @@ def _is_as(row: Row, look: Look) -> bool:
 
 
 def is_untouched(agreed: SyncedState, now: Fingerprint) -> bool:
-    """Whether kind, mtime and executable bit are as agreed, given equal content."""
+    """Whether kind, mtime and executable bit equal the synced ones, given equal content."""
     was = agreed.fingerprint
     return (was.kind, was.mtime_ns, was.executable) == (now.kind, now.mtime_ns, now.executable)

@@ -1,7 +1,7 @@
-"""Reports how much of a folder is not equal on both sides yet.
+"""Reports how much of a folder is not in sync yet.
 
-That includes paths that wait for a pass, what a pass has left to do, files that a program is
-writing to, and large files on their way. So a folder is never reported as in sync before all of
+That includes paths that wait for a pass, the rest of a running pass, files that a program is
+writing, and running transfers of large files. A folder is never reported as in sync before all of
 that is done.
 """
 
@@ -26,14 +26,14 @@ from aeorsync.runtime.concurrency.task_group import end
 
 EVERY_S: Final = 0.25
 _PATIENCE_S: Final = 0.5
-"""A shorter pass is not reported as something that waits."""
+"""Passes shorter than this are not reported as outstanding work."""
 _BYTES_S: Final = 1.0
 _NAMED: Final = 20
 _DELAYS: Final = {Phase.PUSH: DelayReason.SENDING, Phase.PULL: DelayReason.FETCHING}
 
 
 class ProgressMeter:
-    """Counts what waits in one folder. Belongs to one event loop."""
+    """Counts the outstanding work of one folder. Use it from a single event loop."""
 
     def __init__(
         self,
@@ -78,7 +78,7 @@ class ProgressMeter:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[Report]:
-        """Report what waits during the block, which passes its events to what is yielded."""
+        """Report outstanding work during the block. Yields the callback for pass events."""
         task = asyncio.create_task(self._run())
         try:
             yield self.take
@@ -97,7 +97,7 @@ class ProgressMeter:
     def _tell(self) -> None:
         now, loop = self._count(), asyncio.get_running_loop()
         if self._began is not None and not now.paths:
-            # The pass has taken up these paths, and they are not done before it has ended.
+            # The pass is processing these paths, so they are not done until it ends.
             return
         is_news = _names(now) != _names(self._told)
         # How many bytes are left changes all the time.

@@ -1,20 +1,21 @@
-"""Decides when a watched folder needs a pass, and what that pass looks at.
+"""Decides when a watched folder needs a pass, and which paths that pass scans.
 
-reason      a pass starts because
-------      ---------------------
-local       paths changed here, collected until a burst ends; all paths, if too many changed
-local       an earlier pass left paths for something more urgent, paths changed while they were
-            sent, large files have arrived, or a new directory may have stopped growing
-remote      the server reported a change, or the client may have missed one
-interval    it is time to look at everything
-retry       the last pass failed: what it looked at is looked at again. Or the disk refused
-            something a while ago, most likely for want of room, and there may be some now.
-            Or the server lacked the content of a file, or lagged behind its cluster
+    reason      a pass starts because
+    ------      ---------------------
+    local       local paths changed. They are collected until a burst ends, and too many cause a
+                full scan
+    local       an earlier pass deferred paths, paths changed during their upload, large transfers
+                finished, or a new directory may have stopped growing
+    remote      the server reported a change, or the client may have missed one
+    interval    the periodic full scan is due
+    retry       the last pass failed, so its paths are scanned again. Or a disk error occurred a
+                while ago, most likely for lack of space. Or the server lacked the content of a
+                file, or lagged behind its cluster
 
-What the server reports is no reason if it led to the state that the last pass ended with: that is
-the report of the pass's own commit.
+A server event does not trigger a pass if it leads to the state that the last pass ended with,
+because it then reports that pass's own commit.
 
-`hear_server` and `hear_folder` collect the reasons from what happens on both sides.
+`listen_to_server` and `listen_to_folder` collect the triggers from both sides.
 """
 
 import asyncio
@@ -41,7 +42,7 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.backoff import backoff
 
 SLICE: Final = 2000
-"""Paths that one pass looks at, the latest first."""
+"""Maximum number of paths that one pass scans, most recent first."""
 _ECHO_S: Final = 0.3
 MAX_ECHO_S: Final = 3.0
 """After a pass that changed much, the client reads the server's report of it once nothing has
@@ -49,10 +50,10 @@ changed here for `_ECHO_S`, and at the latest after `MAX_ECHO_S`.
 """
 _AGAIN_S: Final = 0.1
 MAX_AGAIN_S: Final = 30.0
-"""Seconds between two tries of a path that changes all the time, at first and at most."""
+"""Initial and maximum delay between retries of a path that keeps changing."""
 _REFUSED_S: Final = 5.0
 _MAX_REFUSED_S: Final = 300.0
-"""Seconds between two tries of what the disk refused, at first and at most."""
+"""Initial and maximum delay between retries after a disk error."""
 _MAX_MISSING_S: Final = 10.0
 """The maximum while content is missing on the server: no event tells when it arrives."""
 _RETRIED: Final = frozenset(
@@ -74,11 +75,11 @@ _RETRY_S: Final = 5.0
 
 
 class Reasons:
-    """The reasons for a pass, until one takes them up. Times are those of the event loop's clock.
+    """Collects the triggers for the next pass. Times are from the event loop's clock.
 
     Attributes:
-        rung: Set whenever there may be a new reason.
-        urgency: Whether something came up since the last pass began.
+        wakeup: Set whenever there may be a new trigger.
+        urgency: Whether a new change has arrived since the last pass began.
     """
 
     def __init__(self, rung: asyncio.Event | None = None) -> None:
@@ -111,11 +112,11 @@ class Reasons:
 
     @property
     def has_news(self) -> bool:
-        """Whether the server has something that no pass has read."""
+        """Whether the server has changes that no pass has read."""
         return self._has_news or self._told not in {"", self._known}
 
     def local(self, paths: Iterable[str] | None) -> None:
-        """Take changed paths of the folder; None if anything may have changed."""
+        """Register changed local paths. None means that anything may have changed."""
         if paths is None:
             self._is_full = True
         else:
@@ -125,7 +126,7 @@ class Reasons:
         self.rung.set()
 
     def remote(self, paths: Iterable[str] | None = None, root_hash: str = "") -> None:
-        """Take a change on the server: where, and what it led to, as far as the server says."""
+        """Register a remote change, with its paths and resulting root hash if known."""
         if root_hash:
             self._told = root_hash
         else:
@@ -134,7 +135,7 @@ class Reasons:
         self.rung.set()
 
     def failed(self, look: ScanScope) -> None:
-        """Have the next pass look at what a failed one was to look at."""
+        """Schedule the scope of a failed pass for the next pass."""
         # The server may have taken a commit whose answer was lost.
         self._has_failed = self._has_news = True
         self.urgency.is_set = False
@@ -146,10 +147,10 @@ class Reasons:
     def ended(
         self, rest: RemainingWork, tries: Mapping[str, int], now: float, *, is_much: bool
     ) -> None:
-        """Take what a pass has left.
+        """Schedule the remaining work of a pass.
 
-        ``tries`` says in how many passes in a row paths have changed. If the pass has changed
-        much, reading the server's report takes a while.
+        ``tries`` gives the number of consecutive passes during which each path changed. After a
+        pass that ``is_much``, reading the server's report of it is slow and is delayed.
         """
         self._known = rest.root_hash
         self._is_full |= rest.needs_full_pass
@@ -163,7 +164,7 @@ class Reasons:
             self._echo_at, self._echo_end = now + _ECHO_S, now + MAX_ECHO_S
 
     def refused(self, look: ScanScope, problems: Iterable[Problem], now: float) -> None:
-        """Take the problems of a pass: some are worth another try in a while."""
+        """Schedule retries for those problems of a pass that may be temporary."""
         again = [problem for problem in problems if problem.why in _RETRIED]
         paths = {problem.path for problem in again}
         was_retry = look.reason == "retry" or look.paths is None
@@ -179,11 +180,10 @@ class Reasons:
             self._refused_at = now + self._refused_s
 
     def next(self, now: float, *, has_arrived: bool = False) -> ScanScope | None:
-        """Return what to look at now, which is no reason any more; None while there is none.
+        """Remove and return the scope of the next pass, or None if no pass is due.
 
-        What has just changed comes first, then what earlier passes left.
-
-        ``has_arrived`` says that a large file has.
+        Recent changes come first, then the paths that earlier passes deferred. ``has_arrived``
+        means that a large transfer has finished.
         """
         due = [path for path, at in self._later.items() if at <= now]
         for path in due:
@@ -201,7 +201,7 @@ class Reasons:
         self.urgency.reset()
         if self._is_full:
             self._is_full = False
-            # `_paths` stay: only a pass that is told them reads files whose dates did not change.
+            # Keep `_paths`: only a pass that is given them reads files with unchanged times.
             self._left.clear()
             self._read_news()
             return ScanScope("retry" if is_retry else "interval", None)
@@ -217,14 +217,14 @@ class Reasons:
         return ScanScope("local", paths, remote=False)
 
     def next_at(self) -> float | None:
-        """Return when `next` will have a reason, if no other comes up; None for never."""
+        """Return when the next pass is due without new triggers, or None for never."""
         ends = [*self._later.values()]
         ends += [self._echo_at] if self.has_news else []
         ends += [] if self._refused_at is None else [self._refused_at]
         return min(ends, default=None)
 
     def _read_news(self) -> bool:
-        """Leave the server's news to the pass that begins; return whether there are any."""
+        """Clear the flag for unread remote changes, and return whether it was set."""
         has_news = self.has_news
         self._has_news, self._told, self._echo_at = False, "", 0.0
         return has_news
@@ -237,7 +237,7 @@ class Reasons:
 
 
 async def hear_server(server: Server, scope: RemoteScope, reasons: Reasons) -> None:
-    """Tell what happens on the server, until cancelled."""
+    """Register the server's events as triggers, until cancelled."""
     prefix = scope.prefix or None
     while True:
         try:
@@ -263,7 +263,7 @@ def _paths_of(event: Any, scope: RemoteScope) -> list[str] | None:  # noqa: ANN4
 
 
 def watch_over(root: SafeRoot, ledger: Ledger, options: Options, report: Report) -> Watch:
-    """Return what watches a folder, once it is entered; problems go to the report."""
+    """Return a watcher for a folder. It starts when entered, and reports its problems."""
     given = Ignore.parse(options.include, options.exclude)
 
     def rules() -> Skip:
@@ -275,7 +275,7 @@ def watch_over(root: SafeRoot, ledger: Ledger, options: Options, report: Report)
 
 
 async def hear_folder(watch: Watch, root: SafeRoot, ledger: Ledger, reasons: Reasons) -> None:
-    """Tell what happens in the folder, until cancelled."""
+    """Register local changes as triggers, until cancelled."""
     while True:
         paths = await watch.changed()
         if paths:
@@ -288,7 +288,7 @@ async def hear_folder(watch: Watch, root: SafeRoot, ledger: Ledger, reasons: Rea
 
 
 def _is_apart(path: str, apart: Mapping[str, str]) -> bool:
-    """Whether nothing has to be done about a path; some places end when they change."""
+    """Whether a change is in an excluded path, and cannot end that exclusion."""
     is_rechecked = apart.get(path) in exclusions.RECHECKED
     return not is_rechecked and not apart.keys().isdisjoint(local.path_and_ancestors(path))
 

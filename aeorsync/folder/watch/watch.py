@@ -46,15 +46,15 @@ from aeorsync.runtime.disk.inotify import Event, Mask
 from aeorsync.runtime.disk.open_files import entries
 
 MAX_PATHS: Final = 100_000
-"""Up to so many changed paths are reported one by one; more of them as the whole folder."""
+"""Maximum number of changed paths reported individually. More cause a full scan."""
 FEW: Final = 8
 _STILL_S: Final = 1.0
 _MAX_WRITING_S: Final = 2.5
 """A file that is written to all the time is reported so long after it began, again and again."""
 _LONGEST: Final = 10
-"""A burst that goes on is reported after so many times the quiet moment."""
+"""A continuing burst is reported after this many quiet periods."""
 _REST: Final = 20
-"""Where others change the folder unseen, scans of it are at least so many listings apart."""
+"""On shared disks, the scan interval is at least this many times the listing time."""
 NOT_ALL_WATCHED: Final = "not every folder can be watched"
 _LIMITED: Final = (
     NOT_ALL_WATCHED + "; all are looked at every {poll:g} s instead, which is slower."
@@ -115,17 +115,17 @@ Piece: TypeAlias = tuple[FileChange, str]
 
 
 class Skip(Protocol):
-    """Says whether a path takes no part."""
+    """Tests whether a path is ignored."""
 
     def __call__(self, path: str, *, is_folder: bool) -> bool:
-        """Whether a path takes no part."""
+        """Whether a path is ignored."""
 
 
 class Feed:
     """Delivers events of inotify."""
 
     def __init__(self, root: SafeRoot, rules: Callable[[], Skip]) -> None:
-        """Prepare; ``rules`` reads which paths take no part now, in the thread of `run`.
+        """Open inotify. ``rules`` loads the current ignore rules, in the thread of `run`.
 
         Raises:
             OSError: The user has too many inotify instances, or the system has no inotify.
@@ -156,7 +156,7 @@ class Feed:
             os.close(handle)
 
     def run(self, deliver: Callable[[list[Piece]], None]) -> None:
-        """Deliver news until stopped; blocking."""
+        """Deliver events until stopped. Blocking."""
         self._add("")
         deliver([(FileChange.LIMITED if self._is_limited else FileChange.WATCHING, "")])
         stopped, happened = select.poll(), select.poll()
@@ -224,7 +224,7 @@ class Feed:
             if mask & (Mask.MOVED_TO | Mask.CREATE) or may_be_read_now:
                 self._add(path)
         elif local.name(path) == FILE_NAME:
-            # Folders may take part now that did not.
+            # Directories that were ignored may be included now.
             self._skip = self._rules()
             self._add(local.parent(path))
         if mask & Mask.CLOSE_WRITE:
@@ -297,10 +297,10 @@ class Watch:
         tell: Callable[[Problem], None],
         pace: Pace,
     ) -> None:
-        """Prepare; ``tell`` takes what cannot be watched, in the loop.
+        """Prepare the watcher. ``on_problem`` is called in the loop if watching is limited.
 
-        ``rules`` reads which paths take no part now. It is called in another thread, again
-        whenever an ignore file or a folder changed.
+        ``rules`` loads the current ignore rules. It is called in another thread, and again
+        whenever an ignore file or a directory changes.
         """
         self._root = root
         self._rules = rules
@@ -370,7 +370,7 @@ class Watch:
         return self._writing.keys()
 
     def _run(self) -> None:
-        """Deliver the feed's news; runs in the thread."""
+        """Deliver the feed's events. This runs in the watcher thread."""
         if self._feed is not None:
             with suppress(Exception):  # whatever it is, scans of the whole folder find the changes
                 return self._feed.run(self._deliver)
@@ -380,7 +380,7 @@ class Watch:
         self._loop.call_soon_threadsafe(self._note, news)
 
     def _note(self, news: list[Piece]) -> None:
-        """Take news from the feed, in the loop."""
+        """Process events from the feed, in the event loop."""
         now = self._loop.time()
         last = ""
         for kind, path in news:
@@ -406,7 +406,7 @@ class Watch:
         self._woken.set()
 
     def _weigh(self, kind: FileChange, path: str, last: str) -> None:
-        """Find out whether a change may be half of a save; ``last`` changed just before."""
+        """Track whether a change may be half of a save. ``last`` changed just before it."""
         if kind is FileChange.SAVED:
             if path in self._unsure:
                 self._new.add(path)
