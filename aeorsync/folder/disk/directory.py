@@ -554,7 +554,7 @@ class Directory:
         """Raise if the directory was moved, because it may now be outside the root."""
         if not self.owner.leads_to(self.path, self._itself):
             shown = local.printable(self.path)
-            raise ChangedError(f"{shown} was moved away meanwhile; it is looked at again")
+            raise ChangedError(f"{shown} was moved away meanwhile; it will be checked again")
 
     def require_exact(self, name: str, *, in_any_form: bool = False) -> None:
         """Raise `NameTakenError` if the file system resolves a name to another entry."""

@@ -28,7 +28,7 @@ from aeorsync.folder.model.steps import Upload
 from aeorsync.runtime import bridge
 from aeorsync.wire.framing import Chunk
 
-_CHANGED: Final = "it changed while it was read; it is looked at again"
+_CHANGED: Final = "it changed while it was read; it will be checked again"
 _PLAIN: Final = stat.S_IFREG
 _RUN: Final = stat.S_IFREG | stat.S_IXUSR
 _MODE: Final = 0o170000 | stat.S_IXUSR

@@ -316,7 +316,7 @@ class disk_errors:  # noqa: N801 - used like a function, several times a file
         shown = local.printable(self._path) or "the folder"
         reason = error.strerror or str(error)
         if error.errno in _MOVED:
-            text = f"{shown} changed meanwhile ({reason}); it is looked at again"
+            text = f"{shown} changed meanwhile ({reason}); it will be checked again"
             raise LostError(text) from error
         if error.errno in _NAME:
             raise BadNameError(f"this disk cannot hold the name {shown} ({reason})") from error

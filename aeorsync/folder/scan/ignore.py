@@ -296,7 +296,7 @@ class Ignore(msgspec.Struct, frozen=True):
 
     def _patterns(self, folder: str, data: bytes) -> Patterns:
         def pass_over(number: int, line: str) -> None:
-            what = f", line {number}: {line!r:.80} can match nothing; the other lines hold"
+            what = f", line {number}: {line!r:.80} can match nothing; the other lines still apply"
             self._tell(folder, ProblemReason.UNREADABLE, what)
 
         try:
@@ -373,7 +373,7 @@ def _level(texts: Sequence[str]) -> _Level | None:
         return None
 
     def refuse(_: int, pattern: str) -> None:
-        raise BadRequestError(f"{pattern!r:.80} is no pattern in gitignore syntax")
+        raise BadRequestError(f"{pattern!r:.80} is not a valid pattern in gitignore syntax")
 
     return _Level(patterns.parse(texts, refuse))
 
@@ -403,13 +403,13 @@ def _read(folder: Directory, name: str) -> bytes | None:
     except FileNotFoundError:
         return None
     except ChangedError as error:
-        what = "it is no file; put the patterns themselves into one of that name"
+        what = "it is not a regular file; replace it with a file that contains the patterns"
         raise _UnclearError(ProblemReason.UNREADABLE, what) from error
     except PermissionError as error:
         what = "it may not be read; change its permissions"
         raise _UnclearError(ProblemReason.UNREADABLE, what) from error
     except OSError as error:
-        what = f"it cannot be read ({error.strerror or error}); see to the disk"
+        what = f"it cannot be read ({error.strerror or error}); check the disk"
         raise _UnclearError(ProblemReason.DISK, what) from error
     if len(data) > MAX_FILE:
         what = f"it is longer than {MAX_FILE >> 10} KiB; make it shorter"

@@ -109,7 +109,9 @@ def _compile(expressions: Iterable[str]) -> _Set:
             compiled.Add(expression.encode())
         compiled.Compile()
     except (re2.error, UnicodeEncodeError) as error:
-        raise BadRequestError("the patterns are too long, or no text; change them") from error
+        raise BadRequestError(
+            "the patterns are too long or are not valid text; change them"
+        ) from error
     if not compiled.Match(b"\0"):
         raise BadRequestError("the patterns are too long; make them shorter")
     found: _Set = compiled

@@ -161,7 +161,9 @@ class Scan:
         if isinstance(error, PermissionError):
             self.leave(path, ProblemReason.UNREADABLE, "may not be read; change its permissions")
         elif isinstance(error, FileNotFoundError | NotADirectoryError):
-            self.leave(path, ProblemReason.CHANGING, "changed meanwhile; it is looked at again")
+            self.leave(
+                path, ProblemReason.CHANGING, "changed during the scan; it will be checked again"
+            )
         else:
             reason = error.strerror or str(error)
             self.leave(
@@ -417,12 +419,16 @@ class Comparison:
         """Yield the change for a non-directory entry that has no row or differs from it."""
         copy = self._copies.pop(path, None)
         if look == GONE:
-            self._leave(name, ProblemReason.CHANGING, "is being changed; the next scan sees to it")
+            self._leave(
+                name, ProblemReason.CHANGING, "is being changed; the next scan will check it"
+            )
             return
         fingerprint = Fingerprint.from_stat_fields(*look)
         flaw = names.flaw(path) if row is None else None
         if fingerprint is None:
-            self._leave(name, ProblemReason.SPECIAL, "is left out: it is no file, folder or link")
+            self._leave(
+                name, ProblemReason.SPECIAL, "is left out: it is not a file, folder or link"
+            )
         elif flaw is not None:
             self._leave(name, ProblemReason.NAME, f"is left out: {flaw}")
         elif copy is None or fingerprint != copy.fingerprint:
@@ -438,7 +444,9 @@ class Comparison:
             except OSError as error:
                 self._refuse(name, error)
             except StaleError:
-                self._leave(name, ProblemReason.CHANGING, "is changing; the next scan sees to it")
+                self._leave(
+                    name, ProblemReason.CHANGING, "is changing; the next scan will check it"
+                )
 
     def _read(
         self,
