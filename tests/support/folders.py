@@ -36,7 +36,7 @@ class World:
         self.ledger = Ledger(base / "ledger.sqlite3")
         self.troubles: list[Problem] = []
         self.clock: SystemClock = Later()
-        self.rules = Ignore.parse(tell=self.troubles.append)
+        self.rules = Ignore.parse(on_problem=self.troubles.append)
 
     def ignore(self, exclude: Sequence[str] = (), include: Sequence[str] = ()) -> None:
         """Scan with these patterns from now on."""

@@ -155,7 +155,7 @@ class Ignore(msgspec.Struct, frozen=True):
         cls,
         include: Sequence[str] = (),
         exclude: Sequence[str] = (),
-        tell: Callable[[Problem], None] = lambda _: None,
+        on_problem: Callable[[Problem], None] = lambda _: None,
     ) -> Self:
         """Return the rules of the options; `with_file` adds the ignore file of the top folder."""
         salt = content_hash(_MEANING + repr((tuple(include), tuple(exclude))).encode())
@@ -167,7 +167,7 @@ class Ignore(msgspec.Struct, frozen=True):
             levels=(),
             is_included=not include,
             only=None,
-            tell=tell,
+            tell=on_problem,
             files={},
         )
 
@@ -181,9 +181,9 @@ class Ignore(msgspec.Struct, frozen=True):
         """Whether anything besides the default and temporary names may be ignored."""
         return bool(self.salt or self.apart.inside)
 
-    def without(self, places: Iterable[str]) -> "Ignore":
+    def without(self, paths: Iterable[str]) -> "Ignore":
         """Return the root's rules with the given paths excluded."""
-        return msgspec.structs.replace(self, apart=Apart.of(places))
+        return msgspec.structs.replace(self, apart=Apart.of(paths))
 
     def enter(self, name: str, folder: Directory | None) -> "Ignore":
         """Return the rules of a folder in this one; ``folder`` is None if it is not here."""
