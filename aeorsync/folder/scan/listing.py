@@ -89,12 +89,12 @@ def some(handle: int, names: Iterable[str]) -> Listing:
     """List only the given entries of an open directory. Missing ones are omitted."""
     found, seen = Listing(), list[Look]()
     for name in sorted(names):
-        look = _look_safely(handle, name)
-        if stat.S_ISDIR(look[0]):
+        fields = _look_safely(handle, name)
+        if stat.S_ISDIR(fields[0]):
             found.folders.append(name)
-        elif look != GONE and not temp_names.is_temp(name):
+        elif fields != GONE and not temp_names.is_temp(name):
             found.others.append(name)
-            seen.append(look)
+            seen.append(fields)
     found.looks = seen
     return found
 
