@@ -77,7 +77,7 @@ class Patterns:
         return self._ignores[max(found)] if found else None
 
 
-def parse(lines: Iterable[str], pass_over: Callable[[int, str], None]) -> Patterns:
+def parse(lines: Iterable[str], on_invalid: Callable[[int, str], None]) -> Patterns:
     """Parse a list of patterns, one per line, without comments or line endings.
 
     ``on_invalid`` is called with the number and text of each line that can match nothing. Raises
@@ -96,7 +96,7 @@ def parse(lines: Iterable[str], pass_over: Callable[[int, str], None]) -> Patter
             )
         pattern = _pattern(text)
         if pattern is None:
-            pass_over(number, text)
+            on_invalid(number, text)
         else:
             found.append(pattern)
     return Patterns(found)
