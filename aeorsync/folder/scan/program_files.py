@@ -57,8 +57,8 @@ _ENDS: Final = tuple(end for _, end, _ in _STAND_INS)
 def is_stand_in(name: str, size: int) -> bool:
     """Whether a file with this name and size is another sync client's placeholder."""
     return name.endswith(_ENDS) and any(
-        size <= most and name.startswith(begin) and name[len(begin) + 1 :].endswith(end)
-        for begin, end, most in _STAND_INS
+        size <= max_size and name.startswith(begin) and name[len(begin) + 1 :].endswith(end)
+        for begin, end, max_size in _STAND_INS
     )
 
 
