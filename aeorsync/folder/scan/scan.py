@@ -98,13 +98,13 @@ class Scan:
         ledger: Ledger,
         rules: Ignore,
         clock: WallClock,
-        tell: Callable[[Problem], None],
+        on_problem: Callable[[Problem], None],
     ) -> None:
         """Prepare the scan. ``on_problem`` is called for each skipped path."""
         self._root = root
         self.ignore_texts: dict[str, list[str]] = {}
         self._rules = replace(rules, texts=self.ignore_texts)
-        self._tell = tell
+        self._tell = on_problem
         self._seen: list[tuple[str, bytes]] = []
         self.ledger = ledger
         self.clock = clock
@@ -144,9 +144,9 @@ class Scan:
         self._root.check()
         self._flush()
 
-    def has_new_mode(self, was: SyncedState | None, mode: int) -> bool:
+    def has_new_mode(self, synced: SyncedState | None, mode: int) -> bool:
         """Whether the read permissions of a file, which has ``mode`` now, were changed."""
-        permissions = was.permissions if was else None
+        permissions = synced.permissions if synced else None
         return permissions is not None and permissions.is_changed(mode) and self._root.has_modes
 
     def leave(self, path: str, why: ProblemReason, what: str) -> None:
@@ -318,9 +318,9 @@ class Scan:
 
         whole = own_files.of_folder(names, head)
         if whole is not None:
-            news = {name for name in names if not frame.rules.ignores(name, is_folder=False)}
-            places = [folder.path] if folder.path else news  # the top cannot be left out itself
-            self.apart.update(dict.fromkeys(places, whole.value))
+            included = {name for name in names if not frame.rules.ignores(name, is_folder=False)}
+            paths = [folder.path] if folder.path else included  # the top cannot be left out itself
+            self.apart.update(dict.fromkeys(paths, whole.value))
             return True
         for name in own_files.NAMES.intersection(found.others):
             own = own_files.of_file(name, head)
@@ -334,8 +334,8 @@ class Scan:
             return folders
         return [name for name in folders if not frame.rules.ignores(name, is_folder=True)]
 
-    def _flush(self, least: int = 1) -> None:
-        if len(self._seen) + len(self.fresh) < least:
+    def _flush(self, minimum: int = 1) -> None:
+        if len(self._seen) + len(self.fresh) < minimum:
             return
         with self.ledger.transaction(durable=False):
             for path, fingerprint, is_racy in self.fresh:
@@ -371,18 +371,18 @@ class Comparison:
             if not self._rules.ignores(name, is_folder=False):
                 self._leave(name, ProblemReason.NAME, "is left out: the name is not UTF-8")
         start, first, left = 0, "", len(found.others)
-        for some, looks in found.slices(self._folder.handle):
+        for some, stats in found.slices(self._folder.handle):
             left -= len(some)
             last = some[-1] if left else None
             rows = self._ledger.rows(self._folder.path, first, last)
             known = {row[0]: row[1:] for row in rows}
-            yield from self._others(some, looks, known)
+            yield from self._others(some, stats, known)
             stop = bisect_left(found.folders, last) if last else len(found.folders)
             yield from self._folders(found.folders[start:stop], known)
             yield from self._gone(known)
             # A very recent entry may change again without getting a new fingerprint.
             if self.is_settled and any(
-                local.is_recent_timestamp(look[3], self._since) for look in looks
+                local.is_recent_timestamp(fields[3], self._since) for fields in stats
             ):
                 self.is_settled = False
             start, first = stop, f"{last}\0"
@@ -396,12 +396,12 @@ class Comparison:
         yield from self._gone(known)
         yield from self._copies_gone(found, names)
 
-    def _others(self, some: list[str], looks: list[Look], known: Known) -> Iterator[LocalChange]:
+    def _others(self, some: list[str], stats: list[Look], known: Known) -> Iterator[LocalChange]:
         has_patterns = bool(self._rules.salt)
         ignored: list[tuple[str, Row]] = []
-        for name, look in zip(some, looks, strict=True):
+        for name, fields in zip(some, stats, strict=True):
             row = known.pop(name, None)
-            if row is not None and _is_as(row, look):
+            if row is not None and _is_as(row, fields):
                 if has_patterns and self._rules.ignores(name, is_folder=False):
                     ignored.append((name, row))
                 continue
@@ -409,37 +409,37 @@ class Comparison:
             if path not in self._copies and self._rules.ignores(name, is_folder=False):
                 self._forget(name, row)
             else:
-                yield from self._other(path, name, look, row)
+                yield from self._other(path, name, fields, row)
         if ignored and not self._rules.is_closed:
             with self._ledger.transaction():
                 for name, row in ignored:
                     self._forget(name, row)
 
-    def _other(self, path: str, name: str, look: Look, row: Row | None) -> Iterator[LocalChange]:
+    def _other(self, path: str, name: str, fields: Look, row: Row | None) -> Iterator[LocalChange]:
         """Yield the change for a non-directory entry that has no row or differs from it."""
         copy = self._copies.pop(path, None)
-        if look == GONE:
+        if fields == GONE:
             self._leave(
                 name, ProblemReason.CHANGING, "is being changed; the next scan will check it"
             )
             return
-        fingerprint = Fingerprint.from_stat_fields(*look)
-        flaw = names.flaw(path) if row is None else None
+        fingerprint = Fingerprint.from_stat_fields(*fields)
+        name_error = names.flaw(path) if row is None else None
         if fingerprint is None:
             self._leave(
                 name, ProblemReason.SPECIAL, "is left out: it is not a file, folder or link"
             )
-        elif flaw is not None:
-            self._leave(name, ProblemReason.NAME, f"is left out: {flaw}")
+        elif name_error is not None:
+            self._leave(name, ProblemReason.NAME, f"is left out: {name_error}")
         elif copy is None or fingerprint != copy.fingerprint:
             is_known = row is not None and copy is None
-            was = self._ledger.synced_state(path) if is_known else None
-            if was is not None and was.fingerprint == fingerprint and not was.is_racy:
+            synced = self._ledger.synced_state(path) if is_known else None
+            if synced is not None and synced.fingerprint == fingerprint and not synced.is_racy:
                 return
-            if was is not None and was.kind is Kind.DIRECTORY:
+            if synced is not None and synced.kind is Kind.DIRECTORY:
                 yield from self._gone_below(path)
             try:
-                if found := self._read(path, look[0], fingerprint, was, copy):
+                if found := self._read(path, fields[0], fingerprint, synced, copy):
                     yield self._found(found)
             except OSError as error:
                 self._refuse(name, error)
@@ -453,32 +453,32 @@ class Comparison:
         path: str,
         mode: int,
         fingerprint: Fingerprint,
-        was: SyncedState | None,
+        synced: SyncedState | None,
         copy: ConflictCopy | None,
     ) -> LocalChange | None:
         """Read what may have changed, and return it if it did."""
         name, is_link = local.name(path), fingerprint.kind is Kind.SYMLINK
-        has_new_mode = not is_link and self._scan.has_new_mode(was, mode)
-        if copy is None and not is_link and self._may_wait(name, was, fingerprint):
+        has_new_mode = not is_link and self._scan.has_new_mode(synced, mode)
+        if copy is None and not is_link and self._may_wait(name, synced, fingerprint):
             racy = fingerprint.is_racy(self._since)
             return LocalChange(
-                path, fingerprint, was, is_racy=racy, is_unread=True, has_new_mode=has_new_mode
+                path, fingerprint, synced, is_racy=racy, is_unread=True, has_new_mode=has_new_mode
             )
         now = self._scan.clock.now_ns()
         if is_link:
             target = self._folder.read_link(name)
             if self._folder.look(name) != fingerprint:
                 raise StaleError("it was replaced")
-            if (flaw := names.target_flaw(target)) is not None:
-                self._leave(name, ProblemReason.NAME, f"is left out: {flaw}")
+            if (name_error := names.target_flaw(target)) is not None:
+                self._leave(name, ProblemReason.NAME, f"is left out: {name_error}")
                 return None
             found = LocalChange(
-                path, fingerprint, was, None, target, copy, fingerprint.is_racy(now)
+                path, fingerprint, synced, None, target, copy, fingerprint.is_racy(now)
             )
             value = target.encode()
         else:
             fingerprint, data = file_content.read_file(self._folder, name)
-            found = LocalChange(path, fingerprint, was, data, "", copy, fingerprint.is_racy(now))
+            found = LocalChange(path, fingerprint, synced, data, "", copy, fingerprint.is_racy(now))
             value = data.hash
         if copy is not None and copy.content == value:
             self._ledger.add_copy(path, replace(copy, fingerprint=fingerprint))
@@ -489,15 +489,15 @@ class Comparison:
             found = replace(found, copy=None)
         if has_new_mode:
             return replace(found, has_new_mode=True)
-        if was is not None and value == was.content and is_untouched(was, fingerprint):
+        if synced is not None and value == synced.content and is_untouched(synced, fingerprint):
             self._scan.fresh.append((path, fingerprint, found.is_racy))
             self.is_settled &= not found.is_racy
             return None
         return found
 
-    def _may_wait(self, name: str, was: SyncedState | None, now: Fingerprint) -> bool:
+    def _may_wait(self, name: str, synced: SyncedState | None, now: Fingerprint) -> bool:
         """Whether to defer reading a file to the upload: it certainly changed or is large."""
-        is_alike = was is not None and (was.kind, was.fingerprint.size) == (now.kind, now.size)
+        is_alike = synced is not None and (synced.kind, synced.fingerprint.size) == (now.kind, now.size)
         if is_alike and now.size <= transfers.MAX_REQUEST_BYTES:
             return False
         return os.access(name, os.R_OK, dir_fd=self._folder.handle, effective_ids=True)
@@ -514,10 +514,10 @@ class Comparison:
 
     def _new_folder(self, name: str) -> Iterator[LocalChange]:
         path = local.join(self._folder.path, name)
-        flaw = names.flaw(path)
-        if flaw is not None:
+        name_error = names.flaw(path)
+        if name_error is not None:
             self.closed.add(name)
-            self._leave(name, ProblemReason.NAME, f"is left out with all that is in it: {flaw}")
+            self._leave(name, ProblemReason.NAME, f"is left out with all that is in it: {name_error}")
             return
         yield self._found(LocalChange(path, FOLDER, self._ledger.synced_state(path)))
 
@@ -555,10 +555,10 @@ class Comparison:
         """Yield the synced paths below a deleted directory, and drop those now ignored."""
         ledger, ignored = self._ledger, list[str]()
         for folder, entries in groupby(ledger.below(path), lambda one: local.parent(one[0])):
-            takes = self._took_part_in(folder)
-            for below, was in entries:
-                if takes(local.name(below), was.kind is Kind.DIRECTORY):
-                    yield self._missing(below, was)
+            includes = self._took_part_in(folder)
+            for below, synced in entries:
+                if includes(local.name(below), synced.kind is Kind.DIRECTORY):
+                    yield self._missing(below, synced)
                 else:
                     ignored.append(below)
         if ignored and not self._rules.is_closed:
@@ -612,8 +612,8 @@ class Comparison:
         else:
             self._ledger.forget([path])
 
-    def _missing(self, path: str, was: SyncedState | None) -> LocalChange:
-        return self._found(LocalChange(path, None, was, was_looked_up=True))
+    def _missing(self, path: str, synced: SyncedState | None) -> LocalChange:
+        return self._found(LocalChange(path, None, synced, was_looked_up=True))
 
     def _found(self, found: LocalChange) -> LocalChange:
         self.is_settled = False
@@ -628,17 +628,17 @@ class Comparison:
         self._scan.leave(local.join(self._folder.path, name), why, what)
 
 
-def _is_as(row: Row, look: Look) -> bool:
+def _is_as(row: Row, fields: Look) -> bool:
     """Whether a file or symlink matches its row, and the row is not racy."""
-    mode = look[0]
-    if row[6] or row[1:5] != look[1:]:
+    mode = fields[0]
+    if row[6] or row[1:5] != fields[1:]:
         return False
     if stat.S_ISREG(mode):
         return (row[0], row[5]) == (Kind.FILE, bool(mode & stat.S_IXUSR))
     return stat.S_ISLNK(mode) and bool(row[0] == Kind.SYMLINK)
 
 
-def is_untouched(agreed: SyncedState, now: Fingerprint) -> bool:
+def is_untouched(synced_state: SyncedState, now: Fingerprint) -> bool:
     """Whether kind, mtime and executable bit equal the synced ones, given equal content."""
-    was = agreed.fingerprint
-    return (was.kind, was.mtime_ns, was.executable) == (now.kind, now.mtime_ns, now.executable)
+    synced = synced_state.fingerprint
+    return (synced.kind, synced.mtime_ns, synced.executable) == (now.kind, now.mtime_ns, now.executable)
