@@ -108,11 +108,11 @@ class Access(NamedTuple):
     def of(cls, handle: int) -> "Access":
         """Return the metadata of an open file."""
         found = os.fstat(handle)
-        people = b""
+        acl = b""
         with suppress(OSError, AttributeError):
-            people = os.getxattr(handle, _PEOPLE)
+            acl = os.getxattr(handle, _PEOPLE)
         attributes = tuple(_read_user_attributes(handle))
-        return cls(found.st_mode & 0o777, found.st_uid, found.st_gid, people, attributes)
+        return cls(found.st_mode & 0o777, found.st_uid, found.st_gid, acl, attributes)
 
     def give(self, handle: int) -> None:
         """Apply the owner, group, ACL and attributes to an open file, as far as possible.
@@ -207,9 +207,9 @@ class Staged(msgspec.Struct):
 class Directory:
     """A folder that its creator holds open; for one thread at a time."""
 
-    def __init__(self, owner: Owner, handle: int, path: str) -> None:
+    def __init__(self, settings: Owner, handle: int, path: str) -> None:
         """Take an open folder, which the caller closes, and its path below the root."""
-        self.owner = owner
+        self.owner = settings
         self.handle = handle
         self.path = path
 
@@ -435,12 +435,12 @@ class Directory:
         """Make the names in this folder durable."""
         durable.sync_handle(self.handle)
 
-    def give_back(self, away: str, name: str) -> str:
+    def give_back(self, temp_name: str, name: str) -> str:
         """Restore an entry's name, or use a similar one if it is taken. Return the name."""
         wanted = name
         while True:
             try:
-                rename.rename_new(self.handle, away, self.handle, wanted)
+                rename.rename_new(self.handle, temp_name, self.handle, wanted)
             except FileExistsError:
                 wanted = names.rescued(name)
             else:
@@ -448,13 +448,13 @@ class Directory:
 
     def _displace(self, name: str, expected: Fingerprint) -> str:
         """Give an entry a temporary name, if it is as expected; return that name."""
-        away = temp_names.displaced(self.owner.tag)
+        temp_name = temp_names.displaced(self.owner.tag)
         with self._expecting(name):
-            inode = rename.rename_new(self.handle, name, self.handle, away)
-        if not self._is_unchanged(away, expected.with_inode(inode)):
-            self.give_back(away, name)
+            inode = rename.rename_new(self.handle, name, self.handle, temp_name)
+        if not self._is_unchanged(temp_name, expected.with_inode(inode)):
+            self.give_back(temp_name, name)
             self._changed(name)
-        return away
+        return temp_name
 
     def _put_new(self, staged: Staged, name: str) -> None:
         try:
@@ -500,17 +500,17 @@ class Directory:
 
     def _put_over_plainly(self, staged: Staged, name: str, expected: Fingerprint) -> None:
         """Replace an entry without an atomic exchange. The name is briefly missing."""
-        away = self._displace(name, expected)
+        temp_name = self._displace(name, expected)
         try:
             # After a crash here, the next run gives the user's file its name back.
             self._put_new(staged, name)
         except OSError:
-            self.give_back(away, name)
+            self.give_back(temp_name, name)
             raise
         except ChangedError:
-            os.unlink(away, dir_fd=self.handle)
+            os.unlink(temp_name, dir_fd=self.handle)
             raise
-        os.unlink(away, dir_fd=self.handle)
+        os.unlink(temp_name, dir_fd=self.handle)
 
     def _put_back(self, staged: Staged, name: str) -> None:
         """Undo a swap whose replaced entry was not the expected one."""
