@@ -41,19 +41,19 @@ def is_comparable(one: int, other: int) -> bool:
     return UNKNOWN not in {one, other} and one >> _OWN_BITS == other >> _OWN_BITS
 
 
-def id_of(agreed: SyncedState | None) -> int:
+def id_of(synced: SyncedState | None) -> int:
     """Return the stored ID of a synced directory, or `UNKNOWN` for anything else."""
-    return agreed.mtime_ns if agreed is not None and agreed.kind is Kind.DIRECTORY else UNKNOWN
+    return synced.mtime_ns if synced is not None and synced.kind is Kind.DIRECTORY else UNKNOWN
 
 
 def with_ids(
-    root: SafeRoot, ledger: Ledger, settled: Mapping[str, SyncedState | None]
+    root: SafeRoot, ledger: Ledger, states: Mapping[str, SyncedState | None]
 ) -> Iterable[tuple[str, SyncedState]]:
     """Return the rows to record for new synced states, adding each directory's ID.
 
     A stored ID is kept. If the directory was replaced, the server has yet to be told.
     """
-    rows = {path: one for path, one in settled.items() if one is not None}
+    rows = {path: one for path, one in states.items() if one is not None}
     directories = [path for path, one in rows.items() if one.kind is Kind.DIRECTORY]
     ids = {path: id_of(ledger.synced_state(path)) for path in directories}
     if unknown := [path for path, one in ids.items() if one == UNKNOWN]:
@@ -66,8 +66,8 @@ def store_ids(ledger: Ledger, ids: Mapping[str, int]) -> None:
     """Store the IDs of those paths that are synced directories."""
     with ledger.transaction(durable=False):
         rows = ((path, ledger.synced_state(path)) for path in ids)
-        known = [(path, was) for path, was in rows if was and was.kind is Kind.DIRECTORY]
-        ledger.record((path, replace(was, mtime_ns=ids[path])) for path, was in known)
+        known = [(path, synced) for path, synced in rows if synced and synced.kind is Kind.DIRECTORY]
+        ledger.record((path, replace(synced, mtime_ns=ids[path])) for path, synced in known)
 
 
 def store_missing_ids(root: SafeRoot, ledger: Ledger) -> None:
