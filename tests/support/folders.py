@@ -62,7 +62,7 @@ class World:
         assert len({one.path for one in found}) == len(found)
         by_path = {one.path: one for one in found}
         unread = {one.path: one.fingerprint for one in found if one.is_unread}
-        fresh = read_fresh(self.root, unread, keeps=False)  # as the upload does
+        fresh = read_fresh(self.root, unread, keep_data=False)  # as the upload does
         for path, content in fresh.contents.items():
             by_path[path] = replace(by_path[path], content=content, is_unread=False)
         return {path: one for path, one in by_path.items() if path not in fresh.spoiled}

@@ -53,31 +53,31 @@ class Fresh(msgspec.Struct):
     spoiled: dict[str, AeorError] = msgspec.field(default_factory=dict)
 
 
-def read_fresh(root: SafeRoot, looks: Mapping[str, Fingerprint], *, keeps: bool = True) -> Fresh:
+def read_fresh(root: SafeRoot, fingerprints: Mapping[str, Fingerprint], *, keep_data: bool = True) -> Fresh:
     """Read whole files whose fingerprints are unchanged since the scan. Blocking.
 
     With ``keep_data`` their data is returned too, so all of them must fit into memory.
     """
     found = Fresh()
-    with Holder(root) as held:
-        for path, here in looks.items():
+    with Holder(root) as parents:
+        for path, fingerprint in fingerprints.items():
             try:
-                folder = held.folder_of(path)
+                folder = parents.folder_of(path)
                 with disk_errors(path), folder.open_whole(local.name(path)) as handle:
-                    if keeps:
-                        data = os.pread(handle, here.size, 0)
+                    if keep_data:
+                        data = os.pread(handle, fingerprint.size, 0)
                         content, cuts = cut_up(data, root.chunking)
                     else:
-                        require_unchanged(handle, here)  # else a long file is read in vain
+                        require_unchanged(handle, fingerprint)  # else a long file is read in vain
                         data, cuts = b"", []
-                        content = read(handle, root.chunking, here.size)
+                        content = read(handle, root.chunking, fingerprint.size)
                     # Any write since the scan would have changed the fingerprint.
-                    found.modes[path] = require_unchanged(handle, here)
+                    found.modes[path] = require_unchanged(handle, fingerprint)
             except AeorError as error:
                 found.spoiled[path] = error
                 continue
             found.contents[path] = content
-            if keeps:
+            if keep_data:
                 found.data[path] = data
                 for name, _, chunk in cuts:
                     found.chunks[name] = chunk
@@ -92,7 +92,7 @@ def read_edited(root: SafeRoot, source: Upload, *, may_grow: bool) -> Content:
     return found
 
 
-def require_content(handle: int, here: Fingerprint, found: Content, *, may_grow: bool) -> None:
+def require_content(handle: int, fingerprint: Fingerprint, found: Content, *, may_grow: bool) -> None:
     """Raise `StaleError` unless an open file still has the content that was read.
 
     With ``may_grow`` it is enough that the file begins with that content, like a growing log. The
@@ -100,11 +100,11 @@ def require_content(handle: int, here: Fingerprint, found: Content, *, may_grow:
     between.
     """
     seen = os.fstat(handle)
-    if found.size == here.size:
-        if Fingerprint.of(seen) == here:
+    if found.size == fingerprint.size:
+        if Fingerprint.of(seen) == fingerprint:
             return
-        has_grown = may_grow and seen.st_size >= here.size and local.inode(seen) == here.inode
-        if has_grown and _hash(handle, here.size) == found.hash:
+        has_grown = may_grow and seen.st_size >= fingerprint.size and local.inode(seen) == fingerprint.inode
+        if has_grown and _hash(handle, fingerprint.size) == found.hash:
             return
     raise StaleError(_CHANGED)
 
@@ -116,8 +116,8 @@ def read_wanted(
 
     The chunks of the ``fresh`` files are already in memory. Also returns the errors by path.
     """
-    chunks, spoiled, left = list[Chunk](), dict[str, AeorError](), set(wanted)
-    with Holder(root) as held:
+    chunks, failed, left = list[Chunk](), dict[str, AeorError](), set(wanted)
+    with Holder(root) as parents:
         for source in sources:
             packed = source.content.chunks if source.content else b""
             if source.path in fresh.data:
@@ -125,20 +125,20 @@ def read_wanted(
                     if name in left:
                         left.remove(name)
                         chunks.append(pack(name, fresh.chunks[name]))
-            elif places := [place for place in local.chunk_ranges(packed) if place.id in left]:
+            elif ranges := [chunk_range for chunk_range in local.chunk_ranges(packed) if chunk_range.id in left]:
                 try:
-                    chunks += _read_places(held, source, places)
+                    chunks += _read_places(parents, source, ranges)
                 except AeorError as error:
-                    spoiled[source.path] = error
+                    failed[source.path] = error
                 else:
-                    left.difference_update(place.id for place in places)
-    return chunks, spoiled
+                    left.difference_update(chunk_range.id for chunk_range in ranges)
+    return chunks, failed
 
 
-def read_some(root: SafeRoot, source: Upload, places: list[ChunkRange]) -> list[Chunk]:
+def read_some(root: SafeRoot, source: Upload, ranges: list[ChunkRange]) -> list[Chunk]:
     """Read some chunks of one file; raise if it has changed or cannot be read. Blocking."""
-    with Holder(root) as held:
-        return _read_places(held, source, places)
+    with Holder(root) as parents:
+        return _read_places(parents, source, ranges)
 
 
 class Holder:
@@ -169,11 +169,11 @@ class Holder:
         self._folder = None
 
 
-def _read_places(held: Holder, source: Upload, places: list[ChunkRange]) -> list[Chunk]:
+def _read_places(parents: Holder, source: Upload, ranges: list[ChunkRange]) -> list[Chunk]:
     # `read_place` checks each chunk's hash, so it does not matter what else has changed.
-    folder = held.folder_of(source.path)
+    folder = parents.folder_of(source.path)
     with disk_errors(source.path), folder.open(local.name(source.path)) as handle:
-        return [pack(one.id, read_place(handle, one, folder.owner.chunking)[1]) for one in places]
+        return [pack(one.id, read_place(handle, one, folder.owner.chunking)[1]) for one in ranges]
 
 
 def modes_of(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:
@@ -185,10 +185,10 @@ def modes_of(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:
     if not root.has_modes:
         return None
     found: dict[str, int] = {}
-    with Holder(root) as held:
+    with Holder(root) as parents:
         for path in paths:
             try:
-                seen = held.folder_of(path).stat(local.name(path))
+                seen = parents.folder_of(path).stat(local.name(path))
             except (AeorError, OSError):
                 continue  # the upload reports it
             if seen is not None:
@@ -196,13 +196,13 @@ def modes_of(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:
     return found
 
 
-def require_unchanged(handle: int, here: Fingerprint) -> int:
+def require_unchanged(handle: int, fingerprint: Fingerprint) -> int:
     """Return the permission bits of an open file. Raise `StaleError` if it has changed."""
     found = os.fstat(handle)
-    looks = found.st_size, found.st_mtime_ns, found.st_ctime_ns, found.st_ino
+    fingerprints = found.st_size, found.st_mtime_ns, found.st_ctime_ns, found.st_ino
     # The quick comparison mostly suffices; else compare the fingerprints.
-    is_same = looks == here[1:5] and found.st_mode & _MODE == (_RUN if here.executable else _PLAIN)
-    if not is_same and (here.kind is not Kind.FILE or Fingerprint.of(found) != here):
+    is_same = fingerprints == fingerprint[1:5] and found.st_mode & _MODE == (_RUN if fingerprint.executable else _PLAIN)
+    if not is_same and (fingerprint.kind is not Kind.FILE or Fingerprint.of(found) != fingerprint):
         raise StaleError(_CHANGED)
     return found.st_mode & 0o777
 
@@ -231,24 +231,24 @@ def content_of(folder: Directory, name: str, kind: Kind) -> bytes:
         return _hash(handle)
 
 
-def _hash(handle: int, most: int | None = None) -> bytes:
+def _hash(handle: int, max_bytes: int | None = None) -> bytes:
     whole = hasher()
-    for piece in _pieces(handle, most):
+    for piece in _pieces(handle, max_bytes):
         whole.update(piece)
     return whole.digest()
 
 
-def read(handle: int, chunking: Chunking, hint: int, most: int | None = None) -> Content:
+def read(handle: int, chunking: Chunking, hint: int, max_bytes: int | None = None) -> Content:
     """Return the content of an open file, or of its first ``max_bytes`` bytes.
 
     ``hint`` is its probable size.
     """
-    if most is not None and most <= MIN_CHUNK:
-        return of(os.pread(handle, most, 0), chunking)
+    if max_bytes is not None and max_bytes <= MIN_CHUNK:
+        return of(os.pread(handle, max_bytes, 0), chunking)
     data = os.pread(handle, min(hint, MIN_CHUNK) + 1, 0)
     if len(data) <= min(hint, MIN_CHUNK):
         return of(data, chunking)
-    cutting = Cutting(handle, chunking, most)
+    cutting = Cutting(handle, chunking, max_bytes)
     cut = [REFERENCE.pack(name, size) for name, size, _ in cutting.chunks()]
     return Content(cutting.hash, cutting.size, b"".join(cut))
 
@@ -256,11 +256,11 @@ def read(handle: int, chunking: Chunking, hint: int, most: int | None = None) ->
 class Cutting:
     """Hashes an open file and splits it into chunks in one read. For one thread at a time."""
 
-    def __init__(self, handle: int, chunking: Chunking, most: int | None = None) -> None:
+    def __init__(self, handle: int, chunking: Chunking, max_bytes: int | None = None) -> None:
         """Read at most ``max_bytes`` of an open file, which the caller closes."""
         self._handle = handle
         self._chunking = chunking
-        self._most = most
+        self._most = max_bytes
         self._whole = hasher()
         self._ahead: Future[list[Cut]] | None = None
         self.size = 0
@@ -313,15 +313,15 @@ def cut_up(data: bytes, chunking: Chunking) -> tuple[Content, list[Cut]]:
 
 
 def read_place(
-    handle: int, place: ChunkRange, chunking: Chunking
+    handle: int, chunk_range: ChunkRange, chunking: Chunking
 ) -> tuple[bytes, memoryview | bytes]:
     """Return the data in a range of an open file, and the chunk that holds it.
 
     Raises `StaleError` if the data no longer matches the chunk's ID.
     """
-    data = os.pread(handle, place.size, place.start)
+    data = os.pread(handle, chunk_range.size, chunk_range.start)
     name, _, chunk = _cut(data, chunking)
-    if name != place.id:
+    if name != chunk_range.id:
         raise StaleError(_CHANGED)
     return data, chunk
 
@@ -331,10 +331,10 @@ def _cut(part: bytes | memoryview, chunking: Chunking) -> Cut:
     return chunk_id(chunk), len(part), chunk
 
 
-def _pieces(handle: int, most: int | None) -> Iterator[bytes]:
+def _pieces(handle: int, max_bytes: int | None) -> Iterator[bytes]:
     """Yield the file, piece by piece, unless the caller is cancelled."""
     at = 0
-    while data := os.pread(handle, _PIECE if most is None else min(_PIECE, most - at), at):
+    while data := os.pread(handle, _PIECE if max_bytes is None else min(_PIECE, max_bytes - at), at):
         yield data
         at += len(data)
         bridge.wait_for_end()

@@ -122,7 +122,7 @@ def find_unrecorded_downloads(context: PassContext) -> dict[str, SyncedState]:
         for path, fingerprint in fingerprints.items()
         if fingerprint and fingerprint.kind is Kind.FILE
     }
-    contents = read_fresh(context.root, files, keeps=False).contents
+    contents = read_fresh(context.root, files, keep_data=False).contents
     found: dict[str, SyncedState] = {}
     for path, fingerprint in fingerprints.items():
         content, state = contents.get(path), states[path]

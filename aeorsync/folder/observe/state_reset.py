@@ -270,7 +270,7 @@ def read_contents(context: PassContext, files: Mapping[str, LocalChange]) -> dic
         for path, found in files.items()
         if found.content is None and found.fingerprint is not None
     }
-    return contents | read_fresh(context.root, unread, keeps=False).contents
+    return contents | read_fresh(context.root, unread, keep_data=False).contents
 
 
 def _compare(
