@@ -179,11 +179,11 @@ def read_attribute(folder: int, name: str) -> str:
     return ""
 
 
-def read_file(folder: int, name: str, most: int) -> str:
+def read_file(folder: int, name: str, max_bytes: int) -> str:
     """Return how a file of `write_file` begins; empty for none."""
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
     with suppress(OSError), Handle(os.open(name, flags, dir_fd=folder)) as handle:
-        return os.read(handle, most).decode("ascii", "replace")
+        return os.read(handle, max_bytes).decode("ascii", "replace")
     return ""
 
 
