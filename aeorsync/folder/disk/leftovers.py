@@ -41,7 +41,7 @@ def sweep(root: SafeRoot, ledger: Ledger, found: Iterable[str], clock: WallClock
     Returns:
         Files of the user that have another name now.
     """
-    troubles: list[Problem] = []
+    problems: list[Problem] = []
     kept = {local.join(local.parent(part.path), part.temp) for part in ledger.parts()}
     for path in found:
         temp = temp_names.parse(local.name(path))
@@ -52,18 +52,18 @@ def sweep(root: SafeRoot, ledger: Ledger, found: Iterable[str], clock: WallClock
                 seen = folder.stat(name)
                 if seen is None or seen.st_ctime_ns >= clock.now_ns() - _FOREIGN_NS:
                     continue
-            if trouble := _clean_up(folder, ledger, name, temp):
-                troubles.append(trouble)
-    return troubles
+            if problem := _clean_up(folder, ledger, name, temp):
+                problems.append(problem)
+    return problems
 
 
-def end_needless(root: SafeRoot, ledger: Ledger, travels: Callable[[str], bool]) -> None:
+def end_needless(root: SafeRoot, ledger: Ledger, is_running: Callable[[str], bool]) -> None:
     """Delete partial downloads that no pending remote change needs. Blocking.
 
     Downloads for which ``is_running`` returns true are kept.
     """
     for part in ledger.parts():
-        if travels(part.path) or ledger.pending_at(part.path) is not None:
+        if is_running(part.path) or ledger.pending_at(part.path) is not None:
             continue
         if temp_names.parse(part.temp) == Temp(root.tag, "s"):
             # What cannot be deleted now is left to `sweep`.
@@ -99,7 +99,7 @@ def _is_needless(folder: Directory, ledger: Ledger, wanted: str, seen: Fingerpri
     there = folder.look(wanted)
     if there is None:
         return False
-    agreed = ledger.synced_state(local.join(folder.path, wanted))
+    synced = ledger.synced_state(local.join(folder.path, wanted))
     return there.inode == seen.inode or (
-        agreed is not None and agreed.fingerprint.equals_ignoring_ctime(seen)
+        synced is not None and synced.fingerprint.equals_ignoring_ctime(seen)
     )
