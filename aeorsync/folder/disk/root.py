@@ -216,9 +216,9 @@ class SafeRoot:
     def require_room(self, path: str, size: int) -> None:
         """Raise `DiskError` for a file that does not fit, before anything is fetched."""
         with disk_errors(path):
-            room = os.fstatvfs(self._handle)
+            usage = os.fstatvfs(self._handle)
             # Some disks do not say how large they are.
-            if room.f_blocks and room.f_bavail * room.f_frsize < size:
+            if usage.f_blocks and usage.f_bavail * usage.f_frsize < size:
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     def sync(self) -> None:
@@ -259,18 +259,18 @@ class SafeRoot:
         found = self._stat(path)
         return found.st_size if found and stat.S_ISREG(found.st_mode) else None
 
-    def confirm_permissions(self, path: str, agreed: local.SyncedState) -> local.SyncedState:
+    def confirm_permissions(self, path: str, synced: local.SyncedState) -> local.SyncedState:
         """Return a synced state with the permissions to record for the local entry."""
-        if agreed.permissions is None:
-            return agreed
+        if synced.permissions is None:
+            return synced
         found = self._stat(path) if self.has_modes else None
         if found is None:
-            return replace(agreed, permissions=None)
-        confirmed = agreed.permissions.confirmed(found.st_mode, self.owner.mode)
+            return replace(synced, permissions=None)
+        confirmed = synced.permissions.confirmed(found.st_mode, self.owner.mode)
         # A chmod that is yet to be uploaded has to be found again by the next scan.
-        is_pending = agreed.permissions.local is not None and confirmed.is_changed(found.st_mode)
-        is_racy = agreed.is_racy or (is_pending and agreed.kind is Kind.FILE)
-        return replace(agreed, permissions=confirmed, is_racy=is_racy)
+        is_pending = synced.permissions.local is not None and confirmed.is_changed(found.st_mode)
+        is_racy = synced.is_racy or (is_pending and synced.kind is Kind.FILE)
+        return replace(synced, permissions=confirmed, is_racy=is_racy)
 
     def is_replaced(self, path: str, was: local.Fingerprint, now: local.Fingerprint) -> bool:
         """Whether another file has taken the place of one, even under its inode number."""
