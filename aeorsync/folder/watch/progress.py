@@ -88,10 +88,10 @@ class ProgressMeter:
     async def _run(self) -> None:
         while True:
             await asyncio.sleep(EVERY_S)
-            for phase, lane in self._lanes():
-                if lane:
-                    done, size = sum(one.done for one in lane), sum(one.size for one in lane)
-                    self._report(Progress(phase, 0, len(lane), done, size))
+            for phase, queue in self._lanes():
+                if queue:
+                    done, size = sum(one.done for one in queue), sum(one.size for one in queue)
+                    self._report(Progress(phase, 0, len(queue), done, size))
             self._tell()
 
     def _tell(self) -> None:
@@ -108,8 +108,8 @@ class ProgressMeter:
     def _count(self) -> Waiting:
         late = [
             Late(one.path, _DELAYS[phase], one.done, one.size)
-            for phase, lane in self._lanes()
-            for one in lane
+            for phase, queue in self._lanes()
+            for one in queue
         ]
         late += [Late(path, DelayReason.WRITING) for path in self._written()]
         late.sort(key=lambda one: one.done - one.size)
