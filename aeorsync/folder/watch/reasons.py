@@ -82,8 +82,8 @@ class Reasons:
         urgency: Whether a new change has arrived since the last pass began.
     """
 
-    def __init__(self, rung: asyncio.Event | None = None) -> None:
-        self.rung = asyncio.Event() if rung is None else rung
+    def __init__(self, wakeup: asyncio.Event | None = None) -> None:
+        self.rung = asyncio.Event() if wakeup is None else wakeup
         self.urgency = Urgency()
         self._is_full = False
         self._paths: dict[str, None] = {}
@@ -134,40 +134,40 @@ class Reasons:
         self.urgency.register_changes(paths)
         self.rung.set()
 
-    def failed(self, look: ScanScope) -> None:
+    def failed(self, scan_scope: ScanScope) -> None:
         """Schedule the scope of a failed pass for the next pass."""
         # The server may have taken a commit whose answer was lost.
         self._has_failed = self._has_news = True
         self.urgency.is_set = False
-        if look.paths is None:
+        if scan_scope.paths is None:
             self._is_full = True
         else:
-            self._add(look.paths)
+            self._add(scan_scope.paths)
 
     def ended(
-        self, rest: RemainingWork, tries: Mapping[str, int], now: float, *, is_much: bool
+        self, remaining: RemainingWork, tries: Mapping[str, int], now: float, *, is_much: bool
     ) -> None:
         """Schedule the remaining work of a pass.
 
         ``tries`` gives the number of consecutive passes during which each path changed. After a
         pass that ``is_much``, reading the server's report of it is slow and is delayed.
         """
-        self._known = rest.root_hash
-        self._is_full |= rest.needs_full_pass
-        for path in rest.retry_paths:
+        self._known = remaining.root_hash
+        self._is_full |= remaining.needs_full_pass
+        for path in remaining.retry_paths:
             self._later[path] = now + backoff(tries[path], _AGAIN_S, MAX_AGAIN_S, jitter=1)
-        for path, seconds in rest.settling.items():
+        for path, seconds in remaining.settling.items():
             self._later[path] = min(now + seconds, self._later.get(path, math.inf))
-        self._left.extend(rest.deferred)
-        self._has_news |= rest.has_remote_changes
-        if rest.has_remote_changes and is_much:
+        self._left.extend(remaining.deferred)
+        self._has_news |= remaining.has_remote_changes
+        if remaining.has_remote_changes and is_much:
             self._echo_at, self._echo_end = now + _ECHO_S, now + MAX_ECHO_S
 
-    def refused(self, look: ScanScope, problems: Iterable[Problem], now: float) -> None:
+    def refused(self, scan_scope: ScanScope, problems: Iterable[Problem], now: float) -> None:
         """Schedule retries for those problems of a pass that may be temporary."""
         again = [problem for problem in problems if problem.why in _RETRIED]
         paths = {problem.path for problem in again}
-        was_retry = look.reason == "retry" or look.paths is None
+        was_retry = scan_scope.reason == "retry" or scan_scope.paths is None
         is_late = any(one.why is ProblemReason.UNHEARD for one in again)
         self._is_late = is_late or (self._is_late and not was_retry)
         self._refused = paths if was_retry else self._refused | paths
@@ -190,9 +190,9 @@ class Reasons:
             del self._later[path]
         self._add(due)
         is_early = now < self._echo_at
-        has_news = self.has_news and not is_early
+        has_remote_changes = self.has_news and not is_early
         is_retry = self._has_failed
-        if not (is_retry or self._is_full or self._paths or has_news or self._left or has_arrived):
+        if not (is_retry or self._is_full or self._paths or has_remote_changes or self._left or has_arrived):
             if self._refused_at is None or now < self._refused_at:
                 return None
             is_retry, self._is_full = True, self._is_late
@@ -206,7 +206,7 @@ class Reasons:
             self._read_news()
             return ScanScope("retry" if is_retry else "interval", None)
         paths = frozenset(self._paths.popitem()[0] for _ in range(min(len(self._paths), SLICE)))
-        if is_retry or has_news or (paths and not is_early):
+        if is_retry or has_remote_changes or (paths and not is_early):
             reason = "retry" if is_retry else "local" if paths else "remote"
             return ScanScope(reason, paths, remote=self._read_news(), all_pending=is_retry)
         if paths:
@@ -225,9 +225,9 @@ class Reasons:
 
     def _read_news(self) -> bool:
         """Clear the flag for unread remote changes, and return whether it was set."""
-        has_news = self.has_news
+        has_remote_changes = self.has_news
         self._has_news, self._told, self._echo_at = False, "", 0.0
-        return has_news
+        return has_remote_changes
 
     def _add(self, paths: Iterable[str]) -> None:
         """Have the next pass look at some paths before all others."""
@@ -236,18 +236,18 @@ class Reasons:
             self._paths[path] = None
 
 
-async def hear_server(server: Server, scope: RemoteScope, reasons: Reasons) -> None:
+async def hear_server(server: Server, scope: RemoteScope, triggers: Reasons) -> None:
     """Register the server's events as triggers, until cancelled."""
     prefix = scope.prefix or None
     while True:
         try:
             async with aclosing(server.events(KINDS, prefix=prefix)) as events:
                 async for event in events:
-                    reasons.remote(_paths_of(event, scope), event.payload.get("root_hash", ""))
+                    triggers.remote(_paths_of(event, scope), event.payload.get("root_hash", ""))
         except AeorError as error:
             # The pass reports the error; this only has to listen when the server is back.
             if error.retry:
-                reasons.remote(())
+                triggers.remote(())
             await asyncio.sleep(_RETRY_S)
 
 
@@ -268,29 +268,29 @@ def watch_over(root: SafeRoot, ledger: Ledger, options: Options, report: Report)
 
     def rules() -> Skip:
         # The top of a private folder stays watched, so that the removal of its marker is noticed.
-        apart = [at for at, what in ledger.journal.exclusions.all().items() if what != PRIVATE]
-        return Selection(root, given.without(apart)).ignores
+        excluded = [at for at, what in ledger.journal.exclusions.all().items() if what != PRIVATE]
+        return Selection(root, given.without(excluded)).ignores
 
     return Watch(root, rules, report, Pace(quiet=options.debounce_s, rescan=options.rescan_s))
 
 
-async def hear_folder(watch: Watch, root: SafeRoot, ledger: Ledger, reasons: Reasons) -> None:
+async def hear_folder(watch: Watch, root: SafeRoot, ledger: Ledger, triggers: Reasons) -> None:
     """Register local changes as triggers, until cancelled."""
     while True:
         paths = await watch.changed()
         if paths:
             # Each pass writes to the ledger, which may lie in the folder.
-            apart = await bridge.run(ledger.journal.exclusions.all)
-            paths = frozenset(path for path in paths if not _is_apart(path, apart))
+            excluded = await bridge.run(ledger.journal.exclusions.all)
+            paths = frozenset(path for path in paths if not _is_apart(path, excluded))
             if not paths:
                 continue
-        reasons.local(paths if root.keeps_names else _as_named(paths))
+        triggers.local(paths if root.keeps_names else _as_named(paths))
 
 
-def _is_apart(path: str, apart: Mapping[str, str]) -> bool:
+def _is_apart(path: str, excluded: Mapping[str, str]) -> bool:
     """Whether a change is in an excluded path, and cannot end that exclusion."""
-    is_rechecked = apart.get(path) in exclusions.RECHECKED
-    return not is_rechecked and not apart.keys().isdisjoint(local.path_and_ancestors(path))
+    is_rechecked = excluded.get(path) in exclusions.RECHECKED
+    return not is_rechecked and not excluded.keys().isdisjoint(local.path_and_ancestors(path))
 
 
 def _as_named(paths: Collection[str] | None) -> Collection[str] | None:
