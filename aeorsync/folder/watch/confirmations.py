@@ -22,7 +22,7 @@ MAX_PATHS: Final = 500
 """Paths in one request. The paths of a larger hold take turns."""
 
 
-async def poll_confirmations(pair: SyncPair, reasons: Reasons) -> None:
+async def poll_confirmations(pair: SyncPair, triggers: Reasons) -> None:
     """Start a full pass whenever a held deletion is newly confirmed, until cancelled."""
     if pair.options.max_delete.is_strict:
         return
@@ -43,7 +43,7 @@ async def poll_confirmations(pair: SyncPair, reasons: Reasons) -> None:
             if not confirmed <= noticed:
                 noticed |= confirmed
                 queue = []
-                reasons.local(None)
+                triggers.local(None)
 
 
 def _awaits_confirmation(ledger: Ledger) -> bool:
