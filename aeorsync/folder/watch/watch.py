@@ -164,13 +164,13 @@ class Feed:
         for handle in (self._queue, self._wake):
             happened.register(handle, select.POLLIN)
         while True:
-            goes_on = bool(happened.poll(_REST_MS))
-            if not goes_on:
+            is_busy = bool(happened.poll(_REST_MS))
+            if not is_busy:
                 happened.poll()
-            if stopped.poll(_GATHER_MS if goes_on else _FIRST_MS):
+            if stopped.poll(_GATHER_MS if is_busy else _FIRST_MS):
                 return
-            if news := list(self._read()):
-                deliver(news)
+            if changes := list(self._read()):
+                deliver(changes)
 
     def _read(self) -> Iterator[Piece]:
         was_limited = self._is_limited
@@ -294,7 +294,7 @@ class Watch:
         self,
         root: SafeRoot,
         rules: Callable[[], Skip],
-        tell: Callable[[Problem], None],
+        on_problem: Callable[[Problem], None],
         pace: Pace,
     ) -> None:
         """Prepare the watcher. ``on_problem`` is called in the loop if watching is limited.
@@ -304,7 +304,7 @@ class Watch:
         """
         self._root = root
         self._rules = rules
-        self._tell = tell
+        self._tell = on_problem
         self._pace = pace
         self._rescan = self._pace.rescan
         self._woken = asyncio.Event()
@@ -376,14 +376,14 @@ class Watch:
                 return self._feed.run(self._deliver)
         return self._deliver([(FileChange.LIMITED, "")])
 
-    def _deliver(self, news: list[Piece]) -> None:
-        self._loop.call_soon_threadsafe(self._note, news)
+    def _deliver(self, changes: list[Piece]) -> None:
+        self._loop.call_soon_threadsafe(self._note, changes)
 
-    def _note(self, news: list[Piece]) -> None:
+    def _note(self, changes: list[Piece]) -> None:
         """Process events from the feed, in the event loop."""
         now = self._loop.time()
         last = ""
-        for kind, path in news:
+        for kind, path in changes:
             match kind:
                 case FileChange.WATCHING:
                     self._ready.set()
