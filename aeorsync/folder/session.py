@@ -175,16 +175,16 @@ class FolderSync:
         """
         pair = self._opened
         pair.is_watching = True
-        reasons = Reasons(pair.traffic.wakeup)
+        triggers = Reasons(pair.traffic.wakeup)
         # Start watching first, or changes made during the first pass could be missed.
         async with watch_over(pair.root, pair.ledger, self.options, report) as watch:
-            meter = ProgressMeter(pair.traffic, report, reasons, watch.written)
+            meter = ProgressMeter(pair.traffic, report, triggers, watch.written)
             await task_group(
-                hear_folder(watch, pair.root, pair.ledger, reasons),
-                hear_server(self.client, pair.scope, reasons),
-                self._watch_releases(reasons),
-                poll_confirmations(pair, reasons),
-                self._sync_continuously(reasons, meter, retry or Retry(report)),
+                hear_folder(watch, pair.root, pair.ledger, triggers),
+                hear_server(self.client, pair.scope, triggers),
+                self._watch_releases(triggers),
+                poll_confirmations(pair, triggers),
+                self._sync_continuously(triggers, meter, retry or Retry(report)),
             )
 
     def status(self) -> Status:
@@ -252,7 +252,7 @@ class FolderSync:
     # While watching
 
     async def _sync_continuously(
-        self, reasons: Reasons, meter: ProgressMeter, retry: Retry
+        self, triggers: Reasons, meter: ProgressMeter, retry: Retry
     ) -> None:
         async with meter.running() as metered:
 
@@ -265,7 +265,7 @@ class FolderSync:
             scan_scope = ScanScope()
             while True:
                 try:
-                    await self._run_triggered_pass(reasons, scan_scope, report)
+                    await self._run_triggered_pass(triggers, scan_scope, report)
                 except MassDeletionError as error:
                     report(
                         PassEnded(
@@ -280,39 +280,39 @@ class FolderSync:
                     if not keeps_folder_open(error):
                         raise
                     seconds = retry.failed(error, is_listening=True)
-                    reasons.failed(scan_scope)
+                    triggers.failed(scan_scope)
                     meter.failed()
-                    await retry.wait(seconds, partial(_wait_for_remote_change, reasons))
-                scan_scope = await self._wait_for_trigger(reasons)
+                    await retry.wait(seconds, partial(_wait_for_remote_change, triggers))
+                scan_scope = await self._wait_for_trigger(triggers)
 
     async def _run_triggered_pass(
-        self, reasons: Reasons, scan_scope: ScanScope, report: Report
+        self, triggers: Reasons, scan_scope: ScanScope, report: Report
     ) -> None:
         """Run one pass and schedule its remaining work for later passes."""
-        run = _Run(self._clock.monotonic(), reasons.urgency)
+        run = _Run(self._clock.monotonic(), triggers.urgency)
         report(PassStarted(scan_scope.reason, scan_scope.paths is None))
         remaining = await self._pass(scan_scope, report, run)
         # Before the end is reported, so that no report says that nothing is left.
         is_much = len(run.stats.synced_paths) >= LARGE_PASS_PATHS
-        reasons.ended(remaining, self._opened.tries, _now(), is_much=is_much)
+        triggers.ended(remaining, self._opened.tries, _now(), is_much=is_much)
         outcome = await self._end(run, report)
-        reasons.refused(scan_scope, outcome.problems, _now())
+        triggers.refused(scan_scope, outcome.problems, _now())
 
-    async def _wait_for_trigger(self, reasons: Reasons) -> ScanScope:
+    async def _wait_for_trigger(self, triggers: Reasons) -> ScanScope:
         """Wait for a trigger and return the scope of the next pass."""
         traffic = self._opened.traffic
-        while (scan_scope := reasons.next(_now(), has_arrived=traffic.has_finished)) is None:
-            reasons.rung.clear()
+        while (scan_scope := triggers.next(_now(), has_arrived=traffic.has_finished)) is None:
+            triggers.rung.clear()
             with suppress(TimeoutError):
-                async with asyncio.timeout_at(reasons.next_at()):
-                    await reasons.rung.wait()
+                async with asyncio.timeout_at(triggers.next_at()):
+                    await triggers.rung.wait()
         return scan_scope
 
-    async def _watch_releases(self, reasons: Reasons) -> None:
+    async def _watch_releases(self, triggers: Reasons) -> None:
         """Request a full scan whenever the user releases held deletions or withheld paths."""
         while True:
             await self._wait_for_release()
-            reasons.local(None)
+            triggers.local(None)
 
     async def _wait_for_release(self) -> None:
         """Wait until the user releases deletions or withheld paths (``sync release``)."""
@@ -500,11 +500,11 @@ class _Run(msgspec.Struct):
         return mended
 
 
-async def _wait_for_remote_change(reasons: Reasons) -> None:
+async def _wait_for_remote_change(triggers: Reasons) -> None:
     """Wait until the server reports a change."""
-    while not (reasons.has_news and reasons.urgency.is_set):
-        reasons.rung.clear()
-        await reasons.rung.wait()
+    while not (triggers.has_news and triggers.urgency.is_set):
+        triggers.rung.clear()
+        await triggers.rung.wait()
 
 
 def _now() -> float:
