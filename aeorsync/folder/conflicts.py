@@ -75,7 +75,7 @@ _REFUSALS: Final = (
 
 async def update_conflict_copies(
     context: PassContext,
-    placer: LocalWriter,
+    writer: LocalWriter,
     shown: Mapping[str, RemoteState | None],
     *,
     pushes: bool,
@@ -96,7 +96,7 @@ async def update_conflict_copies(
             continue
         if version == (None if remote_state is None else remote_state.version):
             losers = () if remote_state is None else remote_state.losers
-            await _CopyUpdater(context, placer, path, losers).run()
+            await _CopyUpdater(context, writer, path, losers).run()
 
 
 async def _resolve_identical_versions(
@@ -204,10 +204,10 @@ def _copies_of_other_pairs(context: PassContext) -> set[tuple[str, int]]:
 
 class _CopyUpdater:
     def __init__(
-        self, context: PassContext, placer: LocalWriter, path: str, losers: Sequence[LosingVersion]
+        self, context: PassContext, writer: LocalWriter, path: str, losers: Sequence[LosingVersion]
     ) -> None:
         self._work = context
-        self._placer = placer
+        self._placer = writer
         self._path = path
         self._losers = losers
         self._folder = local.parent(path)
