@@ -146,7 +146,7 @@ class Ignore(msgspec.Struct, frozen=True):
     tell: Callable[[Problem], None]
     files: dict[str, str]
     copies: tuple[str, ...] = ()
-    apart: Apart = _NOTHING
+    exclusions: Apart = _NOTHING
     texts: dict[str, list[str]] = msgspec.field(default_factory=dict)
     is_private: Callable[[int], bool] = private_marker.is_marked
 
@@ -179,11 +179,11 @@ class Ignore(msgspec.Struct, frozen=True):
     @property
     def has_any(self) -> bool:
         """Whether anything besides the default and temporary names may be ignored."""
-        return bool(self.salt or self.apart.inside)
+        return bool(self.salt or self.exclusions.inside)
 
     def without(self, paths: Iterable[str]) -> "Ignore":
         """Return the root's rules with the given paths excluded."""
-        return msgspec.structs.replace(self, apart=Apart.of(paths))
+        return msgspec.structs.replace(self, exclusions=Apart.of(paths))
 
     def enter(self, name: str, folder: Directory | None) -> "Ignore":
         """Return the rules of a folder in this one; ``folder`` is None if it is not here."""
@@ -197,7 +197,7 @@ class Ignore(msgspec.Struct, frozen=True):
             included=self.included and self.included.enter(name),
             levels=tuple(level.enter(name) for level in self.levels),
             is_included=self._is_wanted(name, is_folder=True),
-            apart=self.apart.inside.get(name) or _NOTHING,
+            exclusions=self.exclusions.inside.get(name) or _NOTHING,
         )
         return inner if folder is None else inner.with_file(folder)
 
@@ -207,7 +207,7 @@ class Ignore(msgspec.Struct, frozen=True):
         A directory that does not match ``--include`` is not ignored, since something in it may
         match. See `is_traversed_only`.
         """
-        if temp_names.is_temp(name) or self.apart.inside.get(name, _NOTHING) is None:
+        if temp_names.is_temp(name) or self.exclusions.inside.get(name, _NOTHING) is None:
             return True
         if not self.salt:
             return self._is_default(name, is_folder=is_folder)
