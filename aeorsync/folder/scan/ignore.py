@@ -220,13 +220,13 @@ class Ignore(msgspec.Struct, frozen=True):
         except UnicodeEncodeError:
             return False
 
-    def passes(self, name: str) -> bool:
+    def is_traversed_only(self, name: str) -> bool:
         """Whether a directory is not synced itself, although its contents may be."""
         return not self._is_wanted(name, is_folder=True)
 
     def takes(self, name: str, *, is_folder: bool) -> bool:
         """Whether an entry of this directory is synced itself."""
-        return not (self.ignores(name, is_folder=is_folder) or (is_folder and self.passes(name)))
+        return not (self.ignores(name, is_folder=is_folder) or (is_folder and self.is_traversed_only(name)))
 
     def _takes_out(self, name: str, *, is_folder: bool) -> bool:
         for level in self.excluded:

@@ -507,7 +507,7 @@ class Comparison:
             row = known.pop(name, None)
             if self._rules.ignores(name, is_folder=True):
                 self._forget(name, row)
-            elif self._rules.passes(name):
+            elif self._rules.is_traversed_only(name):
                 self._forget(name, row, below=False)
             elif row is None or row[0] != Kind.DIRECTORY:
                 yield from self._new_folder(name)
@@ -530,7 +530,7 @@ class Comparison:
             if not self._is_gone(name):
                 continue
             path = local.join(self._folder.path, name)
-            if is_folder and self._rules.passes(name):
+            if is_folder and self._rules.is_traversed_only(name):
                 self._forget(name, row, below=False)
             else:
                 yield self._missing(path, self._ledger.synced_state(path))
