@@ -224,7 +224,7 @@ class Ignore(msgspec.Struct, frozen=True):
         """Whether a directory is not synced itself, although its contents may be."""
         return not self._is_wanted(name, is_folder=True)
 
-    def takes(self, name: str, *, is_folder: bool) -> bool:
+    def includes(self, name: str, *, is_folder: bool) -> bool:
         """Whether an entry of this directory is synced itself."""
         return not (self.ignores(name, is_folder=is_folder) or (is_folder and self.is_traversed_only(name)))
 
@@ -320,7 +320,7 @@ class Selection:
         """Whether a path is synced."""
         folder, _, name = path.rpartition("/")
         rules = self._rules_of(folder)
-        return rules is not None and rules.takes(name, is_folder=is_folder)
+        return rules is not None and rules.includes(name, is_folder=is_folder)
 
     def ignores(self, path: str, *, is_folder: bool) -> bool:
         """Whether a path is ignored, with all its contents."""

@@ -579,7 +579,7 @@ class Comparison:
             if self._ledger.synced_state(local.join(path, FILE_NAME)) is not None:
                 # Its ignore file is gone too, and may have re-included the synced paths.
                 return lambda *_: True
-        return lambda name, is_folder: rules.takes(name, is_folder=is_folder)
+        return lambda name, is_folder: rules.includes(name, is_folder=is_folder)
 
     def _copies_gone(
         self, found: Listing, names: AbstractSet[str] | None = None
