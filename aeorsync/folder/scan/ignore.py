@@ -214,7 +214,7 @@ class Ignore(msgspec.Struct, frozen=True):
         if self.only is not None and (is_folder or name != self.only):
             return True
         try:
-            return self._takes_out(name, is_folder=is_folder) or not (
+            return self._matches_ignore(name, is_folder=is_folder) or not (
                 is_folder or self._is_wanted(name, is_folder=False)
             )
         except UnicodeEncodeError:
@@ -228,7 +228,7 @@ class Ignore(msgspec.Struct, frozen=True):
         """Whether an entry of this directory is synced itself."""
         return not (self.ignores(name, is_folder=is_folder) or (is_folder and self.is_traversed_only(name)))
 
-    def _takes_out(self, name: str, *, is_folder: bool) -> bool:
+    def _matches_ignore(self, name: str, *, is_folder: bool) -> bool:
         for level in self.excluded:
             if level.verdict(name, is_folder=is_folder):
                 return True
