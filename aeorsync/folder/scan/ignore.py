@@ -264,7 +264,7 @@ class Ignore(msgspec.Struct, frozen=True):
                     digest = content_hash(digest + other)
                     texts.append(decode_text(other))
         except _UnclearError as error:
-            self._tell(folder.path, error.why, f": {error}. Until then nothing there is synced")
+            self._report(folder.path, error.why, f": {error}. Until then nothing there is synced")
             levels, digest, texts = self.levels, b"", []
             # Do not sync it while half written. The missing patterns would let other machines
             # upload ignored files.
@@ -289,7 +289,7 @@ class Ignore(msgspec.Struct, frozen=True):
             levels=(own, *self.levels),
         )
 
-    def _tell(self, folder: str, why: ProblemReason, what: str) -> None:
+    def _report(self, folder: str, why: ProblemReason, what: str) -> None:
         """Report a problem with a directory's ignore file as a problem of the directory."""
         shown = local.printable(local.join(folder, FILE_NAME))
         self.tell(Problem(local.printable(folder), why, shown + what))
@@ -297,7 +297,7 @@ class Ignore(msgspec.Struct, frozen=True):
     def _patterns(self, folder: str, data: bytes) -> Patterns:
         def pass_over(number: int, line: str) -> None:
             what = f", line {number}: {line!r:.80} can match nothing; the other lines still apply"
-            self._tell(folder, ProblemReason.UNREADABLE, what)
+            self._report(folder, ProblemReason.UNREADABLE, what)
 
         try:
             return patterns.parse(_lines(decode_text(data)), pass_over)
