@@ -601,7 +601,7 @@ class SyncPass:
             )
             synced = synced or response.resurrected.get(path)
             state = remote.decode(row)
-            is_selected = selection.takes(path, is_folder=remote.is_folder(state or synced))
+            is_selected = selection.includes(path, is_folder=remote.is_folder(state or synced))
             if (
                 self._remote_excluded_subtrees
                 and not self._remote_excluded_subtrees.keys().isdisjoint(

@@ -219,7 +219,7 @@ def local_problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -
     selection = Selection(root, rules)
     problems = []
     for path, kind in excluded.items():
-        if not selection.takes(path, is_folder=True):
+        if not selection.includes(path, is_folder=True):
             continue
         if kind == LINK:
             problems.append(_problem(path, ProblemReason.CLASH, _OUTSIDE_LINK_MESSAGE))

@@ -89,7 +89,7 @@ def plan_remote(ledger: Ledger, selection: Selection, plan: Plan) -> None:
     system_files, others = list[DeleteRemote](), list[str]()
     for path in sorted(set[str]().union(*map(ledger.pending_inside, outermost))):
         state = remote.decode(ledger.pending_at(path) or b"")
-        if state is None or selection.takes(path, is_folder=remote.is_folder(state)):
+        if state is None or selection.includes(path, is_folder=remote.is_folder(state)):
             continue
         if state.kind == Kind.FILE and _is_remote_system_file(path, state.size, dropped):
             synced = state.to_synced_state(local.UNKNOWN_FINGERPRINT, None)

@@ -316,7 +316,7 @@ class Selection:
         self._rules = rules
         self._known: OrderedDict[str, Ignore | None] = OrderedDict()
 
-    def takes(self, path: str, *, is_folder: bool) -> bool:
+    def includes(self, path: str, *, is_folder: bool) -> bool:
         """Whether a path is synced."""
         folder, _, name = path.rpartition("/")
         rules = self._rules_of(folder)

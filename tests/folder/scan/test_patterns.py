@@ -62,7 +62,7 @@ def compare(folder: Path, paths: dict[str, bool], lists: dict[str, list[str]], f
     told = subprocess.run(command, input=asked, capture_output=True, check=False).stdout
     root = SafeRoot(folder, "0123abcd")
     selection = Selection(root, Ignore.parse())
-    ours = {path for path, kind in paths.items() if not selection.takes(path, is_folder=kind)}
+    ours = {path for path, kind in paths.items() if not selection.includes(path, is_folder=kind)}
     root.close()
     assert ours == set(told.decode().split("\0")) - {""}, lists
 
@@ -93,7 +93,7 @@ def test_patterns_match_names_in_both_unicode_forms(
     root: SafeRoot, typed: str, stored: str
 ) -> None:
     def takes(rules: Ignore, path: str) -> bool:
-        return Selection(root, rules).takes(path, is_folder=False)
+        return Selection(root, rules).includes(path, is_folder=False)
 
     assert not takes(Ignore.parse(exclude=[f"/{typed}/*.txt"]), f"{stored}/pay.txt")
     assert takes(Ignore.parse(include=[typed]), f"{stored}/pay.txt")
