@@ -71,7 +71,7 @@ class _Frame(msgspec.Struct):
 
     folder: Directory
     rules: Ignore
-    rest: Iterator[str] = msgspec.field(default_factory=lambda: iter(()))
+    subdirectories: Iterator[str] = msgspec.field(default_factory=lambda: iter(()))
 
     def close(self) -> None:
         if self.folder.handle >= 0:
@@ -219,7 +219,7 @@ class Scan:
             else:
                 yield from self._visit(top, len(stack))
             while stack:
-                name = next(stack[-1].rest, None)
+                name = next(stack[-1].subdirectories, None)
                 if name is None:
                     stack.pop().close()
                 elif (below := self._enter(stack[-1], name)) is not None:
@@ -268,7 +268,7 @@ class Scan:
             yield from comparison.run_some(found, some)
             below += [name for name in found.folders if name not in comparison.closed]
             self._flush(_BATCH)
-        frame.rest = iter(self._taking_part(frame, below))
+        frame.subdirectories = iter(self._taking_part(frame, below))
 
     def _visit(self, frame: _Frame, depth: int) -> Iterator[LocalChange]:
         """Compare one folder, and note which folders in it come next."""
@@ -295,7 +295,7 @@ class Scan:
             if comparison.is_settled:
                 self._seen.append((folder.path, digest))
             self._flush(_BATCH)
-        frame.rest = iter(self._taking_part(frame, below))
+        frame.subdirectories = iter(self._taking_part(frame, below))
         if depth > _HELD:
             frame.close()
 
