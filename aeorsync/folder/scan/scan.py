@@ -104,7 +104,7 @@ class Scan:
         self._root = root
         self.ignore_texts: dict[str, list[str]] = {}
         self._rules = replace(rules, texts=self.ignore_texts)
-        self._tell = on_problem
+        self._on_problem = on_problem
         self._seen: list[tuple[str, bytes]] = []
         self.ledger = ledger
         self.clock = clock
@@ -154,7 +154,7 @@ class Scan:
         shown = local.printable(path)
         if why in {ProblemReason.UNREADABLE, ProblemReason.DISK, ProblemReason.CHANGING}:
             self.unread.add(path)
-        self._tell(Problem(shown, why, f"{shown or 'the folder'} {what}"))
+        self._on_problem(Problem(shown, why, f"{shown or 'the folder'} {what}"))
 
     def refuse(self, path: str, error: OSError) -> None:
         """Report a path for which the system returned an error."""
