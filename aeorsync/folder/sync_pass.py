@@ -506,7 +506,7 @@ class SyncPass:
         scan, paths = self._new_scan(), self._scan_scope.paths
         local_changes = scan.all() if paths is None else scan.some(paths)
         found = {found.path: found for found in local_changes}
-        self._new_excluded_subtrees, self._last_scan = scan.apart, scan
+        self._new_excluded_subtrees, self._last_scan = scan.exclusions, scan
         self._context.stats.unscanned |= scan.unread
         exclusions.keep_parent_directories(self._ledger, self._excluded_subtrees, found)
         self._has_new_placeholders |= placeholders.filter_local_changes(

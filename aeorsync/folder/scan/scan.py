@@ -110,7 +110,7 @@ class Scan:
         self.clock = clock
         self.has_copies = bool(ledger.copies())
         self.temps: list[str] = []
-        self.apart: dict[str, str] = {}
+        self.exclusions: dict[str, str] = {}
         self.unread: set[str] = set()
         self.fresh: list[tuple[str, Fingerprint, bool]] = []
 
@@ -244,7 +244,7 @@ class Scan:
         is_other_disk = os.fstat(handle).st_dev != folder.owner.device
         if is_other_disk or frame.rules.is_private(handle):
             os.close(handle)
-            self.apart[path] = DISK if is_other_disk else PRIVATE
+            self.exclusions[path] = DISK if is_other_disk else PRIVATE
             return None
         return _Frame(folder, frame.rules.enter(name, folder))
 
@@ -320,12 +320,12 @@ class Scan:
         if whole is not None:
             included = {name for name in names if not frame.rules.ignores(name, is_folder=False)}
             paths = [folder.path] if folder.path else included  # the top cannot be left out itself
-            self.apart.update(dict.fromkeys(paths, whole.value))
+            self.exclusions.update(dict.fromkeys(paths, whole.value))
             return True
         for name in own_files.NAMES.intersection(found.others):
             own = own_files.of_file(name, head)
             if own is not None and not frame.rules.ignores(name, is_folder=False):
-                self.apart[local.join(folder.path, name)] = own.value
+                self.exclusions[local.join(folder.path, name)] = own.value
         return False
 
     def _taking_part(self, frame: _Frame, folders: list[str]) -> list[str]:
