@@ -112,7 +112,7 @@ class Scan:
         self.temps: list[str] = []
         self.exclusions: dict[str, str] = {}
         self.unread: set[str] = set()
-        self.fresh: list[tuple[str, Fingerprint, bool]] = []
+        self.refreshed: list[tuple[str, Fingerprint, bool]] = []
 
     def all(self) -> Iterator[LocalChange]:
         """Yield all local changes.
@@ -335,13 +335,13 @@ class Scan:
         return [name for name in folders if not frame.rules.ignores(name, is_folder=True)]
 
     def _flush(self, minimum: int = 1) -> None:
-        if len(self._seen) + len(self.fresh) < minimum:
+        if len(self._seen) + len(self.refreshed) < minimum:
             return
         with self.ledger.transaction(durable=False):
-            for path, fingerprint, is_racy in self.fresh:
+            for path, fingerprint, is_racy in self.refreshed:
                 self.ledger.refresh(path, fingerprint, is_racy=is_racy)
             self.ledger.store_digests(self._seen)
-        self._seen, self.fresh = [], []
+        self._seen, self.refreshed = [], []
 
 
 class Comparison:
@@ -490,7 +490,7 @@ class Comparison:
         if has_new_mode:
             return replace(found, has_new_mode=True)
         if synced is not None and value == synced.content and is_untouched(synced, fingerprint):
-            self._scan.fresh.append((path, fingerprint, found.is_racy))
+            self._scan.refreshed.append((path, fingerprint, found.is_racy))
             self.is_settled &= not found.is_racy
             return None
         return found
