@@ -156,7 +156,7 @@ class Scan:
             self.unread.add(path)
         self._on_problem(Problem(shown, why, f"{shown or 'the folder'} {what}"))
 
-    def refuse(self, path: str, error: OSError) -> None:
+    def report_os_error(self, path: str, error: OSError) -> None:
         """Report a path for which the system returned an error."""
         if isinstance(error, PermissionError):
             self.leave(path, ProblemReason.UNREADABLE, "may not be read; change its permissions")
@@ -238,7 +238,7 @@ class Scan:
             else:
                 handle = os.open(name, OPEN_FOLDER, dir_fd=frame.folder.handle)
         except OSError as error:
-            self.refuse(path, error)
+            self.report_os_error(path, error)
             return None
         folder = Directory(frame.folder.owner, handle, path)
         is_other_disk = os.fstat(handle).st_dev != folder.owner.device
@@ -261,7 +261,7 @@ class Scan:
                     return
                 found = listing.some(frame.folder.handle, some)
             except OSError as error:
-                self.refuse(frame.folder.path, error)
+                self.report_os_error(frame.folder.path, error)
                 return
             since = self.clock.now_ns()
             comparison = Comparison(self, frame.folder, frame.rules, since)
@@ -282,7 +282,7 @@ class Scan:
             found = listing.read(folder.handle, known)
             digest = listing.digest(found, folder.handle, rules.salt)
         except OSError as error:
-            self.refuse(folder.path, error)
+            self.report_os_error(folder.path, error)
             return
         if not own_files.NAMES.isdisjoint(found.others) and self._is_own(frame, found):
             return
@@ -621,7 +621,7 @@ class Comparison:
 
     def _refuse(self, name: str, error: OSError) -> None:
         self.is_settled = False
-        self._scan.refuse(local.join(self._folder.path, name), error)
+        self._scan.report_os_error(local.join(self._folder.path, name), error)
 
     def _leave(self, name: str, why: ProblemReason, what: str) -> None:
         self.is_settled = False
