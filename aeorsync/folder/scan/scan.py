@@ -136,7 +136,7 @@ class Scan:
         for path, named in sorted(self._folders_of(paths).items()):
             if not done.isdisjoint(local.path_and_ancestors(path)):
                 continue
-            frame = self._reach(path)
+            frame = self._open_path(path)
             if frame is None:
                 continue
             yield from self._walk(frame, named)
@@ -197,7 +197,7 @@ class Scan:
             rules = self._rules.with_file(top)
             return _Frame(Directory(top.owner, os.dup(top.handle), ""), rules)
 
-    def _reach(self, path: str) -> _Frame | None:
+    def _open_path(self, path: str) -> _Frame | None:
         """Open a directory by its path. Return None if it is ignored or cannot be opened."""
         frame = self._top()
         for name in path.split("/") if path else ():
