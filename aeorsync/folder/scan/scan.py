@@ -268,7 +268,7 @@ class Scan:
             yield from comparison.run_some(found, some)
             below += [name for name in found.folders if name not in comparison.closed]
             self._flush(_BATCH)
-        frame.subdirectories = iter(self._taking_part(frame, below))
+        frame.subdirectories = iter(self._not_ignored(frame, below))
 
     def _visit(self, frame: _Frame, depth: int) -> Iterator[LocalChange]:
         """Compare one folder, and note which folders in it come next."""
@@ -295,7 +295,7 @@ class Scan:
             if comparison.is_settled:
                 self._seen.append((folder.path, digest))
             self._flush(_BATCH)
-        frame.subdirectories = iter(self._taking_part(frame, below))
+        frame.subdirectories = iter(self._not_ignored(frame, below))
         if depth > _HELD:
             frame.close()
 
@@ -328,7 +328,7 @@ class Scan:
                 self.exclusions[local.join(folder.path, name)] = own.value
         return False
 
-    def _taking_part(self, frame: _Frame, folders: list[str]) -> list[str]:
+    def _not_ignored(self, frame: _Frame, folders: list[str]) -> list[str]:
         """Return the directories that are not ignored."""
         if not frame.rules.has_any:
             return folders
