@@ -292,7 +292,7 @@ class Scan:
             comparison = Comparison(self, folder, rules, since)
             yield from comparison.run(found)
             below = [name for name in below if name not in comparison.closed]
-            if comparison.is_settled:
+            if comparison.is_clean:
                 self._seen.append((folder.path, digest))
             self._flush(_BATCH)
         frame.subdirectories = iter(self._not_ignored(frame, below))
@@ -362,7 +362,7 @@ class Comparison:
         self._since = since_ns
         has_copies = scan.has_copies and not rules.is_closed
         self._copies = scan.ledger.copies_in(folder.path) if has_copies else {}
-        self.is_settled = True
+        self.is_clean = True
         self.closed: set[str] = set()
 
     def run(self, found: Listing) -> Iterator[LocalChange]:
@@ -381,10 +381,10 @@ class Comparison:
             yield from self._folders(found.folders[start:stop], known)
             yield from self._gone(known)
             # A very recent entry may change again without getting a new fingerprint.
-            if self.is_settled and any(
+            if self.is_clean and any(
                 local.is_recent_timestamp(fields[3], self._since) for fields in stats
             ):
-                self.is_settled = False
+                self.is_clean = False
             start, first = stop, f"{last}\0"
         yield from self._copies_gone(found)
 
@@ -482,7 +482,7 @@ class Comparison:
             value = data.hash
         if copy is not None and copy.content == value:
             self._ledger.add_copy(path, replace(copy, fingerprint=fingerprint))
-            self.is_settled = False
+            self.is_clean = False
             return None
         if copy is not None and copy.is_provisional:
             self._ledger.drop_copy(path)
@@ -491,7 +491,7 @@ class Comparison:
             return replace(found, has_new_mode=True)
         if synced is not None and value == synced.content and is_untouched(synced, fingerprint):
             self._scan.refreshed.append((path, fingerprint, found.is_racy))
-            self.is_settled &= not found.is_racy
+            self.is_clean &= not found.is_racy
             return None
         return found
 
@@ -597,7 +597,7 @@ class Comparison:
         """Yield a copy that the user has deleted; forget one that was never written."""
         if copy.is_provisional:
             self._ledger.drop_copy(path)
-            self.is_settled = False
+            self.is_clean = False
         else:
             yield self._found(LocalChange(path, None, copy=copy))
 
@@ -616,15 +616,15 @@ class Comparison:
         return self._found(LocalChange(path, None, synced, was_looked_up=True))
 
     def _found(self, found: LocalChange) -> LocalChange:
-        self.is_settled = False
+        self.is_clean = False
         return found
 
     def _refuse(self, name: str, error: OSError) -> None:
-        self.is_settled = False
+        self.is_clean = False
         self._scan.report_os_error(local.join(self._folder.path, name), error)
 
     def _leave(self, name: str, why: ProblemReason, what: str) -> None:
-        self.is_settled = False
+        self.is_clean = False
         self._scan.leave(local.join(self._folder.path, name), why, what)
 
 
