@@ -459,7 +459,7 @@ class Comparison:
         """Read what may have changed, and return it if it did."""
         name, is_link = local.name(path), fingerprint.kind is Kind.SYMLINK
         has_new_mode = not is_link and self._scan.has_new_mode(synced, mode)
-        if copy is None and not is_link and self._may_wait(name, synced, fingerprint):
+        if copy is None and not is_link and self._can_defer_read(name, synced, fingerprint):
             racy = fingerprint.is_racy(self._since)
             return LocalChange(
                 path, fingerprint, synced, is_racy=racy, is_unread=True, has_new_mode=has_new_mode
@@ -495,7 +495,7 @@ class Comparison:
             return None
         return found
 
-    def _may_wait(self, name: str, synced: SyncedState | None, now: Fingerprint) -> bool:
+    def _can_defer_read(self, name: str, synced: SyncedState | None, now: Fingerprint) -> bool:
         """Whether to defer reading a file to the upload: it certainly changed or is large."""
         is_alike = synced is not None and (synced.kind, synced.fingerprint.size) == (now.kind, now.size)
         if is_alike and now.size <= transfers.MAX_REQUEST_BYTES:
