@@ -555,7 +555,7 @@ class Comparison:
         """Yield the synced paths below a deleted directory, and drop those now ignored."""
         ledger, ignored = self._ledger, list[str]()
         for folder, entries in groupby(ledger.below(path), lambda one: local.parent(one[0])):
-            includes = self._took_part_in(folder)
+            includes = self._inclusion_test(folder)
             for below, synced in entries:
                 if includes(local.name(below), synced.kind is Kind.DIRECTORY):
                     yield self._missing(below, synced)
@@ -567,7 +567,7 @@ class Comparison:
             if local.is_inside(below, path):
                 yield from self._without(below, copy)
 
-    def _took_part_in(self, gone: str) -> Callable[[str, bool], bool]:
+    def _inclusion_test(self, gone: str) -> Callable[[str, bool], bool]:
         """Return a test of whether a name in a deleted directory would be synced."""
         rules, path = self._rules, self._folder.path
         if not rules.salt:
