@@ -565,7 +565,7 @@ class Comparison:
             ledger.forget(ignored)
         for below, copy in ledger.copies().items():
             if local.is_inside(below, path):
-                yield from self._without(below, copy)
+                yield from self._missing_copy(below, copy)
 
     def _inclusion_test(self, gone: str) -> Callable[[str, bool], bool]:
         """Return a test of whether a name in a deleted directory would be synced."""
@@ -591,9 +591,9 @@ class Comparison:
                 continue
             # Something else may have their name by now.
             if name in found.folders or name in found.others or self._is_gone(name):
-                yield from self._without(path, copy)
+                yield from self._missing_copy(path, copy)
 
-    def _without(self, path: str, copy: ConflictCopy) -> Iterator[LocalChange]:
+    def _missing_copy(self, path: str, copy: ConflictCopy) -> Iterator[LocalChange]:
         """Yield a copy that the user has deleted; forget one that was never written."""
         if copy.is_provisional:
             self._ledger.drop_copy(path)
