@@ -440,7 +440,7 @@ class Comparison:
                 yield from self._gone_below(path)
             try:
                 if found := self._read(path, fields[0], fingerprint, synced, copy):
-                    yield self._found(found)
+                    yield self._note_change(found)
             except OSError as error:
                 self._refuse(name, error)
             except StaleError:
@@ -519,7 +519,7 @@ class Comparison:
             self.closed.add(name)
             self._leave(name, ProblemReason.NAME, f"is left out with all that is in it: {name_error}")
             return
-        yield self._found(LocalChange(path, FOLDER, self._ledger.synced_state(path)))
+        yield self._note_change(LocalChange(path, FOLDER, self._ledger.synced_state(path)))
 
     def _gone(self, known: Known) -> Iterator[LocalChange]:
         for name, row in known.items():
@@ -599,7 +599,7 @@ class Comparison:
             self._ledger.drop_copy(path)
             self.is_clean = False
         else:
-            yield self._found(LocalChange(path, None, copy=copy))
+            yield self._note_change(LocalChange(path, None, copy=copy))
 
     def _forget(self, name: str, row: Row | None, *, below: bool = True) -> None:
         """Drop the synced state of an ignored entry, so that it never appears deleted."""
@@ -613,9 +613,9 @@ class Comparison:
             self._ledger.forget([path])
 
     def _missing(self, path: str, synced: SyncedState | None) -> LocalChange:
-        return self._found(LocalChange(path, None, synced, was_looked_up=True))
+        return self._note_change(LocalChange(path, None, synced, was_looked_up=True))
 
-    def _found(self, found: LocalChange) -> LocalChange:
+    def _note_change(self, found: LocalChange) -> LocalChange:
         self.is_clean = False
         return found
 
