@@ -442,7 +442,7 @@ class Comparison:
                 if found := self._read(path, fields[0], fingerprint, synced, copy):
                     yield self._note_change(found)
             except OSError as error:
-                self._refuse(name, error)
+                self._report_os_error(name, error)
             except StaleError:
                 self._leave(
                     name, ProblemReason.CHANGING, "is changing; the next scan will check it"
@@ -545,7 +545,7 @@ class Comparison:
             if names.is_respelled(self._folder.handle, name):
                 return True  # ``Docs`` became ``docs`` on a case-insensitive disk
         except OSError as error:
-            self._refuse(name, error)
+            self._report_os_error(name, error)
             return False
         text = "is there, though its folder does not list it; nothing is deleted"
         self._leave(name, ProblemReason.DISK, text)
@@ -619,7 +619,7 @@ class Comparison:
         self.is_clean = False
         return found
 
-    def _refuse(self, name: str, error: OSError) -> None:
+    def _report_os_error(self, name: str, error: OSError) -> None:
         self.is_clean = False
         self._scan.report_os_error(local.join(self._folder.path, name), error)
 
