@@ -369,7 +369,7 @@ class Comparison:
         """Yield the changes in the directory, sorted by name, slice by slice."""
         for name in found.broken:
             if not self._rules.ignores(name, is_folder=False):
-                self._leave(name, ProblemReason.NAME, "is left out: the name is not UTF-8")
+                self._skip(name, ProblemReason.NAME, "is left out: the name is not UTF-8")
         start, first, left = 0, "", len(found.others)
         for some, stats in found.slices(self._folder.handle):
             left -= len(some)
@@ -419,18 +419,18 @@ class Comparison:
         """Yield the change for a non-directory entry that has no row or differs from it."""
         copy = self._copies.pop(path, None)
         if fields == GONE:
-            self._leave(
+            self._skip(
                 name, ProblemReason.CHANGING, "is being changed; the next scan will check it"
             )
             return
         fingerprint = Fingerprint.from_stat_fields(*fields)
         name_error = names.flaw(path) if row is None else None
         if fingerprint is None:
-            self._leave(
+            self._skip(
                 name, ProblemReason.SPECIAL, "is left out: it is not a file, folder or link"
             )
         elif name_error is not None:
-            self._leave(name, ProblemReason.NAME, f"is left out: {name_error}")
+            self._skip(name, ProblemReason.NAME, f"is left out: {name_error}")
         elif copy is None or fingerprint != copy.fingerprint:
             is_known = row is not None and copy is None
             synced = self._ledger.synced_state(path) if is_known else None
@@ -444,7 +444,7 @@ class Comparison:
             except OSError as error:
                 self._report_os_error(name, error)
             except StaleError:
-                self._leave(
+                self._skip(
                     name, ProblemReason.CHANGING, "is changing; the next scan will check it"
                 )
 
@@ -470,7 +470,7 @@ class Comparison:
             if self._folder.look(name) != fingerprint:
                 raise StaleError("it was replaced")
             if (name_error := names.target_flaw(target)) is not None:
-                self._leave(name, ProblemReason.NAME, f"is left out: {name_error}")
+                self._skip(name, ProblemReason.NAME, f"is left out: {name_error}")
                 return None
             found = LocalChange(
                 path, fingerprint, synced, None, target, copy, fingerprint.is_racy(now)
@@ -517,7 +517,7 @@ class Comparison:
         name_error = names.flaw(path)
         if name_error is not None:
             self.closed.add(name)
-            self._leave(name, ProblemReason.NAME, f"is left out with all that is in it: {name_error}")
+            self._skip(name, ProblemReason.NAME, f"is left out with all that is in it: {name_error}")
             return
         yield self._note_change(LocalChange(path, FOLDER, self._ledger.synced_state(path)))
 
@@ -548,7 +548,7 @@ class Comparison:
             self._report_os_error(name, error)
             return False
         text = "is there, though its folder does not list it; nothing is deleted"
-        self._leave(name, ProblemReason.DISK, text)
+        self._skip(name, ProblemReason.DISK, text)
         return False
 
     def _gone_below(self, path: str) -> Iterator[LocalChange]:
@@ -623,7 +623,7 @@ class Comparison:
         self.is_clean = False
         self._scan.report_os_error(local.join(self._folder.path, name), error)
 
-    def _leave(self, name: str, why: ProblemReason, what: str) -> None:
+    def _skip(self, name: str, why: ProblemReason, what: str) -> None:
         self.is_clean = False
         self._scan.leave(local.join(self._folder.path, name), why, what)
 
