@@ -101,7 +101,7 @@ class Access(NamedTuple):
     mode: int
     user: int
     group: int
-    people: bytes = b""
+    acl: bytes = b""
     attributes: tuple[tuple[str, bytes], ...] = ()
 
     @classmethod
@@ -130,9 +130,9 @@ class Access(NamedTuple):
         if found.st_gid != self.group:
             with suppress(OSError):
                 os.fchown(handle, -1, self.group)
-        if self.people:
+        if self.acl:
             with suppress(OSError):
-                os.setxattr(handle, _PEOPLE, self.people)
+                os.setxattr(handle, _PEOPLE, self.acl)
 
 
 def _read_user_attributes(handle: int) -> Iterator[tuple[str, bytes]]:
