@@ -209,7 +209,7 @@ class Directory:
 
     def __init__(self, settings: Owner, handle: int, path: str) -> None:
         """Take an open folder, which the caller closes, and its path below the root."""
-        self.owner = settings
+        self.settings = settings
         self.handle = handle
         self.path = path
 
@@ -309,14 +309,14 @@ class Directory:
 
     def stage(self) -> Staged:
         """Create an empty file under a temporary name; until it is placed, it is for us alone."""
-        name = temp_names.staged(self.owner.tag)
+        name = temp_names.staged(self.settings.tag)
         handle = os.open(name, _MAKE, 0o600, dir_fd=self.handle)
-        return Staged(self.handle, name, handle, local.inode(os.fstat(handle)), self.owner.mode)
+        return Staged(self.handle, name, handle, local.inode(os.fstat(handle)), self.settings.mode)
 
     def restage(self, name: str) -> Staged | None:
         """Open a file that an earlier run staged; None when it is gone, or not only ours."""
         found = temp_names.parse(name)
-        if found is None or (found.tag, found.role) != (self.owner.tag, "s"):
+        if found is None or (found.tag, found.role) != (self.settings.tag, "s"):
             return None
         try:
             handle = os.open(name, _AGAIN, dir_fd=self.handle)
@@ -326,11 +326,11 @@ class Directory:
         if not stat.S_ISREG(seen.st_mode) or seen.st_nlink != 1:
             os.close(handle)
             return None
-        return Staged(self.handle, name, handle, local.inode(seen), self.owner.mode, seen.st_size)
+        return Staged(self.handle, name, handle, local.inode(seen), self.settings.mode, seen.st_size)
 
     def stage_link(self, target: str, mtime_ns: int) -> Staged:
         """Create a symlink under a temporary name."""
-        name = temp_names.staged(self.owner.tag)
+        name = temp_names.staged(self.settings.tag)
         try:
             os.symlink(target, name, dir_fd=self.handle)
         except OSError as error:
@@ -341,7 +341,7 @@ class Directory:
         if mounts.is_linux(mounts.kind(self.handle)):
             os.utime(name, ns=(mtime_ns, mtime_ns), dir_fd=self.handle, follow_symlinks=False)
         found = os.stat(name, dir_fd=self.handle, follow_symlinks=False)
-        return Staged(self.handle, name, -1, local.inode(found), self.owner.mode)
+        return Staged(self.handle, name, -1, local.inode(found), self.settings.mode)
 
     def place(self, staged: Staged, name: str, expected: Fingerprint | None) -> Fingerprint:
         """Rename a staged entry over the ``expected`` one, and return its fingerprint.
@@ -421,7 +421,7 @@ class Directory:
             mode = bits = found.st_mode & 0o777
             if seen.executable != executable:
                 bits = with_executable(mode, executable=executable)
-            if (bits := narrow(widen(bits, opened & self.owner.mode), closed)) != mode:
+            if (bits := narrow(widen(bits, opened & self.settings.mode), closed)) != mode:
                 os.fchmod(handle, bits)
             os.utime(handle, ns=(mtime_ns, mtime_ns))
             if syncs:
@@ -448,7 +448,7 @@ class Directory:
 
     def _displace(self, name: str, expected: Fingerprint) -> str:
         """Give an entry a temporary name, if it is as expected; return that name."""
-        temp_name = temp_names.displaced(self.owner.tag)
+        temp_name = temp_names.displaced(self.settings.tag)
         with self._expecting(name):
             inode = rename.rename_new(self.handle, name, self.handle, temp_name)
         if not self._is_unchanged(temp_name, expected.with_inode(inode)):
@@ -482,7 +482,7 @@ class Directory:
         self._require_unchanged(name, expected)
         self.require_exact(name, in_any_form=True)
         # A crash from here on may leave the user's file under this name, whose inode tells so.
-        armed = temp_names.armed(self.owner.tag, staged.inode)
+        armed = temp_names.armed(self.settings.tag, staged.inode)
         rename.replace(self.handle, staged.name, self.handle, armed)
         staged.name = armed
         try:
@@ -552,7 +552,7 @@ class Directory:
 
     def _require_place(self) -> None:
         """Raise if the directory was moved, because it may now be outside the root."""
-        if not self.owner.leads_to(self.path, self._itself):
+        if not self.settings.leads_to(self.path, self._itself):
             shown = local.printable(self.path)
             raise ChangedError(f"{shown} was moved away meanwhile; it will be checked again")
 

@@ -173,7 +173,7 @@ def _read_places(parents: Holder, source: Upload, ranges: list[ChunkRange]) -> l
     # `read_place` checks each chunk's hash, so it does not matter what else has changed.
     folder = parents.folder_of(source.path)
     with disk_errors(source.path), folder.open(local.name(source.path)) as handle:
-        return [pack(one.id, read_place(handle, one, folder.owner.chunking)[1]) for one in ranges]
+        return [pack(one.id, read_place(handle, one, folder.settings.chunking)[1]) for one in ranges]
 
 
 def modes_of(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:
@@ -216,7 +216,7 @@ def read_file(folder: Directory, name: str) -> tuple[Fingerprint, Content]:
     """Return a file's fingerprint and content. Raise `StaleError` if it changes."""
     with folder.open_whole(name) as handle:
         seen = Fingerprint.of(os.fstat(handle))
-        found = seen and read(handle, folder.owner.chunking, seen.size)
+        found = seen and read(handle, folder.settings.chunking, seen.size)
         if seen is None or found is None or found.size != seen.size:
             raise StaleError(_CHANGED)
         require_unchanged(handle, seen)

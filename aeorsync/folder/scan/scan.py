@@ -195,7 +195,7 @@ class Scan:
     def _top(self) -> _Frame:
         with self._root.folder() as top, disk_errors(""):
             rules = self._rules.with_file(top)
-            return _Frame(Directory(top.owner, os.dup(top.handle), ""), rules)
+            return _Frame(Directory(top.settings, os.dup(top.handle), ""), rules)
 
     def _open_path(self, path: str) -> _Frame | None:
         """Open a directory by its path. Return None if it is ignored or cannot be opened."""
@@ -240,8 +240,8 @@ class Scan:
         except OSError as error:
             self.report_os_error(path, error)
             return None
-        folder = Directory(frame.folder.owner, handle, path)
-        is_other_disk = os.fstat(handle).st_dev != folder.owner.device
+        folder = Directory(frame.folder.settings, handle, path)
+        is_other_disk = os.fstat(handle).st_dev != folder.settings.device
         if is_other_disk or frame.rules.is_private(handle):
             os.close(handle)
             self.exclusions[path] = DISK if is_other_disk else PRIVATE
