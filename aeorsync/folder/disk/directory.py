@@ -249,7 +249,7 @@ class Directory:
             self._changed(name)
         return Handle(handle)
 
-    def open_whole(self, name: str) -> Handle:
+    def open_for_hashing(self, name: str) -> Handle:
         """Open a file for hashing, so that a later write changes its fingerprint."""
         handle = self.open(name)
         leases.date_next_write(handle)

@@ -63,7 +63,7 @@ def read_fresh(root: SafeRoot, fingerprints: Mapping[str, Fingerprint], *, keep_
         for path, fingerprint in fingerprints.items():
             try:
                 folder = parents.folder_of(path)
-                with disk_errors(path), folder.open_whole(local.name(path)) as handle:
+                with disk_errors(path), folder.open_for_hashing(local.name(path)) as handle:
                     if keep_data:
                         data = os.pread(handle, fingerprint.size, 0)
                         content, cuts = cut_up(data, root.chunking)
@@ -86,7 +86,7 @@ def read_fresh(root: SafeRoot, fingerprints: Mapping[str, Fingerprint], *, keep_
 
 def read_edited(root: SafeRoot, source: Upload, *, may_grow: bool) -> Content:
     """Read a file of any size, of which the server has another version; see `require_content`."""
-    with root.at(source.path) as (folder, name), folder.open_whole(name) as handle:
+    with root.at(source.path) as (folder, name), folder.open_for_hashing(name) as handle:
         found = read(handle, root.chunking, source.fingerprint.size, source.fingerprint.size)
         require_content(handle, source.fingerprint, found, may_grow=may_grow)
     return found
@@ -214,7 +214,7 @@ def _hashers() -> ThreadPoolExecutor:
 
 def read_file(folder: Directory, name: str) -> tuple[Fingerprint, Content]:
     """Return a file's fingerprint and content. Raise `StaleError` if it changes."""
-    with folder.open_whole(name) as handle:
+    with folder.open_for_hashing(name) as handle:
         seen = Fingerprint.of(os.fstat(handle))
         found = seen and read(handle, folder.settings.chunking, seen.size)
         if seen is None or found is None or found.size != seen.size:

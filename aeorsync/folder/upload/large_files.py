@@ -238,7 +238,7 @@ class NewUpload(LargeUpload):
         if self._cutting is None:
             self._may_grow = self.context.keeps_changing(self.path)
             with self.context.root.at(self.path) as (folder, name):
-                self._handle = folder.open_whole(name)
+                self._handle = folder.open_for_hashing(name)
             self._cutting = Cutting(self._handle, self.context.root.chunking, self.size)
             self._chunks = self._cutting.chunks()
         found: dict[bytes, memoryview | bytes] = {}
