@@ -435,7 +435,7 @@ class Directory:
         """Make the names in this folder durable."""
         durable.sync_handle(self.handle)
 
-    def give_back(self, temp_name: str, name: str) -> str:
+    def restore_name(self, temp_name: str, name: str) -> str:
         """Restore an entry's name, or use a similar one if it is taken. Return the name."""
         wanted = name
         while True:
@@ -452,7 +452,7 @@ class Directory:
         with self._expecting(name):
             inode = rename.rename_new(self.handle, name, self.handle, temp_name)
         if not self._is_unchanged(temp_name, expected.with_inode(inode)):
-            self.give_back(temp_name, name)
+            self.restore_name(temp_name, name)
             self._changed(name)
         return temp_name
 
@@ -505,7 +505,7 @@ class Directory:
             # After a crash here, the next run gives the user's file its name back.
             self._put_new(staged, name)
         except OSError:
-            self.give_back(temp_name, name)
+            self.restore_name(temp_name, name)
             raise
         except ChangedError:
             os.unlink(temp_name, dir_fd=self.handle)
@@ -524,7 +524,7 @@ class Directory:
             # The user has replaced our file since the swap: the newest version gets the name.
             with suppress(FileNotFoundError):
                 rename.exchange(self.handle, armed, self.handle, name)
-        self.give_back(armed, name)
+        self.restore_name(armed, name)
 
     def _is_unchanged(self, name: str, expected: Fingerprint) -> bool:
         """Whether a replaced entry is as expected, and no program can be writing to it."""

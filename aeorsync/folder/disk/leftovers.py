@@ -85,7 +85,7 @@ def _clean_up(folder: Directory, ledger: Ledger, name: str, temp: Temp) -> Probl
     if was is not None and _is_needless(folder, ledger, wanted, seen):
         os.unlink(name, dir_fd=folder.handle)
         return None
-    given = folder.give_back(name, wanted)
+    given = folder.restore_name(name, wanted)
     folder.sync()
     if was is not None and given == wanted:
         return None
