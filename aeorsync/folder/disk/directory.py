@@ -283,7 +283,7 @@ class Directory:
             # Some disks say so when they cannot hold a name.
             raise names.impossible(name) from None
         else:
-            self._keep_end(name, os.rmdir)
+            self._undo_if_truncated(name, os.rmdir)
 
     def remove_folder(self, name: str) -> bool:
         """Remove an empty folder; return False when it is not empty."""
@@ -468,9 +468,9 @@ class Directory:
                 raise
             raise names.impossible(name) from None
         staged.name = ""
-        self._keep_end(name, os.unlink)
+        self._undo_if_truncated(name, os.unlink)
 
-    def _keep_end(self, name: str, undo: Callable[..., None]) -> None:
+    def _undo_if_truncated(self, name: str, undo: Callable[..., None]) -> None:
         """Undo a creation if the file system truncated the end of the name."""
         try:
             names.require_kept(self.handle, name)
