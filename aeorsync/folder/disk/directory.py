@@ -489,7 +489,7 @@ class Directory:
             with self._expecting(name):
                 rename.exchange(self.handle, armed, self.handle, name)
         except rename.NoExchangeError:
-            self._put_over_plainly(staged, name, expected)
+            self._put_over_without_exchange(staged, name, expected)
             return
         if self._is_unchanged(armed, expected):
             os.unlink(armed, dir_fd=self.handle)
@@ -498,7 +498,7 @@ class Directory:
         self._put_back(staged, name)
         self._changed(name)
 
-    def _put_over_plainly(self, staged: Staged, name: str, expected: Fingerprint) -> None:
+    def _put_over_without_exchange(self, staged: Staged, name: str, expected: Fingerprint) -> None:
         """Replace an entry without an atomic exchange. The name is briefly missing."""
         temp_name = self._displace(name, expected)
         try:
