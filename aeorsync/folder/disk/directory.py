@@ -272,7 +272,7 @@ class Directory:
             ChangedError: Something else is there.
             NameTakenError: The disk takes the name for that of another entry.
         """
-        self._require_place()
+        self._require_not_moved()
         try:
             os.mkdir(name, narrow(0o777, closed), dir_fd=self.handle)
         except FileExistsError:
@@ -352,7 +352,7 @@ class Directory:
             NameTakenError: The name collides with that of another entry. Both are kept.
             OSError: The file system reported an error. Both are kept.
         """
-        self._require_place()
+        self._require_not_moved()
         staged.folder = self.handle
         if expected is None:
             self._put_new(staged, name)
@@ -365,13 +365,13 @@ class Directory:
 
     def remove(self, name: str, expected: Fingerprint) -> None:
         """Delete a file or a symlink; after any error it is kept."""
-        self._require_place()
+        self._require_not_moved()
         self._require_unchanged(name, expected)
         os.unlink(self._displace(name, expected), dir_fd=self.handle)
 
     def move(self, name: str, folder: "Directory", to_name: str, expected: Fingerprint) -> None:
         """Give a file, symlink or folder a name that is free; after any error both stay."""
-        folder._require_place()  # noqa: SLF001 - a folder like this one
+        folder._require_not_moved()  # noqa: SLF001 - a folder like this one
         self._require_unchanged(name, expected)
         try:
             with self._expecting(name):
@@ -550,7 +550,7 @@ class Directory:
     def _itself(self) -> os.stat_result:
         return os.fstat(self.handle)
 
-    def _require_place(self) -> None:
+    def _require_not_moved(self) -> None:
         """Raise if the directory was moved, because it may now be outside the root."""
         if not self.settings.leads_to(self.path, self._itself):
             shown = local.printable(self.path)
