@@ -242,11 +242,11 @@ class Directory:
             handle = open_to_read(name, self.handle)
         except OSError as error:
             if error.errno in {errno.ELOOP, errno.ENXIO}:
-                self._changed(name)
+                self._raise_changed(name)
             raise
         if not stat.S_ISREG(os.fstat(handle).st_mode):
             os.close(handle)
-            self._changed(name)
+            self._raise_changed(name)
         return Handle(handle)
 
     def open_for_hashing(self, name: str) -> Handle:
@@ -278,7 +278,7 @@ class Directory:
         except FileExistsError:
             self.require_exact(name)
             if self.look(name) != local.FOLDER:
-                self._changed(name)
+                self._raise_changed(name)
         except FileNotFoundError:
             # Some disks say so when they cannot hold a name.
             raise names.impossible(name) from None
@@ -292,7 +292,7 @@ class Directory:
         except FileNotFoundError:
             return True
         except NotADirectoryError:
-            self._changed(name)
+            self._raise_changed(name)
         except OSError as error:
             if error.errno not in {errno.ENOTEMPTY, errno.EEXIST}:
                 raise
@@ -360,7 +360,7 @@ class Directory:
             self._put_over(staged, name, expected)
         placed = self.look(name)
         if placed is None or placed.inode != staged.inode:
-            self._changed(name, ReplacedError)
+            self._raise_changed(name, ReplacedError)
         return placed
 
     def remove(self, name: str, expected: Fingerprint) -> None:
@@ -378,12 +378,12 @@ class Directory:
                 inode = rename.rename_new(self.handle, name, folder.handle, to_name)
         except FileExistsError:
             folder.require_exact(to_name)
-            folder._changed(to_name)  # noqa: SLF001 - a folder like this one
+            folder._raise_changed(to_name)  # noqa: SLF001 - a folder like this one
         found = folder.look(to_name)
         if found is not None and not found.equals_ignoring_ctime(expected.with_inode(inode)):
             with suppress(OSError):
                 rename.rename_new(folder.handle, to_name, self.handle, name)
-            self._changed(name)
+            self._raise_changed(name)
 
     def touch(
         self,
@@ -405,7 +405,7 @@ class Directory:
         with self.open(name) as handle:
             found = os.fstat(handle)
             if Fingerprint.of(found) != seen:
-                self._changed(name)
+                self._raise_changed(name)
             if found.st_nlink > 1:
                 with closing(self.stage()) as staged:
                     while data := os.pread(handle, _PIECE, staged.size):
@@ -428,7 +428,7 @@ class Directory:
                 durable.sync_whole(handle)
             after = Fingerprint.of(os.fstat(handle))
         if after is None or after.size != seen.size:
-            self._changed(name)
+            self._raise_changed(name)
         return after
 
     def sync(self) -> None:
@@ -453,7 +453,7 @@ class Directory:
             inode = rename.rename_new(self.handle, name, self.handle, temp_name)
         if not self._is_unchanged(temp_name, expected.with_inode(inode)):
             self.restore_name(temp_name, name)
-            self._changed(name)
+            self._raise_changed(name)
         return temp_name
 
     def _put_new(self, staged: Staged, name: str) -> None:
@@ -462,7 +462,7 @@ class Directory:
             staged.inode = inode or staged.inode
         except FileExistsError:
             self.require_exact(name)
-            self._changed(name)
+            self._raise_changed(name)
         except FileNotFoundError:
             if self.stat(staged.name) is None:
                 raise
@@ -496,7 +496,7 @@ class Directory:
             staged.name = ""
             return
         self._put_back(staged, name)
-        self._changed(name)
+        self._raise_changed(name)
 
     def _put_over_without_exchange(self, staged: Staged, name: str, expected: Fingerprint) -> None:
         """Replace an entry without an atomic exchange. The name is briefly missing."""
@@ -567,7 +567,7 @@ class Directory:
 
     def _require_unchanged(self, name: str, expected: Fingerprint) -> None:
         if self.look(name) != expected:
-            self._changed(name)
+            self._raise_changed(name)
 
     @contextmanager
     def _expecting(self, name: str) -> Iterator[None]:
@@ -575,9 +575,9 @@ class Directory:
         try:
             yield
         except FileNotFoundError:
-            self._changed(name)
+            self._raise_changed(name)
 
-    def _changed(self, name: str, kind: type[ChangedError] = ChangedError) -> Never:
+    def _raise_changed(self, name: str, kind: type[ChangedError] = ChangedError) -> Never:
         path = local.printable(local.join(self.path, name))
         raise kind(f"{path} changed or is in use by another program; it is kept as it is")
 
