@@ -711,13 +711,13 @@ def read_files_changed_remotely(
     fresh = read_fresh(context.root, some, keep_data=False)
     for path, data in fresh.contents.items():
         local_changes[path] = replace(local_changes[path], content=data, is_unread=False)
-    for path, error in fresh.spoiled.items():
+    for path, error in fresh.failed.items():
         del local_changes[path]
         if isinstance(error, StaleError):
             context.remaining.retry_paths.add(path)
         else:
             context.report_problem(path, ProblemReason.UNREADABLE, error.message)
-    return frozenset(fresh.spoiled)
+    return frozenset(fresh.failed)
 
 
 def read_moved(root: SafeRoot, plan: Plan) -> None:

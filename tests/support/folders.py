@@ -65,7 +65,7 @@ class World:
         fresh = read_fresh(self.root, unread, keep_data=False)  # as the upload does
         for path, content in fresh.contents.items():
             by_path[path] = replace(by_path[path], content=content, is_unread=False)
-        return {path: one for path, one in by_path.items() if path not in fresh.spoiled}
+        return {path: one for path, one in by_path.items() if path not in fresh.failed}
 
     def agree(self, found: dict[str, LocalChange]) -> None:
         """Record everything as if it had been sent."""

@@ -50,7 +50,7 @@ class Fresh(msgspec.Struct):
     modes: dict[str, int] = msgspec.field(default_factory=dict)
     data: dict[str, bytes] = msgspec.field(default_factory=dict)
     chunks: dict[bytes, memoryview | bytes] = msgspec.field(default_factory=dict)
-    spoiled: dict[str, AeorError] = msgspec.field(default_factory=dict)
+    failed: dict[str, AeorError] = msgspec.field(default_factory=dict)
 
 
 def read_fresh(root: SafeRoot, fingerprints: Mapping[str, Fingerprint], *, keep_data: bool = True) -> Fresh:
@@ -74,7 +74,7 @@ def read_fresh(root: SafeRoot, fingerprints: Mapping[str, Fingerprint], *, keep_
                     # Any write since the scan would have changed the fingerprint.
                     found.modes[path] = require_unchanged(handle, fingerprint)
             except AeorError as error:
-                found.spoiled[path] = error
+                found.failed[path] = error
                 continue
             found.contents[path] = content
             if keep_data:

@@ -277,7 +277,7 @@ class _Push:
             self._modes |= fresh.modes
             self._context.report_problems(keys)
             batch = batch.without(*(key.path for key in keys))
-            batch = self._without(batch, fresh.spoiled).with_contents(fresh.contents)
+            batch = self._without(batch, fresh.failed).with_contents(fresh.contents)
         files = [step for step in batch.uploads if step.content is not None]
         if not files:
             return batch, []
