@@ -152,18 +152,18 @@ class Holder:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._let_go()
+        self._close()
 
     def folder_of(self, path: str) -> Directory:
         """Return the folder that holds a path, as `SafeRoot.folder`; valid until the next call."""
         parent = path.rpartition("/")[0]
         if self._folder is None or self._folder.path != parent:
-            self._let_go()
+            self._close()
             with disk_errors(parent):
                 self._folder = Directory(self._root.owner, self._root.walk(parent), parent)
         return self._folder
 
-    def _let_go(self) -> None:
+    def _close(self) -> None:
         if self._folder is not None:
             os.close(self._folder.handle)
         self._folder = None
