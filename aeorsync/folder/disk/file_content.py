@@ -260,7 +260,7 @@ class Cutting:
         """Read at most ``max_bytes`` of an open file, which the caller closes."""
         self._handle = handle
         self._chunking = chunking
-        self._most = max_bytes
+        self._max_bytes = max_bytes
         self._whole = hasher()
         self._ahead: Future[list[Cut]] | None = None
         self.size = 0
@@ -273,7 +273,7 @@ class Cutting:
     def chunks(self) -> Iterator[Cut]:
         """Yield the chunks; their bytes are never overwritten."""
         chunker = Chunker(self._chunking)
-        for piece in _pieces(self._handle, self._most):
+        for piece in _pieces(self._handle, self._max_bytes):
             self.size += len(piece)
             views = list(chunker.feed(piece))
             named = self._wait()
