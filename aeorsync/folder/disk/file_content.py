@@ -160,7 +160,7 @@ class Holder:
         if self._folder is None or self._folder.path != parent:
             self._close()
             with disk_errors(parent):
-                self._folder = Directory(self._root.owner, self._root.walk(parent), parent)
+                self._folder = Directory(self._root.settings, self._root.walk(parent), parent)
         return self._folder
 
     def _close(self) -> None:

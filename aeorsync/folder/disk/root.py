@@ -104,7 +104,7 @@ class SafeRoot:
         self._known = known
         self._is_marked = False
         self.id = RootId.of(self._handle)
-        self.owner = Owner(tag, found.st_dev, 0o777 & ~_umask(), self._leads_to, chunking)
+        self.settings = Owner(tag, found.st_dev, 0o777 & ~_umask(), self._leads_to, chunking)
         self.chunking = chunking
         if known is not None and not known.is_at(self._handle, self.id):
             self.close()
@@ -194,7 +194,7 @@ class SafeRoot:
         with disk_errors(path):
             handle = self.walk(path)
         with handle:
-            yield Directory(self.owner, handle, path)
+            yield Directory(self.settings, handle, path)
 
     @contextmanager
     def at(self, path: str) -> Iterator[tuple[Directory, str]]:
@@ -247,7 +247,7 @@ class SafeRoot:
     def is_elsewhere(self, path: str) -> bool:
         """Whether a folder is on another file system than the root."""
         with suppress(OSError), self.walk(path) as handle:
-            return os.fstat(handle).st_dev != self.owner.device
+            return os.fstat(handle).st_dev != self.settings.device
         return False
 
     def is_there(self, path: str) -> bool:
@@ -266,7 +266,7 @@ class SafeRoot:
         found = self._stat(path) if self.has_modes else None
         if found is None:
             return replace(synced, permissions=None)
-        confirmed = synced.permissions.confirmed(found.st_mode, self.owner.mode)
+        confirmed = synced.permissions.confirmed(found.st_mode, self.settings.mode)
         # A chmod that is yet to be uploaded has to be found again by the next scan.
         is_pending = synced.permissions.local is not None and confirmed.is_changed(found.st_mode)
         is_racy = synced.is_racy or (is_pending and synced.kind is Kind.FILE)

@@ -111,7 +111,7 @@ class OpenDirectories:
                     self.sync()
                 self.close()
             with disk_errors(parent):
-                found = Directory(self._root.owner, self._walk(parent, makes=makes), parent)
+                found = Directory(self._root.settings, self._walk(parent, makes=makes), parent)
             self._held[parent] = found
         return found
 

@@ -250,7 +250,7 @@ class Feed:
 
     def _add_one(self, handle: int, path: str) -> list[str]:
         """Watch one folder; return the names of the folders in it."""
-        if os.fstat(handle).st_dev != self._root.owner.device:
+        if os.fstat(handle).st_dev != self._root.settings.device:
             return []
         try:
             number = inotify.watch(self._queue, handle, _MASK)
