@@ -352,7 +352,7 @@ class _CopyUpdater:
     ) -> None:
         """Raise `StaleError` if a copy was edited. Read it if timestamps are unreliable."""
         if fingerprint == copy.fingerprint:
-            if self._work.root.has_sure_dates:
+            if self._work.root.has_reliable_timestamps:
                 return
             if content_of(folder, local.name(path), fingerprint.kind) == copy.content:
                 return

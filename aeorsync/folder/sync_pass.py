@@ -484,7 +484,7 @@ class SyncPass:
 
     def _scan(self) -> dict[str, LocalChange]:
         pair = self._pair
-        if self._scan_scope.paths and not pair.root.has_sure_dates:
+        if self._scan_scope.paths and not pair.root.has_reliable_timestamps:
             # These files may have been written without a change to their timestamps.
             self._ledger.mark_racy(self._scan_scope.paths)
         scan, found = self._run_scan()

@@ -147,7 +147,7 @@ class SafeRoot:
         return mounts.is_linux(mounts.kind(self._handle))
 
     @cached_property
-    def has_sure_dates(self) -> bool:
+    def has_reliable_timestamps(self) -> bool:
         """Whether an unchanged fingerprint proves that a file is unchanged."""
         kind = mounts.kind(self._handle)
         if mounts.is_linux(kind) or kind in _UNDATED:

@@ -395,7 +395,7 @@ class LocalWriter:
         if (
             fingerprint.kind is not Kind.FILE
             or content is None
-            or self._context.root.has_sure_dates
+            or self._context.root.has_reliable_timestamps
         ):
             return
         if file_content.content_of(folder, local.name(path), Kind.FILE) != content.hash:
