@@ -95,7 +95,7 @@ def _hash(root: SafeRoot, top: int, path: str) -> int:
     except OSError:
         return 0
     # Other file systems than those of Linux may number their inodes anew at each mount.
-    facts = found.st_ino if root.keeps_names else None, birth_ns(top, path)
+    facts = found.st_ino if root.preserves_names else None, birth_ns(top, path)
     if not stat.S_ISDIR(found.st_mode) or facts == (None, None):
         return 0
     return int.from_bytes(content_hash(repr(facts).encode())[:8])

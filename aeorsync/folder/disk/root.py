@@ -142,7 +142,7 @@ class SafeRoot:
         return durable.sync_system_tells() and mounts.honors_syncfs(mounts.kind(self._handle))
 
     @cached_property
-    def keeps_names(self) -> bool:
+    def preserves_names(self) -> bool:
         """Whether the disk lists names as they were given; others may list é in two parts."""
         return mounts.is_linux(mounts.kind(self._handle))
 

@@ -284,7 +284,7 @@ async def hear_folder(watch: Watch, root: SafeRoot, ledger: Ledger, triggers: Re
             paths = frozenset(path for path in paths if not _is_apart(path, excluded))
             if not paths:
                 continue
-        triggers.local(paths if root.keeps_names else _as_named(paths))
+        triggers.local(paths if root.preserves_names else _as_named(paths))
 
 
 def _is_apart(path: str, excluded: Mapping[str, str]) -> bool:
