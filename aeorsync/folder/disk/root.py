@@ -158,7 +158,7 @@ class SafeRoot:
             return seen.st_ctime_ns != seen.st_mtime_ns
         return False  # it cannot be found out
 
-    def mark(self) -> RootId:
+    def ensure_id(self) -> RootId:
         """Make sure that the folder has an id by which it is recognised; return its identity."""
         if not self._is_marked:
             self._is_marked = True

@@ -31,7 +31,7 @@ def stick(monkeypatch: pytest.MonkeyPatch) -> None:
 def sync(ledger: Ledger, folder: Path) -> RootId:
     """What a pass has to do with it."""
     with SafeRoot(folder, "0123abcd", identity.known(ledger)) as root:
-        identity.remember(ledger, root.mark())
+        identity.remember(ledger, root.ensure_id())
         return root.id
 
 
@@ -74,7 +74,7 @@ def test_a_removed_id_is_put_back_where_the_disk_knows_the_folder(
 
 def test_an_open_folder_may_lose_its_id_attribute_but_not_get_another_id(folder: Path) -> None:
     with SafeRoot(folder, "0123abcd") as root:
-        root.mark()
+        root.ensure_id()
         os.removexattr(folder, identity.ATTRIBUTE)
         root.check()
         os.setxattr(folder, identity.ATTRIBUTE, b"0" * 32)
@@ -85,7 +85,7 @@ def test_an_open_folder_may_lose_its_id_attribute_but_not_get_another_id(folder:
 @pytest.mark.usefixtures("stick")
 def test_an_open_stick_is_refused_once_its_id_file_is_replaced_or_deleted(folder: Path) -> None:
     with SafeRoot(folder, "0123abcd") as root:
-        root.mark()
+        root.ensure_id()
         with patch.object(os, "open", side_effect=OSError(errno.EMFILE, "too many open files")):
             root.check()
         (folder / FILE).write_text("0" * 32)
@@ -98,7 +98,7 @@ def test_an_open_stick_is_refused_once_its_id_file_is_replaced_or_deleted(folder
 
 def test_two_clients_that_open_a_new_folder_give_it_one_id(folder: Path) -> None:
     with SafeRoot(folder, "0123abcd") as first, SafeRoot(folder, "4567abcd") as second:
-        assert first.mark() == second.mark()
+        assert first.ensure_id() == second.ensure_id()
         first.check()
 
 
@@ -113,7 +113,7 @@ def test_a_copy_has_the_id_and_is_another_folder(ledger: Ledger, folder: Path) -
 
 @pytest.mark.usefixtures("stick")
 def test_the_file_of_the_id_takes_no_part(world: World) -> None:
-    world.root.mark()
+    world.root.ensure_id()
     assert (world.path / FILE).exists()
     (world.path / "sub").mkdir()
     shutil.copy(world.path / FILE, world.path / "sub")
