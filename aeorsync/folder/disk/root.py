@@ -213,7 +213,7 @@ class SafeRoot:
             handle = below
         return Handle(handle)
 
-    def require_room(self, path: str, size: int) -> None:
+    def require_free_space(self, path: str, size: int) -> None:
         """Raise `DiskError` for a file that does not fit, before anything is fetched."""
         with disk_errors(path):
             usage = os.fstatvfs(self._handle)

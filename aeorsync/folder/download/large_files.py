@@ -217,7 +217,7 @@ class _Download:
         return writing
 
     def _open(self, folder: Directory) -> _PartialFile:
-        self.context.root.require_room(self.path, self.size)
+        self.context.root.require_free_space(self.path, self.size)
         return _PartialFile(folder.stage())
 
     def _parts_of(self, ids: list[bytes], chunks: list[Chunk]) -> _Parts:

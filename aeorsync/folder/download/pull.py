@@ -298,13 +298,13 @@ class _Pull:
     def _find_fitting(self, batch: list[Download]) -> list[Download]:
         """Return the files for which the disk has room; report the others."""
         with suppress(DiskError):
-            self._context.root.require_room("", sum(step.remote.size for step in batch))
+            self._context.root.require_free_space("", sum(step.remote.size for step in batch))
             return batch
         fitting: list[Download] = []
         size = 0
         for step in batch:
             try:
-                self._context.root.require_room(step.path, size + step.remote.size)
+                self._context.root.require_free_space(step.path, size + step.remote.size)
             except AeorError as error:
                 self._writer.report_failure(step.path, error)
             else:
