@@ -244,7 +244,7 @@ class SafeRoot:
             return mounts.inside(os.readlink(f"/proc/self/fd/{self._handle}"))  # noqa: PTH115
         return frozenset()
 
-    def is_elsewhere(self, path: str) -> bool:
+    def is_on_other_device(self, path: str) -> bool:
         """Whether a folder is on another file system than the root."""
         with suppress(OSError), self.walk(path) as handle:
             return os.fstat(handle).st_dev != self.settings.device

@@ -231,7 +231,7 @@ def local_problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -
                 )
             )
         elif kind == DISK:
-            is_there = path in mounted or root.is_elsewhere(path)
+            is_there = path in mounted or root.is_on_other_device(path)
             forget = forget_command(root.path)
             text = _MOUNTED if is_there else _UNMOUNTED_MESSAGE.format(local.printable(forget))
             problems.append(_problem(path, ProblemReason.SPECIAL, text))
