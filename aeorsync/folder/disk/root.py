@@ -250,7 +250,7 @@ class SafeRoot:
             return os.fstat(handle).st_dev != self.settings.device
         return False
 
-    def is_there(self, path: str) -> bool:
+    def exists(self, path: str) -> bool:
         """Whether anything is at a path."""
         return self._stat(path) is not None
 

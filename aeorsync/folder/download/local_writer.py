@@ -175,7 +175,7 @@ class LocalWriter:
         """Report and skip downloads into directories whose names collide on this disk."""
         context, refused = self._context, set[str]()
         for path in sorted(local.folders_above(download.path for download in downloads)):
-            if context.ledger.synced_state(path) is None and context.root.is_there(path):
+            if context.ledger.synced_state(path) is None and context.root.exists(path):
                 try:
                     with context.root.at(path) as (above, name):
                         above.require_exact(name, in_any_form=True)

@@ -28,7 +28,7 @@ class FormerETags:
         self._etags = {
             path: synced.base
             for path, synced in self._ledger.below()
-            if synced.base and not self._root.is_there(path)
+            if synced.base and not self._root.exists(path)
         }
 
     def renew(self, path: str, state: RemoteState | None) -> None:

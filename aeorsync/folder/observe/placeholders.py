@@ -58,7 +58,7 @@ class Placeholders:
         """Whether a missing path or one of its parent directories has a placeholder."""
         missing, parent = [], local.parent(path)
         for folder in local.path_and_ancestors(parent):
-            if folder in self._missing or self._root.is_there(folder):
+            if folder in self._missing or self._root.exists(folder):
                 break
             missing.append(folder)
         for folder in reversed(missing):
@@ -68,7 +68,7 @@ class Placeholders:
         return self._has_own_placeholder(path) if above is None else above
 
     def _has_own_placeholder(self, path: str) -> bool:
-        if self._root.is_there(path):
+        if self._root.exists(path):
             return False
         for name in program_files.stand_ins_of(local.name(path)):
             size = self._root.size(local.join(local.parent(path), name))

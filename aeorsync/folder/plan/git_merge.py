@@ -114,7 +114,7 @@ def _find_repositories(
     for path in rows.keys() & local_changes.keys():
         if local.name(path) == _PACKED and _changed_on_both_sides(local_changes[path], rows[path]):
             prefixes.add(path.removesuffix(_PACKED))
-    is_there = context.root.is_there
+    is_there = context.root.exists
     return sorted(
         prefix
         for prefix in prefixes
@@ -227,7 +227,7 @@ class _RepositoryMerge:
         return {
             name: tip
             for name, tip in _branches(self._read_local(names)).items()
-            if name in self._new or not self._context.root.is_there(self._prefix + name)
+            if name in self._new or not self._context.root.exists(self._prefix + name)
         }
 
     def _read_local(self, names: Iterable[str]) -> dict[str, str]:
@@ -276,7 +276,7 @@ class _RepositoryMerge:
         root = self._context.root
         for name, tip in tips.items():
             path = self._prefix + name
-            if root.is_there(path):
+            if root.exists(path):
                 continue  # an earlier pass has written it
             for ancestor in reversed(list(local.path_and_ancestors(local.parent(path)))):
                 with root.at(ancestor) as (above, own):

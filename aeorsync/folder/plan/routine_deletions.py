@@ -68,7 +68,7 @@ def find_regenerable(
 
     def is_there(pack: str) -> bool:
         if side is Side.REMOTE:
-            return context.root.is_there(pack)
+            return context.root.exists(pack)
         change = ledger.pending_at(pack)
         return ledger.synced_state(pack) is not None if change is None else bool(change)
 

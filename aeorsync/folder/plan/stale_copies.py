@@ -270,7 +270,7 @@ class StaleCopyFinder:
 
     def _repositories(self, paths: Iterable[str]) -> set[str]:
         """Return the git directories that some paths are in."""
-        is_there = self._context.root.is_there
+        is_there = self._context.root.exists
         return {
             directory
             for directory in ("", *local.folders_above(paths))

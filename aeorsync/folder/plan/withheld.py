@@ -212,7 +212,7 @@ class WithheldFinder:
             if (
                 rules.outermost_ignored(path, is_folder=context.root.size(path) is None)
                 or context.ledger.synced_state(path) is not None
-                or (parent and not context.root.is_there(parent))
+                or (parent and not context.root.exists(parent))
             ):
                 ended.append(path)
         return ended
