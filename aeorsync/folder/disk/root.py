@@ -356,7 +356,7 @@ class DiskClock:
     def __init__(self, root: SafeRoot, clock: WallClock) -> None:
         self._root = root
         self._clock = clock
-        self._ahead = 0
+        self._offset_ns = 0
         self._asked: int | None = None
 
     def now_ms(self) -> int:
@@ -377,7 +377,7 @@ class DiskClock:
             with suppress(AeorError, OSError), self._root.folder() as top:
                 with closing(top.stage()) as staged:
                     dated = os.stat(staged.name, dir_fd=top.handle).st_mtime_ns
-                self._ahead = dated - self._clock.now_ns()
+                self._offset_ns = dated - self._clock.now_ns()
             # A disk that cannot be written to is asked again later, too.
             self._asked = now
-        return now + self._ahead
+        return now + self._offset_ns
