@@ -357,7 +357,7 @@ class DiskClock:
         self._root = root
         self._clock = clock
         self._offset_ns = 0
-        self._asked: int | None = None
+        self._measured_at_ns: int | None = None
 
     def now_ms(self) -> int:
         """Return milliseconds since the Unix epoch, as this machine has it."""
@@ -373,11 +373,11 @@ class DiskClock:
         Rather too few than too many, so that no change seems older than it is.
         """
         now = self._clock.now_ns()
-        if self._root.is_shared and (self._asked is None or abs(now - self._asked) > _LASTS_NS):
+        if self._root.is_shared and (self._measured_at_ns is None or abs(now - self._measured_at_ns) > _LASTS_NS):
             with suppress(AeorError, OSError), self._root.folder() as top:
                 with closing(top.stage()) as staged:
                     dated = os.stat(staged.name, dir_fd=top.handle).st_mtime_ns
                 self._offset_ns = dated - self._clock.now_ns()
             # A disk that cannot be written to is asked again later, too.
-            self._asked = now
+            self._measured_at_ns = now
         return now + self._offset_ns
