@@ -51,7 +51,7 @@ class ProgressMeter:
         self._report = report
         self._reasons = reasons
         self._written = written
-        self._told, self._told_at = Waiting(), 0.0
+        self._reported, self._told_at = Waiting(), 0.0
         self._began: float | None = None
         self._left: dict[Phase, int] = {}
         self._has_failed = False
@@ -99,10 +99,10 @@ class ProgressMeter:
         if self._began is not None and not now.paths:
             # The pass is processing these paths, so they are not done until it ends.
             return
-        is_news = _names(now) != _names(self._told)
+        is_news = _names(now) != _names(self._reported)
         # How many bytes are left changes all the time.
-        if is_news or (now != self._told and loop.time() - self._told_at >= _BYTES_S):
-            self._told, self._told_at = now, loop.time()
+        if is_news or (now != self._reported and loop.time() - self._told_at >= _BYTES_S):
+            self._reported, self._told_at = now, loop.time()
             self._report(now)
 
     def _count(self) -> Waiting:
