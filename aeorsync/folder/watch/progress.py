@@ -51,7 +51,7 @@ class ProgressMeter:
         self._report = report
         self._reasons = reasons
         self._written = written
-        self._reported, self._told_at = Waiting(), 0.0
+        self._reported, self._reported_at = Waiting(), 0.0
         self._began: float | None = None
         self._left: dict[Phase, int] = {}
         self._has_failed = False
@@ -101,8 +101,8 @@ class ProgressMeter:
             return
         is_news = _names(now) != _names(self._reported)
         # How many bytes are left changes all the time.
-        if is_news or (now != self._reported and loop.time() - self._told_at >= _BYTES_S):
-            self._reported, self._told_at = now, loop.time()
+        if is_news or (now != self._reported and loop.time() - self._reported_at >= _BYTES_S):
+            self._reported, self._reported_at = now, loop.time()
             self._report(now)
 
     def _count(self) -> Waiting:
