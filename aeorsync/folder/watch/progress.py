@@ -71,7 +71,7 @@ class ProgressMeter:
                 self._began, self._has_failed = None, False
                 self._left.clear()
                 # Report first what is left: the end of a pass must not look like "in sync".
-                self._tell()
+                self._report_waiting()
             case _:
                 pass
         self._report(event)
@@ -92,9 +92,9 @@ class ProgressMeter:
                 if queue:
                     done, size = sum(one.done for one in queue), sum(one.size for one in queue)
                     self._report(Progress(phase, 0, len(queue), done, size))
-            self._tell()
+            self._report_waiting()
 
-    def _tell(self) -> None:
+    def _report_waiting(self) -> None:
         now, loop = self._count(), asyncio.get_running_loop()
         if self._began is not None and not now.paths:
             # The pass is processing these paths, so they are not done until it ends.
