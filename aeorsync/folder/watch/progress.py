@@ -88,7 +88,7 @@ class ProgressMeter:
     async def _run(self) -> None:
         while True:
             await asyncio.sleep(EVERY_S)
-            for phase, queue in self._lanes():
+            for phase, queue in self._queues():
                 if queue:
                     done, size = sum(one.done for one in queue), sum(one.size for one in queue)
                     self._report(Progress(phase, 0, len(queue), done, size))
@@ -108,7 +108,7 @@ class ProgressMeter:
     def _count(self) -> Waiting:
         late = [
             Late(one.path, _DELAYS[phase], one.done, one.size)
-            for phase, queue in self._lanes()
+            for phase, queue in self._queues()
             for one in queue
         ]
         late += [Late(path, DelayReason.WRITING) for path in self._written()]
@@ -120,7 +120,7 @@ class ProgressMeter:
         left = sum(one.size - one.done for one in late)
         return Waiting(waiting, left, tuple(late[:_NAMED]))
 
-    def _lanes(self) -> Iterator[tuple[Phase, list[Transfer]]]:
+    def _queues(self) -> Iterator[tuple[Phase, list[Transfer]]]:
         yield Phase.PUSH, list(self._traffic.uploads)
         yield Phase.PULL, list(self._traffic.downloads)
 
