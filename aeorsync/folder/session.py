@@ -302,10 +302,10 @@ class FolderSync:
         """Wait for a trigger and return the scope of the next pass."""
         traffic = self._opened.traffic
         while (scan_scope := triggers.next(_now(), has_arrived=traffic.has_finished)) is None:
-            triggers.rung.clear()
+            triggers.wakeup.clear()
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(triggers.next_at()):
-                    await triggers.rung.wait()
+                    await triggers.wakeup.wait()
         return scan_scope
 
     async def _watch_releases(self, triggers: Reasons) -> None:
@@ -503,8 +503,8 @@ class _Run(msgspec.Struct):
 async def _wait_for_remote_change(triggers: Reasons) -> None:
     """Wait until the server reports a change."""
     while not (triggers.has_news and triggers.urgency.is_set):
-        triggers.rung.clear()
-        await triggers.rung.wait()
+        triggers.wakeup.clear()
+        await triggers.wakeup.wait()
 
 
 def _now() -> float:

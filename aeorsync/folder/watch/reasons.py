@@ -83,7 +83,7 @@ class Reasons:
     """
 
     def __init__(self, wakeup: asyncio.Event | None = None) -> None:
-        self.rung = asyncio.Event() if wakeup is None else wakeup
+        self.wakeup = asyncio.Event() if wakeup is None else wakeup
         self.urgency = Urgency()
         self._is_full = False
         self._paths: dict[str, None] = {}
@@ -123,7 +123,7 @@ class Reasons:
             some = list(paths)
             self._add(some)
             self.urgency.register_changes(some)
-        self.rung.set()
+        self.wakeup.set()
 
     def remote(self, paths: Iterable[str] | None = None, root_hash: str = "") -> None:
         """Register a remote change, with its paths and resulting root hash if known."""
@@ -132,7 +132,7 @@ class Reasons:
         else:
             self._has_news = True
         self.urgency.register_changes(paths)
-        self.rung.set()
+        self.wakeup.set()
 
     def failed(self, scan_scope: ScanScope) -> None:
         """Schedule the scope of a failed pass for the next pass."""
