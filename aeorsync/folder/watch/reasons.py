@@ -88,7 +88,7 @@ class Reasons:
         self._is_full = False
         self._paths: dict[str, None] = {}
         """Paths that changed here, the latest last."""
-        self._left: deque[str] = deque()
+        self._deferred: deque[str] = deque()
         self._later: dict[str, float] = {}
         """When to look again at paths that keep changing."""
         self._has_failed = False
@@ -108,7 +108,7 @@ class Reasons:
         The whole folder counts as one, unless it only waits because a pass has failed.
         """
         is_changed = self._is_full and not self._has_failed
-        return len(self._paths) + len(self._left) + len(self._later) + is_changed
+        return len(self._paths) + len(self._deferred) + len(self._later) + is_changed
 
     @property
     def has_news(self) -> bool:
@@ -158,7 +158,7 @@ class Reasons:
             self._later[path] = now + backoff(tries[path], _AGAIN_S, MAX_AGAIN_S, jitter=1)
         for path, seconds in remaining.settling.items():
             self._later[path] = min(now + seconds, self._later.get(path, math.inf))
-        self._left.extend(remaining.deferred)
+        self._deferred.extend(remaining.deferred)
         self._has_news |= remaining.has_remote_changes
         if remaining.has_remote_changes and is_much:
             self._echo_at, self._echo_end = now + _ECHO_S, now + MAX_ECHO_S
@@ -192,7 +192,7 @@ class Reasons:
         is_early = now < self._echo_at
         has_remote_changes = self.has_news and not is_early
         is_retry = self._has_failed
-        if not (is_retry or self._is_full or self._paths or has_remote_changes or self._left or has_arrived):
+        if not (is_retry or self._is_full or self._paths or has_remote_changes or self._deferred or has_arrived):
             if self._refused_at is None or now < self._refused_at:
                 return None
             is_retry, self._is_full = True, self._is_late
@@ -202,7 +202,7 @@ class Reasons:
         if self._is_full:
             self._is_full = False
             # Keep `_paths`: only a pass that is given them reads files with unchanged times.
-            self._left.clear()
+            self._deferred.clear()
             self._read_news()
             return ScanScope("retry" if is_retry else "interval", None)
         paths = frozenset(self._paths.popitem()[0] for _ in range(min(len(self._paths), SLICE)))
@@ -212,8 +212,8 @@ class Reasons:
         if paths:
             self._echo_at = min(now + _ECHO_S, self._echo_end)
         else:
-            count = min(len(self._left), SLICE)
-            paths = frozenset(self._left.popleft() for _ in range(count))
+            count = min(len(self._deferred), SLICE)
+            paths = frozenset(self._deferred.popleft() for _ in range(count))
         return ScanScope("local", paths, remote=False)
 
     def next_at(self) -> float | None:
