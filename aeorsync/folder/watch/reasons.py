@@ -92,7 +92,7 @@ class Reasons:
         self._later: dict[str, float] = {}
         """When to look again at paths that keep changing."""
         self._has_failed = False
-        self._has_news = False
+        self._has_remote_changes = False
         self._told = self._known = ""
         """The `root_hash` of the server's last event, and that of the last pass."""
         self._echo_at = self._echo_end = 0.0
@@ -113,7 +113,7 @@ class Reasons:
     @property
     def has_news(self) -> bool:
         """Whether the server has changes that no pass has read."""
-        return self._has_news or self._told not in {"", self._known}
+        return self._has_remote_changes or self._told not in {"", self._known}
 
     def local(self, paths: Iterable[str] | None) -> None:
         """Register changed local paths. None means that anything may have changed."""
@@ -130,14 +130,14 @@ class Reasons:
         if root_hash:
             self._told = root_hash
         else:
-            self._has_news = True
+            self._has_remote_changes = True
         self.urgency.register_changes(paths)
         self.wakeup.set()
 
     def failed(self, scan_scope: ScanScope) -> None:
         """Schedule the scope of a failed pass for the next pass."""
         # The server may have taken a commit whose answer was lost.
-        self._has_failed = self._has_news = True
+        self._has_failed = self._has_remote_changes = True
         self.urgency.is_set = False
         if scan_scope.paths is None:
             self._is_full = True
@@ -159,7 +159,7 @@ class Reasons:
         for path, seconds in remaining.settling.items():
             self._later[path] = min(now + seconds, self._later.get(path, math.inf))
         self._deferred.extend(remaining.deferred)
-        self._has_news |= remaining.has_remote_changes
+        self._has_remote_changes |= remaining.has_remote_changes
         if remaining.has_remote_changes and is_much:
             self._echo_at, self._echo_end = now + _ECHO_S, now + MAX_ECHO_S
 
@@ -226,7 +226,7 @@ class Reasons:
     def _read_news(self) -> bool:
         """Clear the flag for unread remote changes, and return whether it was set."""
         has_remote_changes = self.has_news
-        self._has_news, self._told, self._echo_at = False, "", 0.0
+        self._has_remote_changes, self._told, self._echo_at = False, "", 0.0
         return has_remote_changes
 
     def _add(self, paths: Iterable[str]) -> None:
