@@ -93,7 +93,7 @@ class Reasons:
         """When to look again at paths that keep changing."""
         self._has_failed = False
         self._has_remote_changes = False
-        self._told = self._known = ""
+        self._event_root_hash = self._known = ""
         """The `root_hash` of the server's last event, and that of the last pass."""
         self._echo_at = self._echo_end = 0.0
         self._refused: set[str] = set()
@@ -113,7 +113,7 @@ class Reasons:
     @property
     def has_news(self) -> bool:
         """Whether the server has changes that no pass has read."""
-        return self._has_remote_changes or self._told not in {"", self._known}
+        return self._has_remote_changes or self._event_root_hash not in {"", self._known}
 
     def local(self, paths: Iterable[str] | None) -> None:
         """Register changed local paths. None means that anything may have changed."""
@@ -128,7 +128,7 @@ class Reasons:
     def remote(self, paths: Iterable[str] | None = None, root_hash: str = "") -> None:
         """Register a remote change, with its paths and resulting root hash if known."""
         if root_hash:
-            self._told = root_hash
+            self._event_root_hash = root_hash
         else:
             self._has_remote_changes = True
         self.urgency.register_changes(paths)
@@ -226,7 +226,7 @@ class Reasons:
     def _read_news(self) -> bool:
         """Clear the flag for unread remote changes, and return whether it was set."""
         has_remote_changes = self.has_news
-        self._has_remote_changes, self._told, self._echo_at = False, "", 0.0
+        self._has_remote_changes, self._event_root_hash, self._echo_at = False, "", 0.0
         return has_remote_changes
 
     def _add(self, paths: Iterable[str]) -> None:
