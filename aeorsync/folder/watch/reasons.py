@@ -93,7 +93,7 @@ class Reasons:
         """When to look again at paths that keep changing."""
         self._has_failed = False
         self._has_remote_changes = False
-        self._event_root_hash = self._known = ""
+        self._event_root_hash = self._pass_root_hash = ""
         """The `root_hash` of the server's last event, and that of the last pass."""
         self._echo_at = self._echo_end = 0.0
         self._refused: set[str] = set()
@@ -113,7 +113,7 @@ class Reasons:
     @property
     def has_news(self) -> bool:
         """Whether the server has changes that no pass has read."""
-        return self._has_remote_changes or self._event_root_hash not in {"", self._known}
+        return self._has_remote_changes or self._event_root_hash not in {"", self._pass_root_hash}
 
     def local(self, paths: Iterable[str] | None) -> None:
         """Register changed local paths. None means that anything may have changed."""
@@ -152,7 +152,7 @@ class Reasons:
         ``tries`` gives the number of consecutive passes during which each path changed. After a
         pass that ``is_much``, reading the server's report of it is slow and is delayed.
         """
-        self._known = remaining.root_hash
+        self._pass_root_hash = remaining.root_hash
         self._is_full |= remaining.needs_full_pass
         for path in remaining.retry_paths:
             self._later[path] = now + backoff(tries[path], _AGAIN_S, MAX_AGAIN_S, jitter=1)
