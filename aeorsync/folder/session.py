@@ -502,7 +502,7 @@ class _Run(msgspec.Struct):
 
 async def _wait_for_remote_change(triggers: Reasons) -> None:
     """Wait until the server reports a change."""
-    while not (triggers.has_news and triggers.urgency.is_set):
+    while not (triggers.has_remote_changes and triggers.urgency.is_set):
         triggers.wakeup.clear()
         await triggers.wakeup.wait()
 

@@ -111,7 +111,7 @@ class Reasons:
         return len(self._paths) + len(self._deferred) + len(self._later) + is_changed
 
     @property
-    def has_news(self) -> bool:
+    def has_remote_changes(self) -> bool:
         """Whether the server has changes that no pass has read."""
         return self._has_remote_changes or self._event_root_hash not in {"", self._pass_root_hash}
 
@@ -190,7 +190,7 @@ class Reasons:
             del self._later[path]
         self._add(due)
         is_early = now < self._echo_at
-        has_remote_changes = self.has_news and not is_early
+        has_remote_changes = self.has_remote_changes and not is_early
         is_retry = self._has_failed
         if not (is_retry or self._is_full or self._paths or has_remote_changes or self._deferred or has_arrived):
             if self._refused_at is None or now < self._refused_at:
@@ -219,13 +219,13 @@ class Reasons:
     def next_at(self) -> float | None:
         """Return when the next pass is due without new triggers, or None for never."""
         ends = [*self._later.values()]
-        ends += [self._echo_at] if self.has_news else []
+        ends += [self._echo_at] if self.has_remote_changes else []
         ends += [] if self._refused_at is None else [self._refused_at]
         return min(ends, default=None)
 
     def _read_news(self) -> bool:
         """Clear the flag for unread remote changes, and return whether it was set."""
-        has_remote_changes = self.has_news
+        has_remote_changes = self.has_remote_changes
         self._has_remote_changes, self._event_root_hash, self._echo_at = False, "", 0.0
         return has_remote_changes
 
