@@ -312,7 +312,7 @@ class FolderSync:
         """Request a full scan whenever the user releases held deletions or withheld paths."""
         while True:
             await self._wait_for_release()
-            triggers.local(None)
+            triggers.add_local(None)
 
     async def _wait_for_release(self) -> None:
         """Wait until the user releases deletions or withheld paths (``sync release``)."""

@@ -182,7 +182,7 @@ async def test_nobody_hears_that_nothing_waits_while_a_pass_has_it_in_hand() -> 
     async with ProgressMeter(
         TransferManager(SystemClock()), heard.append, reasons
     ).running() as report:
-        reasons.local(["a", "b"])
+        reasons.add_local(["a", "b"])
         await until(lambda: heard)
         assert reasons.next(0) is not None
         report(PassStarted("local", is_full=False))

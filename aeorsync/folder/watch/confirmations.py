@@ -43,7 +43,7 @@ async def poll_confirmations(pair: SyncPair, triggers: Reasons) -> None:
             if not confirmed <= noticed:
                 noticed |= confirmed
                 queue = []
-                triggers.local(None)
+                triggers.add_local(None)
 
 
 def _awaits_confirmation(ledger: Ledger) -> bool:

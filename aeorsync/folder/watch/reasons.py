@@ -115,7 +115,7 @@ class Reasons:
         """Whether the server has changes that no pass has read."""
         return self._has_remote_changes or self._event_root_hash not in {"", self._pass_root_hash}
 
-    def local(self, paths: Iterable[str] | None) -> None:
+    def add_local(self, paths: Iterable[str] | None) -> None:
         """Register changed local paths. None means that anything may have changed."""
         if paths is None:
             self._is_full = True
@@ -284,7 +284,7 @@ async def hear_folder(watch: Watch, root: SafeRoot, ledger: Ledger, triggers: Re
             paths = frozenset(path for path in paths if not _is_apart(path, excluded))
             if not paths:
                 continue
-        triggers.local(paths if root.preserves_names else _as_named(paths))
+        triggers.add_local(paths if root.preserves_names else _as_named(paths))
 
 
 def _is_apart(path: str, excluded: Mapping[str, str]) -> bool:

@@ -13,15 +13,15 @@ SOME = frozenset({"x"})
 def test_what_changed_here_is_looked_at_once() -> None:
     reasons = Reasons()
     assert (reasons.next(0), reasons.next_at()) == (None, None)
-    reasons.local(["x"])
+    reasons.add_local(["x"])
     assert reasons.next(0) == ScanScope("local", SOME, remote=False)
     assert reasons.next(0) is None
 
 
 def test_the_latest_changes_go_first() -> None:
     reasons = Reasons()
-    reasons.local(map(str, range(SLICE + 1)))
-    reasons.local(["0"])
+    reasons.add_local(map(str, range(SLICE + 1)))
+    reasons.add_local(["0"])
     latest = frozenset({"0", *map(str, range(2, SLICE + 1))})
     assert reasons.next(0) == ScanScope("local", latest, remote=False)
     assert reasons.next(0) == ScanScope("local", frozenset({"1"}), remote=False)
@@ -29,7 +29,7 @@ def test_the_latest_changes_go_first() -> None:
 
 def test_the_report_of_our_own_commit_is_no_reason() -> None:
     reasons = Reasons()
-    reasons.local(["x"])
+    reasons.add_local(["x"])
     reasons.next(0)
     reasons.remote(["x"], "ours")  # before the answer was recorded
     reasons.ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
@@ -63,18 +63,18 @@ def test_a_server_that_does_not_say_what_its_changes_led_to_is_always_asked() ->
 def test_news_wait_for_an_edit_only_after_much_was_sent() -> None:
     reasons = Reasons()
     reasons.remote()
-    reasons.local(["x"])
+    reasons.add_local(["x"])
     assert reasons.next(0) == ScanScope("local", SOME)
     reasons.ended(RemainingWork(has_remote_changes=True), {}, 0, is_much=True)
     reasons.remote()
     assert reasons.next(0) is None
-    reasons.local(["x"])
+    reasons.add_local(["x"])
     assert reasons.next(0) == ScanScope("local", SOME, remote=False)
     at = reasons.next_at()
     assert at
     assert reasons.next(at) == ScanScope("remote", frozenset())
     reasons.ended(RemainingWork(has_remote_changes=True), {}, 0, is_much=True)
-    reasons.local(None)
+    reasons.add_local(None)
     assert reasons.next(0) == ScanScope("interval", None)
 
 
@@ -83,17 +83,17 @@ def test_news_do_not_wait_for_edits_for_ever() -> None:
     reasons.ended(RemainingWork(has_remote_changes=True), {}, 0, is_much=True)
     now = 0.0
     while now < MAX_ECHO_S:
-        reasons.local(["x"])
+        reasons.add_local(["x"])
         assert reasons.next(now) == ScanScope("local", SOME, remote=False)
         now += 0.1
-    reasons.local(["x"])
+    reasons.add_local(["x"])
     assert reasons.next(now) == ScanScope("local", SOME)
 
 
 def test_what_was_left_for_something_urgent_goes_on_once_there_is_nothing_else() -> None:
     reasons = Reasons()
     reasons.ended(RemainingWork(deferred=["x"]), {}, 0, is_much=False)
-    reasons.local(["urgent"])
+    reasons.add_local(["urgent"])
     assert reasons.next(0) == ScanScope("local", frozenset({"urgent"}), remote=False)
     assert reasons.next(0) == ScanScope("local", SOME, remote=False)
     assert reasons.next(0) is None
@@ -103,8 +103,8 @@ def test_what_was_left_for_something_urgent_goes_on_once_there_is_nothing_else()
 def test_what_changed_here_is_named_to_a_pass_also_after_one_over_everything() -> None:
     """Only then is it read where dates do not tell of every change."""
     reasons = Reasons()
-    reasons.local(SOME)
-    reasons.local(None)
+    reasons.add_local(SOME)
+    reasons.add_local(None)
     assert reasons.next(0) == ScanScope("interval", None)
     assert reasons.next(0) == ScanScope("local", SOME, remote=False)
 
