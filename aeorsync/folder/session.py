@@ -280,7 +280,7 @@ class FolderSync:
                     if not keeps_folder_open(error):
                         raise
                     seconds = retry.failed(error, is_listening=True)
-                    triggers.failed(scan_scope)
+                    triggers.pass_failed(scan_scope)
                     meter.failed()
                     await retry.wait(seconds, partial(_wait_for_remote_change, triggers))
                 scan_scope = await self._wait_for_trigger(triggers)

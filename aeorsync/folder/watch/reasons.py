@@ -134,7 +134,7 @@ class Reasons:
         self.urgency.register_changes(paths)
         self.wakeup.set()
 
-    def failed(self, scan_scope: ScanScope) -> None:
+    def pass_failed(self, scan_scope: ScanScope) -> None:
         """Schedule the scope of a failed pass for the next pass."""
         # The server may have taken a commit whose answer was lost.
         self._has_failed = self._has_remote_changes = True

@@ -111,9 +111,9 @@ def test_what_changed_here_is_named_to_a_pass_also_after_one_over_everything() -
 
 def test_after_a_failure_the_same_is_tried_again_and_the_server_is_asked_what_it_got() -> None:
     reasons = Reasons()
-    reasons.failed(ScanScope("local", SOME, remote=False))
+    reasons.pass_failed(ScanScope("local", SOME, remote=False))
     assert reasons.next(0) == ScanScope("retry", SOME, remote=True, all_pending=True)
-    reasons.failed(ScanScope())
+    reasons.pass_failed(ScanScope())
     assert reasons.next(0) == ScanScope("retry", None)
     assert reasons.next(0) is None
 
