@@ -294,7 +294,7 @@ class FolderSync:
         remaining = await self._pass(scan_scope, report, run)
         # Before the end is reported, so that no report says that nothing is left.
         is_much = len(run.stats.synced_paths) >= LARGE_PASS_PATHS
-        triggers.ended(remaining, self._opened.tries, _now(), is_much=is_much)
+        triggers.pass_ended(remaining, self._opened.tries, _now(), is_much=is_much)
         outcome = await self._end(run, report)
         triggers.refused(scan_scope, outcome.problems, _now())
 

@@ -144,7 +144,7 @@ class Reasons:
         else:
             self._add(scan_scope.paths)
 
-    def ended(
+    def pass_ended(
         self, remaining: RemainingWork, tries: Mapping[str, int], now: float, *, is_much: bool
     ) -> None:
         """Schedule the remaining work of a pass.

@@ -32,7 +32,7 @@ def test_the_report_of_our_own_commit_is_no_reason() -> None:
     reasons.add_local(["x"])
     reasons.next(0)
     reasons.remote(["x"], "ours")  # before the answer was recorded
-    reasons.ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
+    reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
     assert reasons.next(0) is None
     reasons.remote(["x"], "ours")  # or after that
     assert reasons.next(0) is None
@@ -41,20 +41,20 @@ def test_the_report_of_our_own_commit_is_no_reason() -> None:
 @pytest.mark.parametrize("is_late", [False, True])
 def test_what_others_committed_before_or_after_ours_is_a_reason(*, is_late: bool) -> None:
     reasons = Reasons()
-    reasons.ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
+    reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
     told = ["ours", "theirs"] if is_late else ["theirs"]
     for root in told:
         reasons.remote(["x"], root)
     assert reasons.next(0) == ScanScope("remote", frozenset())
     # The same state as before is news to who has read another one since.
-    reasons.ended(RemainingWork(root_hash="theirs"), {}, 0, is_much=False)
+    reasons.pass_ended(RemainingWork(root_hash="theirs"), {}, 0, is_much=False)
     reasons.remote(["x"], "ours")
     assert reasons.next(0) == ScanScope("remote", frozenset())
 
 
 def test_a_server_that_does_not_say_what_its_changes_led_to_is_always_asked() -> None:
     reasons = Reasons()
-    reasons.ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
+    reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
     reasons.remote(["x"])
     reasons.remote(["x"], "ours")
     assert reasons.next(0) == ScanScope("remote", frozenset())
@@ -65,7 +65,7 @@ def test_news_wait_for_an_edit_only_after_much_was_sent() -> None:
     reasons.remote()
     reasons.add_local(["x"])
     assert reasons.next(0) == ScanScope("local", SOME)
-    reasons.ended(RemainingWork(has_remote_changes=True), {}, 0, is_much=True)
+    reasons.pass_ended(RemainingWork(has_remote_changes=True), {}, 0, is_much=True)
     reasons.remote()
     assert reasons.next(0) is None
     reasons.add_local(["x"])
@@ -73,14 +73,14 @@ def test_news_wait_for_an_edit_only_after_much_was_sent() -> None:
     at = reasons.next_at()
     assert at
     assert reasons.next(at) == ScanScope("remote", frozenset())
-    reasons.ended(RemainingWork(has_remote_changes=True), {}, 0, is_much=True)
+    reasons.pass_ended(RemainingWork(has_remote_changes=True), {}, 0, is_much=True)
     reasons.add_local(None)
     assert reasons.next(0) == ScanScope("interval", None)
 
 
 def test_news_do_not_wait_for_edits_for_ever() -> None:
     reasons = Reasons()
-    reasons.ended(RemainingWork(has_remote_changes=True), {}, 0, is_much=True)
+    reasons.pass_ended(RemainingWork(has_remote_changes=True), {}, 0, is_much=True)
     now = 0.0
     while now < MAX_ECHO_S:
         reasons.add_local(["x"])
@@ -92,7 +92,7 @@ def test_news_do_not_wait_for_edits_for_ever() -> None:
 
 def test_what_was_left_for_something_urgent_goes_on_once_there_is_nothing_else() -> None:
     reasons = Reasons()
-    reasons.ended(RemainingWork(deferred=["x"]), {}, 0, is_much=False)
+    reasons.pass_ended(RemainingWork(deferred=["x"]), {}, 0, is_much=False)
     reasons.add_local(["urgent"])
     assert reasons.next(0) == ScanScope("local", frozenset({"urgent"}), remote=False)
     assert reasons.next(0) == ScanScope("local", SOME, remote=False)
@@ -120,7 +120,7 @@ def test_after_a_failure_the_same_is_tried_again_and_the_server_is_asked_what_it
 
 def test_what_is_open_for_days_is_looked_at_again_every_half_minute() -> None:
     reasons = Reasons()
-    reasons.ended(RemainingWork(retry_paths={"x"}), {"x": 5000}, 100, is_much=False)
+    reasons.pass_ended(RemainingWork(retry_paths={"x"}), {"x": 5000}, 100, is_much=False)
     assert reasons.next_at() == 100 + MAX_AGAIN_S
     assert reasons.next(100) is None
     assert reasons.next(100 + MAX_AGAIN_S) == ScanScope("local", SOME, remote=False)
