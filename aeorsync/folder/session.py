@@ -296,7 +296,7 @@ class FolderSync:
         is_much = len(run.stats.synced_paths) >= LARGE_PASS_PATHS
         triggers.pass_ended(remaining, self._opened.tries, _now(), is_much=is_much)
         outcome = await self._end(run, report)
-        triggers.refused(scan_scope, outcome.problems, _now())
+        triggers.schedule_retries(scan_scope, outcome.problems, _now())
 
     async def _wait_for_trigger(self, triggers: Reasons) -> ScanScope:
         """Wait for a trigger and return the scope of the next pass."""

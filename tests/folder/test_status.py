@@ -123,7 +123,7 @@ async def test_a_problem_ends_when_its_file_is_deleted_on_the_server(a: Person) 
 def test_missing_content_is_requested_again_every_few_seconds() -> None:
     reasons, now, look = Reasons(), 0.0, ScanScope()
     for _ in range(20):
-        reasons.refused(look, [Problem("x", ProblemReason.MISSING_CONTENT, "")], now)
+        reasons.schedule_retries(look, [Problem("x", ProblemReason.MISSING_CONTENT, "")], now)
         due = reasons.next_at()
         assert due is not None
         assert due - now <= 10

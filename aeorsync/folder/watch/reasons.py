@@ -163,7 +163,7 @@ class Reasons:
         if remaining.has_remote_changes and is_much:
             self._echo_at, self._echo_end = now + _ECHO_S, now + MAX_ECHO_S
 
-    def refused(self, scan_scope: ScanScope, problems: Iterable[Problem], now: float) -> None:
+    def schedule_retries(self, scan_scope: ScanScope, problems: Iterable[Problem], now: float) -> None:
         """Schedule retries for those problems of a pass that may be temporary."""
         again = [problem for problem in problems if problem.why in _RETRIED]
         paths = {problem.path for problem in again}

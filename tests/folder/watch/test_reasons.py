@@ -131,7 +131,7 @@ def test_what_the_disk_refused_is_tried_again_after_longer_and_longer_pauses() -
     problems = [Problem("x", ProblemReason.DISK, ""), Problem("y", ProblemReason.NAME, "")]
     look = ScanScope("local", SOME)
     for _ in range(8):
-        reasons.refused(look, problems, now)
+        reasons.schedule_retries(look, problems, now)
         at = reasons.next_at()
         assert at
         assert reasons.next(now) is None
@@ -141,15 +141,15 @@ def test_what_the_disk_refused_is_tried_again_after_longer_and_longer_pauses() -
         assert again == ScanScope("retry", SOME, remote=False, all_pending=True)
         look = again
     assert pauses == [5, 10, 20, 40, 80, 160, 300, 300]
-    reasons.refused(look, [], now)
+    reasons.schedule_retries(look, [], now)
     assert reasons.next_at() is None
 
 
 def test_a_server_that_lags_is_asked_again_about_everything() -> None:
     reasons = Reasons()
-    reasons.refused(ScanScope(), [Problem("x", ProblemReason.UNHEARD, "")], 0)
+    reasons.schedule_retries(ScanScope(), [Problem("x", ProblemReason.UNHEARD, "")], 0)
     at = reasons.next_at()
     assert at
     assert reasons.next(at) == ScanScope("retry", None)
-    reasons.refused(ScanScope(), [], at)
+    reasons.schedule_retries(ScanScope(), [], at)
     assert reasons.next_at() is None
