@@ -203,12 +203,12 @@ class Reasons:
             self._is_full = False
             # Keep `_paths`: only a pass that is given them reads files with unchanged times.
             self._deferred.clear()
-            self._read_news()
+            self._consume_remote_changes()
             return ScanScope("retry" if is_retry else "interval", None)
         paths = frozenset(self._paths.popitem()[0] for _ in range(min(len(self._paths), SLICE)))
         if is_retry or has_remote_changes or (paths and not is_early):
             reason = "retry" if is_retry else "local" if paths else "remote"
-            return ScanScope(reason, paths, remote=self._read_news(), all_pending=is_retry)
+            return ScanScope(reason, paths, remote=self._consume_remote_changes(), all_pending=is_retry)
         if paths:
             self._echo_at = min(now + _ECHO_S, self._echo_end)
         else:
@@ -223,7 +223,7 @@ class Reasons:
         ends += [] if self._refused_at is None else [self._refused_at]
         return min(ends, default=None)
 
-    def _read_news(self) -> bool:
+    def _consume_remote_changes(self) -> bool:
         """Clear the flag for unread remote changes, and return whether it was set."""
         has_remote_changes = self.has_remote_changes
         self._has_remote_changes, self._event_root_hash, self._echo_at = False, "", 0.0
