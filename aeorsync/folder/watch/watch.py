@@ -179,11 +179,11 @@ class Feed:
             # An ignore file comes and goes with its folder, without an event of its own.
             self._skip = self._rules()
         for event in events:
-            yield from self._news(event)
+            yield from self._translate_event(event)
         if self._is_limited and not was_limited:
             yield FileChange.LIMITED, ""
 
-    def _news(self, event: Event) -> Iterator[Piece]:
+    def _translate_event(self, event: Event) -> Iterator[Piece]:
         mask = event.mask
         if mask & Mask.OVERFLOW:
             # Folders that were created meanwhile are not watched yet.
