@@ -304,7 +304,7 @@ class Watch:
         """
         self._root = root
         self._rules = rules
-        self._tell = on_problem
+        self._on_problem = on_problem
         self._pace = pace
         self._rescan = self._pace.rescan
         self._woken = asyncio.Event()
@@ -418,7 +418,7 @@ class Watch:
     def _limit(self) -> None:
         if not self._is_limited and inotify.available():
             text = _LIMITED.format(poll=self._pace.poll, limit=self._scarce)
-            self._tell(Problem("", ProblemReason.DISK, text))
+            self._on_problem(Problem("", ProblemReason.DISK, text))
         self._is_limited = True
         self._ready.set()
 
