@@ -310,7 +310,7 @@ class Watch:
         self._woken = asyncio.Event()
         self._ready = asyncio.Event()
         self._is_limited = False
-        self._scarce = "max_user_watches"
+        self._exhausted_limit = "max_user_watches"
         self._is_everything = False
         self._paths: set[str] = set()
         self._writing: dict[str, float] = {}
@@ -333,7 +333,7 @@ class Watch:
             self._feed = Feed(self._root, self._rules)
         except OSError as error:
             if error.errno == errno.EMFILE:  # or the process has too many open files
-                self._scarce = "max_user_instances"
+                self._exhausted_limit = "max_user_instances"
         self._thread = threading.Thread(target=self._run, name="aeorsync-watch", daemon=True)
         self._thread.start()
         try:
@@ -417,7 +417,7 @@ class Watch:
 
     def _limit(self) -> None:
         if not self._is_limited and inotify.available():
-            text = _LIMITED.format(poll=self._pace.poll, limit=self._scarce)
+            text = _LIMITED.format(poll=self._pace.poll, limit=self._exhausted_limit)
             self._on_problem(Problem("", ProblemReason.DISK, text))
         self._is_limited = True
         self._ready.set()
