@@ -322,12 +322,12 @@ class Watch:
         about to replace another one."""
         self._new: set[str] = set()
         """Those of them that are new files, written and closed."""
-        self._began = self._last = self._looked = 0.0
+        self._began = self._last = self._last_full_scan = 0.0
 
     async def __aenter__(self) -> Self:
         """Begin: changes from here on are reported."""
         self._loop = asyncio.get_running_loop()
-        self._looked = self._loop.time()
+        self._last_full_scan = self._loop.time()
         self._feed: Feed | None = None
         try:
             self._feed = Feed(self._root, self._rules)
@@ -342,7 +342,7 @@ class Watch:
             await self.__aexit__()
             raise
         if self._root.is_shared:
-            soon = max(self._pace.poll, _REST * (self._loop.time() - self._looked))
+            soon = max(self._pace.poll, _REST * (self._loop.time() - self._last_full_scan))
             self._rescan = min(self._rescan, soon)
         return self
 
@@ -443,7 +443,7 @@ class Watch:
     def _due(self, now: float) -> float:
         """Return when to report something."""
         rest = self._pace.poll if self._is_limited else self._rescan
-        due = self._looked + rest
+        due = self._last_full_scan + rest
         if self._paths or self._is_everything:
             quiet = self._pace.quiet
             is_few = len(self._paths) <= FEW and not self._is_everything
@@ -456,7 +456,7 @@ class Watch:
     def _take(self, now: float) -> frozenset[str] | None:
         changed = frozenset(self._paths) or None  # there are none if everything may have changed
         if changed is None:
-            self._looked = now
+            self._last_full_scan = now
         self._paths, self._is_everything = set(), False
         self._firm.clear()
         self._unsure &= self._writing.keys()
