@@ -377,9 +377,9 @@ class Watch:
         return self._deliver([(FileChange.LIMITED, "")])
 
     def _deliver(self, changes: list[Piece]) -> None:
-        self._loop.call_soon_threadsafe(self._note, changes)
+        self._loop.call_soon_threadsafe(self._process_events, changes)
 
-    def _note(self, changes: list[Piece]) -> None:
+    def _process_events(self, changes: list[Piece]) -> None:
         """Process events from the feed, in the event loop."""
         now = self._loop.time()
         last = ""

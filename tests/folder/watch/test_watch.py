@@ -170,7 +170,7 @@ async def test_a_few_paths_are_told_sooner_than_many(root: SafeRoot) -> None:
         write(root, "one")
         assert await told(watch, "one") == {"one"}
         for number in range(FEW + 1):
-            watch._note([(FileChange.CHANGED, f"{number}")])
+            watch._process_events([(FileChange.CHANGED, f"{number}")])
         assert await quiet(watch)
 
 
