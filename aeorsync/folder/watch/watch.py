@@ -392,7 +392,7 @@ class Watch:
                 case FileChange.CHANGED | FileChange.SAVED | FileChange.PLACED:
                     self._writing.pop(path, None)
                     self._since.pop(path, None)
-                    self._weigh(kind, path, last)
+                    self._track_partial_save(kind, path, last)
                     self._change(path, now)
                 case FileChange.WRITING:
                     since = self._since.setdefault(path, now)
@@ -405,7 +405,7 @@ class Watch:
             last = path
         self._woken.set()
 
-    def _weigh(self, kind: FileChange, path: str, last: str) -> None:
+    def _track_partial_save(self, kind: FileChange, path: str, last: str) -> None:
         """Track whether a change may be half of a save. ``last`` changed just before it."""
         if kind is FileChange.SAVED:
             if path in self._unsure:
