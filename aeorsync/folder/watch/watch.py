@@ -359,7 +359,7 @@ class Watch:
             now = self._loop.time()
             self._report_settled(now)
             if now >= self._due(now):
-                return self._take(now)
+                return self._pop_changes(now)
             self._woken.clear()
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(min([self._due(now), *self._writing.values()])):
@@ -453,7 +453,7 @@ class Watch:
             due = min(due, self._last + wait, self._began + _LONGEST * quiet)
         return max(now, due)
 
-    def _take(self, now: float) -> frozenset[str] | None:
+    def _pop_changes(self, now: float) -> frozenset[str] | None:
         changed = frozenset(self._paths) or None  # there are none if everything may have changed
         if changed is None:
             self._last_full_scan = now
