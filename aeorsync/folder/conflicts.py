@@ -206,14 +206,14 @@ class _CopyUpdater:
     def __init__(
         self, context: PassContext, writer: LocalWriter, path: str, losers: Sequence[LosingVersion]
     ) -> None:
-        self._work = context
+        self._context = context
         self._placer = writer
         self._path = path
         self._losers = losers
         self._folder = local.parent(path)
 
     async def run(self) -> None:
-        known = _written(await bridge.run(self._work.ledger.copies_of, self._path))
+        known = _written(await bridge.run(self._context.ledger.copies_of, self._path))
         by_version = {copy.version: path for path, copy in known.items()}
         versions = {loser.version for loser in self._losers}
         obsolete = {path: copy for path, copy in known.items() if copy.version not in versions}
@@ -226,30 +226,30 @@ class _CopyUpdater:
         is_done = await bridge.run(self._delete_obsolete_copies, obsolete) and all(names)
         was_noted = await bridge.run(self._record_conflict, is_done=is_done)
         if self._losers:
-            self._work.report(Conflicted(self._path, tuple(sorted(filter(None, names)))))
+            self._context.report(Conflicted(self._path, tuple(sorted(filter(None, names)))))
         elif was_noted:
-            self._work.report(Settled(self._path))
+            self._context.report(Settled(self._path))
 
     def _record_conflict(self, *, is_done: bool) -> bool:
         """Record whether the path is in conflict. Return whether it was in conflict before."""
-        conflicts = self._work.ledger.journal.conflicts
+        conflicts = self._context.ledger.journal.conflicts
         was_noted = self._path in conflicts
         deletions = sum(loser.deleted for loser in self._losers)
         conflicts.update({self._path: deletions if self._losers else None})
         if is_done:
-            self._work.ledger.clear_pending([self._path])
+            self._context.ledger.clear_pending([self._path])
         return was_noted
 
     def _adopt(self, loser: LosingVersion, obsolete: dict[str, ConflictCopy]) -> str | None:
         """Return the path of an existing file that contains this version, and record it."""
-        ledger = self._work.ledger
+        ledger = self._context.ledger
         for path, copy in obsolete.items():
             if copy.content == loser.content:
                 del obsolete[path]
                 touched = self._touch(path, copy.fingerprint, loser)
                 ledger.add_copy(path, loser.to_conflict_copy(self._path, touched))
                 return path
-        with suppress(AeorError), self._work.root.at(self._path) as (folder, original):
+        with suppress(AeorError), self._context.root.at(self._path) as (folder, original):
             taken = _written(ledger.copies_in(self._folder))
             for name in _entries(folder.handle, original):
                 path, fingerprint = local.join(self._folder, name), folder.look(name)
@@ -266,10 +266,10 @@ class _CopyUpdater:
     def _touch(self, path: str, fingerprint: Fingerprint, loser: LosingVersion) -> Fingerprint:
         """Give a copy the times and the mode of its version, unless it was edited."""
         wanted = loser.mtime_ns, loser.executable
-        closed = loser.closed if self._work.root.has_modes else 0
+        closed = loser.closed if self._context.root.has_modes else 0
         is_as_wanted = (fingerprint.mtime_ns, fingerprint.executable) == wanted and not closed
         if fingerprint.kind is Kind.FILE and not is_as_wanted:
-            with suppress(AeorError), self._work.root.at(path) as (folder, name):
+            with suppress(AeorError), self._context.root.at(path) as (folder, name):
                 return folder.touch(
                     name, fingerprint, wanted[0], executable=wanted[1], closed=closed
                 )
@@ -295,27 +295,27 @@ class _CopyUpdater:
         )
         # Store it first: after a crash, an unknown copy would count as a new file of the user.
         announced = loser.to_conflict_copy(self._path, UNKNOWN_FINGERPRINT)
-        await bridge.run(self._work.ledger.add_copy, path, announced)
+        await bridge.run(self._context.ledger.add_copy, path, announced)
         if (placed := await self._place(Download(path, shown, None, None))) is not None:
             copy = loser.to_conflict_copy(self._path, placed.fingerprint)
-            await bridge.run(self._work.ledger.add_copy, path, copy)
+            await bridge.run(self._context.ledger.add_copy, path, copy)
             return path
-        await bridge.run(self._work.ledger.drop_copy, path)
+        await bridge.run(self._context.ledger.drop_copy, path)
         return None
 
     async def _place(self, download: Download) -> SyncedState | None:
         if download.remote.kind == Kind.SYMLINK:
             return (await bridge.run(self._placer.make_links, [download])).get(download.path)
-        return await fetch_file(self._work, self._placer, download)
+        return await fetch_file(self._context, self._placer, download)
 
     def _used_names(self) -> set[str] | None:
         try:
-            with self._work.root.at(self._path) as (folder, original):
+            with self._context.root.at(self._path) as (folder, original):
                 fingerprint = set(_entries(folder.handle, original))
         except LostError:
             return None
         # The name of a copy that was just deleted stays reserved for its version.
-        written = _written(self._work.ledger.copies_in(self._folder))
+        written = _written(self._context.ledger.copies_in(self._folder))
         return fingerprint | {local.name(path) for path in written}
 
     def _delete_obsolete_copies(self, obsolete: dict[str, ConflictCopy]) -> bool:
@@ -328,7 +328,7 @@ class _CopyUpdater:
         changed, refused = [], False
         for path, copy in obsolete.items():
             try:
-                with self._work.root.at(path) as (folder, name):
+                with self._context.root.at(path) as (folder, name):
                     if (fingerprint := folder.look(name)) is not None:
                         self._require_as_written(folder, path, copy, fingerprint)
                         folder.remove(name, fingerprint)
@@ -339,12 +339,12 @@ class _CopyUpdater:
                 changed.append(path)
                 continue
             except AeorError as error:
-                self._work.report_problem(path, ProblemReason.DISK, error.message)
+                self._context.report_problem(path, ProblemReason.DISK, error.message)
                 refused = True
                 continue
-            self._work.ledger.drop_copy(path)
+            self._context.ledger.drop_copy(path)
         if changed:
-            self._work.remaining.retry_paths.update(changed, (self._path,))
+            self._context.remaining.retry_paths.update(changed, (self._path,))
         return not (changed or refused)
 
     def _require_as_written(
@@ -352,12 +352,12 @@ class _CopyUpdater:
     ) -> None:
         """Raise `StaleError` if a copy was edited. Read it if timestamps are unreliable."""
         if fingerprint == copy.fingerprint:
-            if self._work.root.has_reliable_timestamps:
+            if self._context.root.has_reliable_timestamps:
                 return
             if content_of(folder, local.name(path), fingerprint.kind) == copy.content:
                 return
             # Reset the ctime, so that the next scan sees a change and reads the file.
-            self._work.ledger.add_copy(
+            self._context.ledger.add_copy(
                 path, replace(copy, fingerprint=fingerprint._replace(ctime_ns=0))
             )
         raise StaleError("it was edited")
