@@ -207,7 +207,7 @@ class _CopyUpdater:
         self, context: PassContext, writer: LocalWriter, path: str, losers: Sequence[LosingVersion]
     ) -> None:
         self._context = context
-        self._placer = writer
+        self._writer = writer
         self._path = path
         self._losers = losers
         self._folder = local.parent(path)
@@ -305,8 +305,8 @@ class _CopyUpdater:
 
     async def _place(self, download: Download) -> SyncedState | None:
         if download.remote.kind == Kind.SYMLINK:
-            return (await bridge.run(self._placer.make_links, [download])).get(download.path)
-        return await fetch_file(self._context, self._placer, download)
+            return (await bridge.run(self._writer.make_links, [download])).get(download.path)
+        return await fetch_file(self._context, self._writer, download)
 
     def _used_names(self) -> set[str] | None:
         try:
