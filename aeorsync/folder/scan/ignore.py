@@ -53,7 +53,7 @@ from aeorsync.runtime.disk import encryption, leases
 FILE_NAME: Final = ".aeorsyncignore"
 MAX_FILE: Final = 1 << 20
 """Maximum size of an ignore file in bytes."""
-_MEANING: Final = b"4"
+_RULES_VERSION: Final = b"4"
 """Change this whenever the scan starts to interpret the same patterns differently."""
 _REMEMBERED: Final = 4096
 
@@ -158,7 +158,7 @@ class Ignore(msgspec.Struct, frozen=True):
         on_problem: Callable[[Problem], None] = lambda _: None,
     ) -> Self:
         """Return the rules of the options; `with_file` adds the ignore file of the top folder."""
-        salt = content_hash(_MEANING + repr((tuple(include), tuple(exclude))).encode())
+        salt = content_hash(_RULES_VERSION + repr((tuple(include), tuple(exclude))).encode())
         return cls(
             salt=salt if include or exclude else b"",
             is_in_git=False,
@@ -256,7 +256,7 @@ class Ignore(msgspec.Struct, frozen=True):
             if data is None:
                 return self
             levels = (_Level(self._patterns(folder.path, data)), *self.levels)
-            digest, texts = content_hash(_MEANING + data), [decode_text(data)]
+            digest, texts = content_hash(_RULES_VERSION + data), [decode_text(data)]
             for path in self.copies:
                 other = local.parent(path) == folder.path and _read(folder, local.name(path))
                 if other:
