@@ -55,7 +55,7 @@ MAX_FILE: Final = 1 << 20
 """Maximum size of an ignore file in bytes."""
 _RULES_VERSION: Final = b"4"
 """Change this whenever the scan starts to interpret the same patterns differently."""
-_REMEMBERED: Final = 4096
+_CACHE_SIZE: Final = 4096
 
 
 class Apart(msgspec.Struct, frozen=True):
@@ -345,7 +345,7 @@ class Selection:
             above = self._known[local.parent(one)] if one else None
             self._known[one] = self._enter(one, above)
         rules = self._known[folder]
-        while len(self._known) > _REMEMBERED:
+        while len(self._known) > _CACHE_SIZE:
             self._known.popitem(last=False)
         return rules
 
