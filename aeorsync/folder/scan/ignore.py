@@ -58,17 +58,17 @@ _RULES_VERSION: Final = b"4"
 _CACHE_SIZE: Final = 4096
 
 
-class Apart(msgspec.Struct, frozen=True):
+class ExclusionTree(msgspec.Struct, frozen=True):
     """The paths below a directory that are excluded regardless of the patterns.
 
     Attributes:
         inside: The exclusions below each entry, by name. None if the entry itself is excluded.
     """
 
-    inside: Mapping[str, "Apart | None"] = {}
+    inside: Mapping[str, "ExclusionTree | None"] = {}
 
     @classmethod
-    def of(cls, paths: Iterable[str]) -> "Apart":
+    def of(cls, paths: Iterable[str]) -> "ExclusionTree":
         """Build the tree from paths relative to the directory."""
         names: dict[str, list[str] | None] = {}
         for path in paths:
@@ -81,7 +81,7 @@ class Apart(msgspec.Struct, frozen=True):
         return cls({name: None if rest is None else cls.of(rest) for name, rest in names.items()})
 
 
-_NOTHING: Final = Apart()
+_NOTHING: Final = ExclusionTree()
 
 
 class _Level(NamedTuple):
@@ -146,7 +146,7 @@ class Ignore(msgspec.Struct, frozen=True):
     tell: Callable[[Problem], None]
     files: dict[str, str]
     copies: tuple[str, ...] = ()
-    exclusions: Apart = _NOTHING
+    exclusions: ExclusionTree = _NOTHING
     texts: dict[str, list[str]] = msgspec.field(default_factory=dict)
     is_private: Callable[[int], bool] = private_marker.is_marked
 
@@ -183,7 +183,7 @@ class Ignore(msgspec.Struct, frozen=True):
 
     def without(self, paths: Iterable[str]) -> "Ignore":
         """Return the root's rules with the given paths excluded."""
-        return msgspec.structs.replace(self, exclusions=Apart.of(paths))
+        return msgspec.structs.replace(self, exclusions=ExclusionTree.of(paths))
 
     def enter(self, name: str, folder: Directory | None) -> "Ignore":
         """Return the rules of a folder in this one; ``folder`` is None if it is not here."""
