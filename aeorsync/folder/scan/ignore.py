@@ -104,7 +104,7 @@ class _Level(NamedTuple):
         return _Level(self.patterns, f"{self.inner}{name}/")
 
 
-class _UnclearError(Exception):
+class _UnreadableRulesError(Exception):
     """An ignore file cannot be read reliably."""
 
     def __init__(self, why: ProblemReason, reason: str) -> None:
@@ -263,7 +263,7 @@ class Ignore(msgspec.Struct, frozen=True):
                     excluded = (_Level(self._patterns(folder.path, other)), *excluded)
                     digest = content_hash(digest + other)
                     texts.append(decode_text(other))
-        except _UnclearError as error:
+        except _UnreadableRulesError as error:
             self._report(folder.path, error.why, f": {error}. Until then nothing there is synced")
             levels, digest, texts = self.levels, b"", []
             # Do not sync it while half written. The missing patterns would let other machines
@@ -302,7 +302,7 @@ class Ignore(msgspec.Struct, frozen=True):
         try:
             return patterns.parse(_lines(decode_text(data)), pass_over)
         except BadRequestError as error:
-            raise _UnclearError(ProblemReason.UNREADABLE, error.message) from error
+            raise _UnreadableRulesError(ProblemReason.UNREADABLE, error.message) from error
 
 
 class Selection:
@@ -398,20 +398,20 @@ def _read(folder: Directory, name: str) -> bytes | None:
         with folder.open(name) as handle:
             if leases.is_open_for_writing(handle):
                 what = "a program is writing it; save and close it there"
-                raise _UnclearError(ProblemReason.CHANGING, what)
+                raise _UnreadableRulesError(ProblemReason.CHANGING, what)
             data = os.pread(handle, MAX_FILE + 1, 0)
     except FileNotFoundError:
         return None
     except ChangedError as error:
         what = "it is not a regular file; replace it with a file that contains the patterns"
-        raise _UnclearError(ProblemReason.UNREADABLE, what) from error
+        raise _UnreadableRulesError(ProblemReason.UNREADABLE, what) from error
     except PermissionError as error:
         what = "it may not be read; change its permissions"
-        raise _UnclearError(ProblemReason.UNREADABLE, what) from error
+        raise _UnreadableRulesError(ProblemReason.UNREADABLE, what) from error
     except OSError as error:
         what = f"it cannot be read ({error.strerror or error}); check the disk"
-        raise _UnclearError(ProblemReason.DISK, what) from error
+        raise _UnreadableRulesError(ProblemReason.DISK, what) from error
     if len(data) > MAX_FILE:
         what = f"it is longer than {MAX_FILE >> 10} KiB; make it shorter"
-        raise _UnclearError(ProblemReason.UNREADABLE, what)
+        raise _UnreadableRulesError(ProblemReason.UNREADABLE, what)
     return data
