@@ -23,10 +23,10 @@ from aeorsync.runtime.disk.open_files import entries
 SLICE: Final = 4096
 """Number of entries that are passed to `stat` as one slice."""
 
-Look: TypeAlias = tuple[int, int, int, int, int]
+StatFields: TypeAlias = tuple[int, int, int, int, int]
 """The relevant `stat` fields: mode, size, mtime and ctime in nanoseconds, inode."""
 
-GONE: Final[Look] = (0, 0, 0, 0, 0)
+GONE: Final[StatFields] = (0, 0, 0, 0, 0)
 """Stands for an entry that does not exist any more."""
 _AFTER: Final = temp_names.PREFIX[:-1] + chr(ord(temp_names.PREFIX[-1]) + 1)
 _PERMANENT: Final = frozenset({temp_names.MARK, private_marker.FILE, private_marker.EXEMPTION})
@@ -52,9 +52,9 @@ class Listing(msgspec.Struct):
     others: list[str] = []
     temps: list[str] = []
     broken: list[str] = []
-    looks: list[Look] | None = None
+    looks: list[StatFields] | None = None
 
-    def slices(self, handle: int) -> Iterator[tuple[list[str], list[Look]]]:
+    def slices(self, handle: int) -> Iterator[tuple[list[str], list[StatFields]]]:
         """Yield the names of ``others`` with their stats, in slices; `GONE` for a missing one."""
         if self.looks is not None:
             yield self.others, self.looks
@@ -87,7 +87,7 @@ def read(handle: int, known: Collection[str] | None = None) -> Listing:
 
 def some(handle: int, names: Iterable[str]) -> Listing:
     """List only the given entries of an open directory. Missing ones are omitted."""
-    found, seen = Listing(), list[Look]()
+    found, seen = Listing(), list[StatFields]()
     for name in sorted(names):
         fields = _look_safely(handle, name)
         if stat.S_ISDIR(fields[0]):
@@ -113,7 +113,7 @@ def digest(listing: Listing, handle: int, salt: bytes = b"") -> bytes:
     return hasher().update(salt).update(found).digest()[:_SIZE] if salt else found
 
 
-def looks(handle: int, some: list[str]) -> list[Look]:
+def looks(handle: int, some: list[str]) -> list[StatFields]:
     """Return the stats of some entries of a folder."""
     try:
         return [_look(os.stat(name, dir_fd=handle, follow_symlinks=False)) for name in some]
@@ -121,7 +121,7 @@ def looks(handle: int, some: list[str]) -> list[Look]:
         return [_look_safely(handle, name) for name in some]
 
 
-def _look_safely(handle: int, name: str) -> Look:
+def _look_safely(handle: int, name: str) -> StatFields:
     try:
         return _look(os.stat(name, dir_fd=handle, follow_symlinks=False))
     except FileNotFoundError:

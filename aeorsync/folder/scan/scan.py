@@ -49,7 +49,7 @@ from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.local import FOLDER, ConflictCopy, Fingerprint, LocalChange, SyncedState
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME, Ignore
-from aeorsync.folder.scan.listing import GONE, Listing, Look
+from aeorsync.folder.scan.listing import GONE, Listing, StatFields
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.disk import encryption
@@ -396,7 +396,7 @@ class Comparison:
         yield from self._gone(known)
         yield from self._copies_gone(found, names)
 
-    def _others(self, some: list[str], stats: list[Look], known: Known) -> Iterator[LocalChange]:
+    def _others(self, some: list[str], stats: list[StatFields], known: Known) -> Iterator[LocalChange]:
         has_patterns = bool(self._rules.salt)
         ignored: list[tuple[str, Row]] = []
         for name, fields in zip(some, stats, strict=True):
@@ -415,7 +415,7 @@ class Comparison:
                 for name, row in ignored:
                     self._forget(name, row)
 
-    def _other(self, path: str, name: str, fields: Look, row: Row | None) -> Iterator[LocalChange]:
+    def _other(self, path: str, name: str, fields: StatFields, row: Row | None) -> Iterator[LocalChange]:
         """Yield the change for a non-directory entry that has no row or differs from it."""
         copy = self._copies.pop(path, None)
         if fields == GONE:
@@ -628,7 +628,7 @@ class Comparison:
         self._scan.leave(local.join(self._folder.path, name), why, what)
 
 
-def _is_as(row: Row, fields: Look) -> bool:
+def _is_as(row: Row, fields: StatFields) -> bool:
     """Whether a file or symlink matches its row, and the row is not racy."""
     mode = fields[0]
     if row[6] or row[1:5] != fields[1:]:
