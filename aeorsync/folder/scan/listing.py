@@ -85,7 +85,7 @@ def read(handle: int, known: Collection[str] | None = None) -> Listing:
     return found
 
 
-def some(handle: int, names: Iterable[str]) -> Listing:
+def read_named(handle: int, names: Iterable[str]) -> Listing:
     """List only the given entries of an open directory. Missing ones are omitted."""
     found, seen = Listing(), list[StatFields]()
     for name in sorted(names):

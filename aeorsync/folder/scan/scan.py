@@ -259,7 +259,7 @@ class Scan:
             try:
                 if not own_files.NAMES.isdisjoint(some) and self._is_own(frame):
                     return
-                found = listing.some(frame.folder.handle, some)
+                found = listing.read_named(frame.folder.handle, some)
             except OSError as error:
                 self.report_os_error(frame.folder.path, error)
                 return

@@ -155,7 +155,7 @@ def test_an_unreadable_folder_is_told_and_nothing_in_it_is_gone(world: World) ->
 def test_a_path_that_the_disk_refuses_is_told_and_the_other_paths_go_on(world: World) -> None:
     world.make("a/file", "b/other")
     world.agree(world.scan())
-    real = listing.some
+    real = listing.read_named
 
     def refused(handle: int, names: Collection[str]) -> Listing:
         if "file" in names:  # as in a folder of mode 644
@@ -163,7 +163,7 @@ def test_a_path_that_the_disk_refuses_is_told_and_the_other_paths_go_on(world: W
         return real(handle, names)
 
     (world.path / "b/other").write_text("edited")
-    with patch.object(listing, "some", refused):
+    with patch.object(listing, "read_named", refused):
         assert list(world.scan("a/file", "b/other")) == ["b/other"]
     assert [(one.path, one.why) for one in world.troubles] == [("a", ProblemReason.UNREADABLE)]
 
