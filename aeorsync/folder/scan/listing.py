@@ -61,7 +61,7 @@ class Listing(msgspec.Struct):
             return
         for start in range(0, len(self.others), SLICE):
             some = self.others[start : start + SLICE]
-            yield some, looks(handle, some)
+            yield some, stat_entries(handle, some)
 
 
 def read(handle: int, known: Collection[str] | None = None) -> Listing:
@@ -106,14 +106,14 @@ def digest(listing: Listing, handle: int, salt: bytes = b"") -> bytes:
     """
     state = hasher().update(_joined(listing.folders))
     if len(listing.others) <= SLICE:
-        listing.looks = looks(handle, listing.others)
+        listing.looks = stat_entries(handle, listing.others)
     for some, seen in listing.slices(handle):
         state.update(_joined(some)).update(marshal.dumps(seen, _FORM))
     found = state.digest()[:_SIZE]
     return hasher().update(salt).update(found).digest()[:_SIZE] if salt else found
 
 
-def looks(handle: int, some: list[str]) -> list[StatFields]:
+def stat_entries(handle: int, some: list[str]) -> list[StatFields]:
     """Return the stats of some entries of a folder."""
     try:
         return [_look(os.stat(name, dir_fd=handle, follow_symlinks=False)) for name in some]
