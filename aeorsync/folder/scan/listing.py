@@ -89,7 +89,7 @@ def read_named(handle: int, names: Iterable[str]) -> Listing:
     """List only the given entries of an open directory. Missing ones are omitted."""
     found, seen = Listing(), list[StatFields]()
     for name in sorted(names):
-        fields = _look_safely(handle, name)
+        fields = _stat_or_gone(handle, name)
         if stat.S_ISDIR(fields[0]):
             found.folders.append(name)
         elif fields != GONE and not temp_names.is_temp(name):
@@ -118,10 +118,10 @@ def stat_entries(handle: int, some: list[str]) -> list[StatFields]:
     try:
         return [_look(os.stat(name, dir_fd=handle, follow_symlinks=False)) for name in some]
     except FileNotFoundError:
-        return [_look_safely(handle, name) for name in some]
+        return [_stat_or_gone(handle, name) for name in some]
 
 
-def _look_safely(handle: int, name: str) -> StatFields:
+def _stat_or_gone(handle: int, name: str) -> StatFields:
     try:
         return _look(os.stat(name, dir_fd=handle, follow_symlinks=False))
     except FileNotFoundError:
