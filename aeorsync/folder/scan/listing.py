@@ -33,7 +33,7 @@ _PERMANENT: Final = frozenset({temp_names.MARK, private_marker.FILE, private_mar
 _SIZE: Final = 20
 _FORM: Final = 2
 """The last format of `marshal` that always writes equal numbers as equal bytes."""
-_look: Final = operator.attrgetter("st_mode", "st_size", "st_mtime_ns", "st_ctime_ns", "st_ino")
+_stat_fields: Final = operator.attrgetter("st_mode", "st_size", "st_mtime_ns", "st_ctime_ns", "st_ino")
 
 
 class Listing(msgspec.Struct):
@@ -116,14 +116,14 @@ def digest(listing: Listing, handle: int, salt: bytes = b"") -> bytes:
 def stat_entries(handle: int, some: list[str]) -> list[StatFields]:
     """Return the stats of some entries of a folder."""
     try:
-        return [_look(os.stat(name, dir_fd=handle, follow_symlinks=False)) for name in some]
+        return [_stat_fields(os.stat(name, dir_fd=handle, follow_symlinks=False)) for name in some]
     except FileNotFoundError:
         return [_stat_or_gone(handle, name) for name in some]
 
 
 def _stat_or_gone(handle: int, name: str) -> StatFields:
     try:
-        return _look(os.stat(name, dir_fd=handle, follow_symlinks=False))
+        return _stat_fields(os.stat(name, dir_fd=handle, follow_symlinks=False))
     except FileNotFoundError:
         return GONE
 
