@@ -37,7 +37,7 @@ from typing import Final
 GIT: Final = ".git"
 _SWAPS: Final = (".swp", ".swo", ".swn")
 _SYSTEM_FILES: Final = frozenset((".ds_store", "thumbs.db", "desktop.ini"))
-_NOTE: Final = re.compile(
+_GIT_BOOKKEEPING: Final = re.compile(
     r"((?:.*/)?\.git/(?:(?:modules|worktrees)/(?:(?!(?:refs|objects)/)[^/]+/)+)?)"
     r"(?:index|[A-Z]+_(?:HEAD|EDITMSG)|logs/(?:HEAD|refs/(?!stash\Z).+)|refs/remotes/.+"
     r"|info/refs|objects/info/(?:packs|commit-graph)|gc\.(?:log|pid))"
@@ -88,10 +88,10 @@ def is_mark(name: str, *, is_in_git: bool) -> bool:
 
 def is_note(path: str) -> bool:
     """Whether a file is internal to git, so that no user ever compares its versions."""
-    return _NOTE.fullmatch(path) is not None
+    return _GIT_BOOKKEEPING.fullmatch(path) is not None
 
 
 def head_log(path: str) -> str:
     """Return the HEAD reflog of the repository that a bookkeeping file belongs to."""
-    found = _NOTE.fullmatch(path)
+    found = _GIT_BOOKKEEPING.fullmatch(path)
     return f"{found[1]}logs/HEAD" if found else ""
