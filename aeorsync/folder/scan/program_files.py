@@ -42,7 +42,7 @@ _GIT_BOOKKEEPING: Final = re.compile(
     r"(?:index|[A-Z]+_(?:HEAD|EDITMSG)|logs/(?:HEAD|refs/(?!stash\Z).+)|refs/remotes/.+"
     r"|info/refs|objects/info/(?:packs|commit-graph)|gc\.(?:log|pid))"
 )
-_STAND_INS: Final = (
+_PLACEHOLDERS: Final = (
     ("", ".nextcloud", 1),
     ("", ".owncloud", 1),
     (".", ".icloud", 4096),
@@ -51,20 +51,20 @@ _STAND_INS: Final = (
     ("", ".rsls", 0),
 )
 """The name prefix, name suffix and maximum size of each kind of placeholder."""
-_ENDS: Final = tuple(end for _, end, _ in _STAND_INS)
+_ENDS: Final = tuple(end for _, end, _ in _PLACEHOLDERS)
 
 
 def is_stand_in(name: str, size: int) -> bool:
     """Whether a file with this name and size is another sync client's placeholder."""
     return name.endswith(_ENDS) and any(
         size <= max_size and name.startswith(begin) and name[len(begin) + 1 :].endswith(end)
-        for begin, end, max_size in _STAND_INS
+        for begin, end, max_size in _PLACEHOLDERS
     )
 
 
 def stand_ins_of(name: str) -> Iterator[str]:
     """Yield the names that placeholders of a file or directory would have."""
-    return (f"{begin}{name}{end}" for begin, end, _ in _STAND_INS)
+    return (f"{begin}{name}{end}" for begin, end, _ in _PLACEHOLDERS)
 
 
 def is_ignored_by_default(name: str, *, is_in_git: bool) -> bool:
