@@ -42,7 +42,7 @@ class Placeholders:
     def blocks_change(self, path: str, state: RemoteState | None) -> bool:
         """Whether a remote change concerns a placeholder, or a path that has one."""
         parent, _, name = path.rpartition("/")
-        may_be_one = program_files.is_stand_in(name, 0)
+        may_be_one = program_files.is_placeholder(name, 0)
         if not may_be_one and self._missing.get(parent) is False:
             return False  # the parent is just missing, as in a first download
         if names.flaw(path) is not None:
@@ -50,7 +50,7 @@ class Placeholders:
         if may_be_one:
             remote_size = state.size if state is not None and state.kind == Kind.FILE else None
             sizes = (self._root.size(path), remote_size)
-            if any(size is not None and program_files.is_stand_in(name, size) for size in sizes):
+            if any(size is not None and program_files.is_placeholder(name, size) for size in sizes):
                 return True
         return self.has_placeholder(path)
 
@@ -72,7 +72,7 @@ class Placeholders:
             return False
         for name in program_files.stand_ins_of(local.name(path)):
             size = self._root.size(local.join(local.parent(path), name))
-            if size is not None and program_files.is_stand_in(name, size):
+            if size is not None and program_files.is_placeholder(name, size):
                 return True
         return not path.isascii() and self._is_in_another_encoding(path)
 
@@ -101,7 +101,7 @@ def filter_local_changes(
         now = change.fingerprint
         if now is not None:
             is_new_file = change.synced is None and now.kind is Kind.FILE
-            if is_new_file and program_files.is_stand_in(local.name(path), now.size):
+            if is_new_file and program_files.is_placeholder(local.name(path), now.size):
                 del local_changes[path]
         elif change.copy is None and placeholders.has_placeholder(path):
             away.add(path)

@@ -54,7 +54,7 @@ _PLACEHOLDERS: Final = (
 _ENDS: Final = tuple(end for _, end, _ in _PLACEHOLDERS)
 
 
-def is_stand_in(name: str, size: int) -> bool:
+def is_placeholder(name: str, size: int) -> bool:
     """Whether a file with this name and size is another sync client's placeholder."""
     return name.endswith(_ENDS) and any(
         size <= max_size and name.startswith(begin) and name[len(begin) + 1 :].endswith(end)
