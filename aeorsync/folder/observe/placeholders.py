@@ -70,7 +70,7 @@ class Placeholders:
     def _has_own_placeholder(self, path: str) -> bool:
         if self._root.exists(path):
             return False
-        for name in program_files.stand_ins_of(local.name(path)):
+        for name in program_files.placeholder_names(local.name(path)):
             size = self._root.size(local.join(local.parent(path), name))
             if size is not None and program_files.is_placeholder(name, size):
                 return True

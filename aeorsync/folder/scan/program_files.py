@@ -62,7 +62,7 @@ def is_placeholder(name: str, size: int) -> bool:
     )
 
 
-def stand_ins_of(name: str) -> Iterator[str]:
+def placeholder_names(name: str) -> Iterator[str]:
     """Yield the names that placeholders of a file or directory would have."""
     return (f"{begin}{name}{end}" for begin, end, _ in _PLACEHOLDERS)
 
