@@ -69,7 +69,7 @@ def placeholder_names(name: str) -> Iterator[str]:
 
 def is_ignored_by_default(name: str, *, is_in_git: bool) -> bool:
     """Whether a file is not synced unless an ignore file includes it with ``!``."""
-    return is_mark(name, is_in_git=is_in_git) or is_system_file(name)
+    return is_lock_file(name, is_in_git=is_in_git) or is_system_file(name)
 
 
 def is_system_file(name: str) -> bool:
@@ -77,7 +77,7 @@ def is_system_file(name: str) -> bool:
     return name.startswith("._") or name.lower() in _SYSTEM_FILES
 
 
-def is_mark(name: str, *, is_in_git: bool) -> bool:
+def is_lock_file(name: str, *, is_in_git: bool) -> bool:
     """Whether a file only marks that a program has another one open."""
     if name.startswith(".#") or name.endswith(".crdownload"):
         return True
