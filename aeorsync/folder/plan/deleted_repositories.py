@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model import local
 from aeorsync.folder.model.steps import DeleteLocal, DeleteRemote, Download, Plan, Upload
-from aeorsync.folder.scan.program_files import GIT, is_note
+from aeorsync.folder.scan.program_files import GIT, is_git_bookkeeping
 
 
 def delete_git_bookkeeping(plan: Plan, kept: Collection[str]) -> None:
@@ -51,7 +51,7 @@ def _bookkeeping_only(transfers: Iterable[Upload | Download], deleted: Iterable[
     return {
         step.path
         for steps in changed.values()
-        if all(_kind(step) == Kind.DIRECTORY or is_note(step.path) for step in steps)
+        if all(_kind(step) == Kind.DIRECTORY or is_git_bookkeeping(step.path) for step in steps)
         for step in steps
     }
 

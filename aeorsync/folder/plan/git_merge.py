@@ -39,7 +39,7 @@ from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.local import Fingerprint, LocalChange
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.observe.state_reset import record_as_outdated
-from aeorsync.folder.scan.program_files import is_note
+from aeorsync.folder.scan.program_files import is_git_bookkeeping
 from aeorsync.runtime import bridge
 from aeorsync.wire.limits import MIB
 
@@ -195,7 +195,7 @@ class _RepositoryMerge:
         """Return the local bookkeeping files that the remote state replaces or deletes."""
         if self._remote_file("logs/HEAD") is None:
             return set()
-        notes = {name for name in self._new if is_note(self._prefix + name)}
+        notes = {name for name in self._new if is_git_bookkeeping(self._prefix + name)}
         notes = {name for name in notes if self._remote_file(name) or name.endswith("_HEAD")}
         # Only HEAD refers to commits that are on no branch.
         return notes | ({"HEAD"} if is_on_branch and self._remote_file("HEAD") else set())

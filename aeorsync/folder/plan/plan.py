@@ -112,7 +112,7 @@ class Planner:
         state: None if the path does not exist, or `UNCHANGED` for the synced state. ``is_unseen``
         means that the server has never seen the synced version.
         """
-        if isinstance(reported, RemoteState) and reported.losers and program_files.is_note(path):
+        if isinstance(reported, RemoteState) and reported.losers and program_files.is_git_bookkeeping(path):
             reported = self._without_losers(path, reported)
         before = None if synced is None else synced.state
         local_state = before if change is None else change.state
@@ -132,7 +132,7 @@ class Planner:
             known, decision = None, reconcile(before, local_state, None, self._policy)
         if decision.reason is Reason.REMOTE_CHANGE and remote_state is None:
             self._kept.add(path)
-        if decision.is_conflict and program_files.is_note(path):
+        if decision.is_conflict and program_files.is_git_bookkeeping(path):
             self._git_bookkeeping[path] = _PathStates(synced, change, known)
             return
         self._add_step(path, decision, _PathStates(synced, change, known))

@@ -165,7 +165,7 @@ class StaleCopyFinder:
 
     def _postpone_git_bookkeeping(self) -> None:
         """Defer the bookkeeping files of a repository with a pending deletion to a later pass."""
-        for path in list(filter(program_files.is_note, self._local_changes)):
+        for path in list(filter(program_files.is_git_bookkeeping, self._local_changes)):
             head = program_files.head_log(path).removesuffix("logs/HEAD") + "HEAD"
             if head not in self._rows and self._context.ledger.pending_at(head) == b"":
                 del self._local_changes[path]
@@ -295,7 +295,7 @@ class StaleCopyFinder:
             if local.join(directory, "HEAD") not in stale:
                 objects = local.join(directory, "objects")
                 spared.update(path for path in paths if local.is_inside(path, objects))
-            elif all(map(program_files.is_note, others)):
+            elif all(map(program_files.is_git_bookkeeping, others)):
                 self._read(others)
                 stale.update(
                     {one: _NO_VERSION for one in others if self._local_changes[one].content}

@@ -86,7 +86,7 @@ def is_lock_file(name: str, *, is_in_git: bool) -> bool:
     return name.startswith("~$") or (is_in_git and name.endswith(".lock"))
 
 
-def is_note(path: str) -> bool:
+def is_git_bookkeeping(path: str) -> bool:
     """Whether a file is internal to git, so that no user ever compares its versions."""
     return _GIT_BOOKKEEPING.fullmatch(path) is not None
 
