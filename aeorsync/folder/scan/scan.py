@@ -59,7 +59,7 @@ DISK: Final = "disk"
 PRIVATE: Final = "private folder"
 """The exclusion kind of a folder that only its own encrypted sync may upload."""
 _BATCH: Final = 512
-_HELD: Final = 64
+_MAX_OPEN_DEPTH: Final = 64
 """Levels of folders that are held open; deeper ones are opened again from the root."""
 Row: TypeAlias = tuple[Any, ...]
 """A row of `Ledger.rows` without its name."""
@@ -296,7 +296,7 @@ class Scan:
                 self._seen.append((folder.path, digest))
             self._flush(_BATCH)
         frame.subdirectories = iter(self._not_ignored(frame, below))
-        if depth > _HELD:
+        if depth > _MAX_OPEN_DEPTH:
             frame.close()
 
     def _is_locked(self, frame: _Frame) -> bool:
