@@ -264,7 +264,7 @@ class Scan:
                 self.report_os_error(frame.folder.path, error)
                 return
             since = self.clock.now_ns()
-            comparison = Comparison(self, frame.folder, frame.rules, since)
+            comparison = DirectoryComparison(self, frame.folder, frame.rules, since)
             yield from comparison.run_some(found, some)
             below += [name for name in found.folders if name not in comparison.closed]
             self._flush(_BATCH)
@@ -289,7 +289,7 @@ class Scan:
         below = found.folders
         self.temps += [local.join(folder.path, name) for name in found.temps]
         if digest != self.ledger.seen(folder.path):
-            comparison = Comparison(self, folder, rules, since)
+            comparison = DirectoryComparison(self, folder, rules, since)
             yield from comparison.run(found)
             below = [name for name in below if name not in comparison.closed]
             if comparison.is_clean:
@@ -344,7 +344,7 @@ class Scan:
         self._seen, self.refreshed = [], []
 
 
-class Comparison:
+class DirectoryComparison:
     """Compares one directory with its rows in the ledger.
 
     Attributes:
