@@ -401,7 +401,7 @@ class DirectoryComparison:
         ignored: list[tuple[str, Row]] = []
         for name, fields in zip(some, stats, strict=True):
             row = known.pop(name, None)
-            if row is not None and _is_as(row, fields):
+            if row is not None and _matches_row(row, fields):
                 if has_patterns and self._rules.ignores(name, is_folder=False):
                     ignored.append((name, row))
                 continue
@@ -628,7 +628,7 @@ class DirectoryComparison:
         self._scan.leave(local.join(self._folder.path, name), why, what)
 
 
-def _is_as(row: Row, fields: StatFields) -> bool:
+def _matches_row(row: Row, fields: StatFields) -> bool:
     """Whether a file or symlink matches its row, and the row is not racy."""
     mode = fields[0]
     if row[6] or row[1:5] != fields[1:]:
