@@ -44,7 +44,7 @@ _AGAIN: Final = os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _NO_LINKS: Final = {errno.EPERM, errno.ENOSYS, errno.EOPNOTSUPP}
 _EXECUTE: Final = 0o111
 _PLAIN: Final = 0o666
-_PEOPLE: Final = "system.posix_acl_access"
+_ACL_ATTRIBUTE: Final = "system.posix_acl_access"
 _USER_ATTRIBUTES: Final = "user."
 """Other namespaces vouch for the old content, as ``security.capability`` does."""
 
@@ -110,7 +110,7 @@ class Access(NamedTuple):
         found = os.fstat(handle)
         acl = b""
         with suppress(OSError, AttributeError):
-            acl = os.getxattr(handle, _PEOPLE)
+            acl = os.getxattr(handle, _ACL_ATTRIBUTE)
         attributes = tuple(_read_user_attributes(handle))
         return cls(found.st_mode & 0o777, found.st_uid, found.st_gid, acl, attributes)
 
@@ -132,7 +132,7 @@ class Access(NamedTuple):
                 os.fchown(handle, -1, self.group)
         if self.acl:
             with suppress(OSError):
-                os.setxattr(handle, _PEOPLE, self.acl)
+                os.setxattr(handle, _ACL_ATTRIBUTE, self.acl)
 
 
 def _read_user_attributes(handle: int) -> Iterator[tuple[str, bytes]]:
