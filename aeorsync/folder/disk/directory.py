@@ -73,7 +73,7 @@ class Handle(int):
         os.close(self)
 
 
-class Owner(msgspec.Struct, frozen=True):
+class RootSettings(msgspec.Struct, frozen=True):
     """Settings shared by all directories below a root.
 
     Attributes:
@@ -207,7 +207,7 @@ class Staged(msgspec.Struct):
 class Directory:
     """A folder that its creator holds open; for one thread at a time."""
 
-    def __init__(self, settings: Owner, handle: int, path: str) -> None:
+    def __init__(self, settings: RootSettings, handle: int, path: str) -> None:
         """Take an open folder, which the caller closes, and its path below the root."""
         self.settings = settings
         self.handle = handle

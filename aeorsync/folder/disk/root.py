@@ -39,7 +39,7 @@ from aeorsync.core.chunks.chunking import PLAIN, Chunking
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, BadRequestError, StaleError, UnavailableError
 from aeorsync.folder.disk import identity
-from aeorsync.folder.disk.directory import OPEN_FOLDER, Directory, Handle, Owner
+from aeorsync.folder.disk.directory import OPEN_FOLDER, Directory, Handle, RootSettings
 from aeorsync.folder.disk.identity import RootId
 from aeorsync.folder.model import local
 from aeorsync.runtime.clock import WallClock
@@ -104,7 +104,7 @@ class SafeRoot:
         self._known = known
         self._is_marked = False
         self.id = RootId.of(self._handle)
-        self.settings = Owner(tag, found.st_dev, 0o777 & ~_umask(), self._leads_to, chunking)
+        self.settings = RootSettings(tag, found.st_dev, 0o777 & ~_umask(), self._leads_to, chunking)
         self.chunking = chunking
         if known is not None and not known.is_at(self._handle, self.id):
             self.close()
