@@ -90,7 +90,7 @@ class RootSettings(msgspec.Struct, frozen=True):
     chunking: Chunking = PLAIN
 
 
-class Access(NamedTuple):
+class LocalMetadata(NamedTuple):
     """The local metadata of a file, which the file that replaces it inherits.
 
     Attributes:
@@ -105,7 +105,7 @@ class Access(NamedTuple):
     attributes: tuple[tuple[str, bytes], ...] = ()
 
     @classmethod
-    def of(cls, handle: int) -> "Access":
+    def of(cls, handle: int) -> "LocalMetadata":
         """Return the metadata of an open file."""
         found = os.fstat(handle)
         acl = b""
@@ -171,7 +171,7 @@ class Staged(msgspec.Struct):
         mtime_ns: int,
         *,
         executable: bool,
-        like: "Access | None" = None,
+        like: "LocalMetadata | None" = None,
         closed: int = 0,
         opened: int = 0,
     ) -> None:
@@ -225,16 +225,16 @@ class Directory:
         found = self.stat(name)
         return found and Fingerprint.of(found)
 
-    def access(self, name: str) -> Access | None:
+    def access(self, name: str) -> LocalMetadata | None:
         """Return the inheritable metadata of a file, or None if it does not exist."""
         try:
             with self.open(name) as handle:
-                return Access.of(handle)
+                return LocalMetadata.of(handle)
         except FileNotFoundError:
             return None
         except PermissionError:
             found = self.stat(name)
-            return found and Access(found.st_mode & 0o777, found.st_uid, found.st_gid)
+            return found and LocalMetadata(found.st_mode & 0o777, found.st_uid, found.st_gid)
 
     def open(self, name: str) -> Handle:
         """Open a file for reading; the caller closes it. `ChangedError` if it is not a file."""
@@ -410,7 +410,7 @@ class Directory:
                 with closing(self.stage()) as staged:
                     while data := os.pread(handle, _PIECE, staged.size):
                         staged.write(data)
-                    like = Access.of(handle)
+                    like = LocalMetadata.of(handle)
                     staged.finish(
                         mtime_ns, executable=executable, like=like, closed=closed, opened=opened
                     )
