@@ -13,7 +13,7 @@ import pytest
 from aeorsync import AsyncClient
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.errors import UnavailableError
-from aeorsync.folder.disk.directory import Directory, Staged
+from aeorsync.folder.disk.directory import Directory, StagedFile
 from aeorsync.folder.model.events import (
     Event,
     Outcome,
@@ -125,7 +125,7 @@ async def test_who_is_stopped_as_a_large_file_begins_to_come_leaves_none_open(
     await a.synced()
     has_begun, stage = threading.Event(), Directory.stage
 
-    def slowly(folder: Directory) -> Staged:
+    def slowly(folder: Directory) -> StagedFile:
         has_begun.set()
         time.sleep(0.3)
         return stage(folder)

@@ -144,7 +144,7 @@ def _read_user_attributes(handle: int) -> Iterator[tuple[str, bytes]]:
                     yield name, os.getxattr(handle, name)
 
 
-class Staged(msgspec.Struct):
+class StagedFile(msgspec.Struct):
     """A new file or symlink under a temporary name.
 
     Attributes:
@@ -307,13 +307,13 @@ class Directory:
             os.unlink(temp_names.MARK, dir_fd=handle)
         return self.remove_folder(name)
 
-    def stage(self) -> Staged:
+    def stage(self) -> StagedFile:
         """Create an empty file under a temporary name; until it is placed, it is for us alone."""
         name = temp_names.staged(self.settings.tag)
         handle = os.open(name, _MAKE, 0o600, dir_fd=self.handle)
-        return Staged(self.handle, name, handle, local.inode(os.fstat(handle)), self.settings.mode)
+        return StagedFile(self.handle, name, handle, local.inode(os.fstat(handle)), self.settings.mode)
 
-    def restage(self, name: str) -> Staged | None:
+    def restage(self, name: str) -> StagedFile | None:
         """Open a file that an earlier run staged; None when it is gone, or not only ours."""
         found = temp_names.parse(name)
         if found is None or (found.tag, found.role) != (self.settings.tag, "s"):
@@ -326,9 +326,9 @@ class Directory:
         if not stat.S_ISREG(seen.st_mode) or seen.st_nlink != 1:
             os.close(handle)
             return None
-        return Staged(self.handle, name, handle, local.inode(seen), self.settings.mode, seen.st_size)
+        return StagedFile(self.handle, name, handle, local.inode(seen), self.settings.mode, seen.st_size)
 
-    def stage_link(self, target: str, mtime_ns: int) -> Staged:
+    def stage_link(self, target: str, mtime_ns: int) -> StagedFile:
         """Create a symlink under a temporary name."""
         name = temp_names.staged(self.settings.tag)
         try:
@@ -341,9 +341,9 @@ class Directory:
         if mounts.is_linux(mounts.kind(self.handle)):
             os.utime(name, ns=(mtime_ns, mtime_ns), dir_fd=self.handle, follow_symlinks=False)
         found = os.stat(name, dir_fd=self.handle, follow_symlinks=False)
-        return Staged(self.handle, name, -1, local.inode(found), self.settings.mode)
+        return StagedFile(self.handle, name, -1, local.inode(found), self.settings.mode)
 
-    def place(self, staged: Staged, name: str, expected: Fingerprint | None) -> Fingerprint:
+    def place(self, staged: StagedFile, name: str, expected: Fingerprint | None) -> Fingerprint:
         """Rename a staged entry over the ``expected`` one, and return its fingerprint.
 
         Raises:
@@ -456,7 +456,7 @@ class Directory:
             self._raise_changed(name)
         return temp_name
 
-    def _put_new(self, staged: Staged, name: str) -> None:
+    def _put_new(self, staged: StagedFile, name: str) -> None:
         try:
             inode = rename.rename_new(self.handle, staged.name, self.handle, name)
             staged.inode = inode or staged.inode
@@ -478,7 +478,7 @@ class Directory:
             undo(name, dir_fd=self.handle)
             raise
 
-    def _put_over(self, staged: Staged, name: str, expected: Fingerprint) -> None:
+    def _put_over(self, staged: StagedFile, name: str, expected: Fingerprint) -> None:
         self._require_unchanged(name, expected)
         self.require_exact(name, in_any_form=True)
         # A crash from here on may leave the user's file under this name, whose inode tells so.
@@ -498,7 +498,7 @@ class Directory:
         self._put_back(staged, name)
         self._raise_changed(name)
 
-    def _put_over_without_exchange(self, staged: Staged, name: str, expected: Fingerprint) -> None:
+    def _put_over_without_exchange(self, staged: StagedFile, name: str, expected: Fingerprint) -> None:
         """Replace an entry without an atomic exchange. The name is briefly missing."""
         temp_name = self._displace(name, expected)
         try:
@@ -512,7 +512,7 @@ class Directory:
             raise
         os.unlink(temp_name, dir_fd=self.handle)
 
-    def _put_back(self, staged: Staged, name: str) -> None:
+    def _put_back(self, staged: StagedFile, name: str) -> None:
         """Undo a swap whose replaced entry was not the expected one."""
         armed, staged.name = staged.name, ""
         with suppress(FileNotFoundError):

@@ -20,7 +20,7 @@ from aeorsync.core.chunks.chunking import Chunker, Chunking
 from aeorsync.core.hashing import Buffer, chunk_id, hasher
 from aeorsync.errors import AeorError, CorruptError, ForgedError, StaleError
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.disk.directory import Directory, NameTakenError, Staged
+from aeorsync.folder.disk.directory import Directory, NameTakenError, StagedFile
 from aeorsync.folder.disk.root import BadNameError, DiskError, disk_errors
 from aeorsync.folder.download.chunks import (
     ChunkLocations,
@@ -77,7 +77,7 @@ class _PartialFile:
         chunks: IDs and sizes of the chunks written so far.
     """
 
-    file: Staged
+    file: StagedFile
     whole: blake3 = field(default_factory=hasher)
     chunks: list[tuple[bytes, int]] = field(default_factory=list)
 
@@ -245,7 +245,7 @@ class _Download:
             self._close_file(writing.file)
         self._folders.close()
 
-    def _close_file(self, file: Staged) -> None:
+    def _close_file(self, file: StagedFile) -> None:
         file.close()
 
 
@@ -272,7 +272,7 @@ class LargeDownload(_Download):
         self.done, self._next = writing.file.size, len(writing.chunks)
         return writing
 
-    def _close_file(self, file: Staged) -> None:
+    def _close_file(self, file: StagedFile) -> None:
         if file.name and file.handle >= 0 and file.size and self._is_still_needed():
             os.close(file.handle)
             file.handle = -1

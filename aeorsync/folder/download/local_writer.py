@@ -32,7 +32,7 @@ from aeorsync.folder.disk.directory import (
     Directory,
     NameTakenError,
     ReplacedError,
-    Staged,
+    StagedFile,
 )
 from aeorsync.folder.disk.root import BadNameError, LostError, SafeRoot, disk_errors
 from aeorsync.folder.download.chunks import (
@@ -307,7 +307,7 @@ class LocalWriter:
         return self._apply_each([*leaves, *inner], remove)
 
     def place(
-        self, folder: Directory, download: Download, file: Staged, chunks: bytes
+        self, folder: Directory, download: Download, file: StagedFile, chunks: bytes
     ) -> SyncedState:
         """Rename a complete file into place. The caller syncs the directory."""
         fingerprint = folder.place(
@@ -455,7 +455,7 @@ class DownloadBatch:
         self._root = context.root
         self._placer = writer
         self.folders = OpenDirectories(context.root)
-        self._ready: list[tuple[Download, Staged, bytes]] = []
+        self._ready: list[tuple[Download, StagedFile, bytes]] = []
 
     def stage(self, chunks: Sequence[Chunk], on_disk: ChunkLocations) -> None:
         """Write all files whose chunks are available, under temporary names."""
@@ -531,7 +531,7 @@ def _assemble(download: Download, sources: ChunkSources) -> tuple[bytes, bytes]:
     return data, local.pack(sizes)
 
 
-def set_metadata(folder: Directory, download: Download, file: Staged) -> None:
+def set_metadata(folder: Directory, download: Download, file: StagedFile) -> None:
     """Set the times and the mode of a file before it is put in its place."""
     like = None
     if download.fingerprint is not None and download.fingerprint.kind is Kind.FILE:
