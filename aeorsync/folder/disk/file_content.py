@@ -37,7 +37,7 @@ Cut: TypeAlias = tuple[bytes, int, memoryview | bytes]
 """The id of a chunk, how many bytes of the file it holds, and the chunk."""
 
 
-class Fresh(msgspec.Struct):
+class ReadResults(msgspec.Struct):
     """The result of reading files that the scan left unread.
 
     Attributes:
@@ -53,12 +53,12 @@ class Fresh(msgspec.Struct):
     failed: dict[str, AeorError] = msgspec.field(default_factory=dict)
 
 
-def read_fresh(root: SafeRoot, fingerprints: Mapping[str, Fingerprint], *, keep_data: bool = True) -> Fresh:
+def read_fresh(root: SafeRoot, fingerprints: Mapping[str, Fingerprint], *, keep_data: bool = True) -> ReadResults:
     """Read whole files whose fingerprints are unchanged since the scan. Blocking.
 
     With ``keep_data`` their data is returned too, so all of them must fit into memory.
     """
-    found = Fresh()
+    found = ReadResults()
     with Holder(root) as parents:
         for path, fingerprint in fingerprints.items():
             try:
@@ -110,7 +110,7 @@ def require_content(handle: int, fingerprint: Fingerprint, found: Content, *, ma
 
 
 def read_wanted(
-    root: SafeRoot, sources: Iterable[Upload], wanted: Iterable[bytes], fresh: Fresh
+    root: SafeRoot, sources: Iterable[Upload], wanted: Iterable[bytes], fresh: ReadResults
 ) -> tuple[list[Chunk], dict[str, AeorError]]:
     """Read the wanted chunks of some files, each chunk once. Blocking.
 

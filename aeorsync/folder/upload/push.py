@@ -50,7 +50,7 @@ from aeorsync.errors import (
 )
 from aeorsync.folder.context import PassContext, ProgressCount
 from aeorsync.folder.disk import directory_ids
-from aeorsync.folder.disk.file_content import Fresh, modes_of, read_fresh, read_wanted
+from aeorsync.folder.disk.file_content import ReadResults, modes_of, read_fresh, read_wanted
 from aeorsync.folder.model.events import (
     Deleted,
     Moved,
@@ -268,7 +268,7 @@ class _Push:
 
     async def _prepare(self, batch: CommitBatch) -> _Ready:
         unread = [step for step in batch.uploads if step.is_unread or _may_be_key(step, batch)]
-        fresh = Fresh()
+        fresh = ReadResults()
         # Threads that read small files only wait for each other, and pay for each turn.
         turn = self._reads if batch.size < len(unread) * _SMALL else nullcontext()
         if unread:
@@ -297,7 +297,7 @@ class _Push:
             chunks = await RecipeSender(self._context).send(files, chunks)
         return self._without(batch, failed), chunks
 
-    def _read(self, unread: list[Upload]) -> tuple[Fresh, list[Problem]]:
+    def _read(self, unread: list[Upload]) -> tuple[ReadResults, list[Problem]]:
         """Read files, and find the key files among them that must not be uploaded."""
         fresh = read_fresh(self._context.root, {step.path: step.fingerprint for step in unread})
         return fresh, exclusions.exclude_key_files(self._context.ledger, fresh.data)
