@@ -32,7 +32,7 @@ from aeorsync.folder.conflicts import (
 )
 from aeorsync.folder.context import PassContext, PassStats, RemainingWork, Urgency
 from aeorsync.folder.disk import directory_ids, identity, temp_names
-from aeorsync.folder.disk.file_content import read_fresh
+from aeorsync.folder.disk.file_content import read_files
 from aeorsync.folder.disk.leftovers import end_needless, sweep
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download.local_writer import LocalWriter, apply_case_renames
@@ -708,7 +708,7 @@ def read_files_changed_remotely(
         for path, _ in waiting
         if (found := local_changes.get(path)) and found.is_unread and found.fingerprint
     }
-    fresh = read_fresh(context.root, some, keep_data=False)
+    fresh = read_files(context.root, some, keep_data=False)
     for path, data in fresh.contents.items():
         local_changes[path] = replace(local_changes[path], content=data, is_unread=False)
     for path, error in fresh.failed.items():
@@ -746,5 +746,5 @@ def read_moved(root: SafeRoot, plan: Plan) -> None:
         if upload.is_unread and upload.path not in known and upload.fingerprint.size in sizes
     }
     # A file that could not be read is reported when it is sent.
-    known |= read_fresh(root, some, keep_data=False).contents
+    known |= read_files(root, some, keep_data=False).contents
     plan.uploads = [upload.with_content(known.get(upload.path)) for upload in plan.uploads]

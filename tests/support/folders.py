@@ -7,7 +7,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from aeorsync.folder.disk.directory import Directory
-from aeorsync.folder.disk.file_content import read_fresh
+from aeorsync.folder.disk.file_content import read_files
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Problem
@@ -62,7 +62,7 @@ class World:
         assert len({one.path for one in found}) == len(found)
         by_path = {one.path: one for one in found}
         unread = {one.path: one.fingerprint for one in found if one.is_unread}
-        fresh = read_fresh(self.root, unread, keep_data=False)  # as the upload does
+        fresh = read_files(self.root, unread, keep_data=False)  # as the upload does
         for path, content in fresh.contents.items():
             by_path[path] = replace(by_path[path], content=content, is_unread=False)
         return {path: one for path, one in by_path.items() if path not in fresh.failed}

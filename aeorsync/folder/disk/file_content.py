@@ -53,7 +53,7 @@ class ReadResults(msgspec.Struct):
     failed: dict[str, AeorError] = msgspec.field(default_factory=dict)
 
 
-def read_fresh(root: SafeRoot, fingerprints: Mapping[str, Fingerprint], *, keep_data: bool = True) -> ReadResults:
+def read_files(root: SafeRoot, fingerprints: Mapping[str, Fingerprint], *, keep_data: bool = True) -> ReadResults:
     """Read whole files whose fingerprints are unchanged since the scan. Blocking.
 
     With ``keep_data`` their data is returned too, so all of them must fit into memory.

@@ -35,7 +35,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import names
-from aeorsync.folder.disk.file_content import content_of, read_fresh
+from aeorsync.folder.disk.file_content import content_of, read_files
 from aeorsync.folder.disk.names import is_misnamed
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
@@ -122,7 +122,7 @@ def find_unrecorded_downloads(context: PassContext) -> dict[str, SyncedState]:
         for path, fingerprint in fingerprints.items()
         if fingerprint and fingerprint.kind is Kind.FILE
     }
-    contents = read_fresh(context.root, files, keep_data=False).contents
+    contents = read_files(context.root, files, keep_data=False).contents
     found: dict[str, SyncedState] = {}
     for path, fingerprint in fingerprints.items():
         content, state = contents.get(path), states[path]

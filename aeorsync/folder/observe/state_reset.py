@@ -44,7 +44,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import identity, temp_names
 from aeorsync.folder.disk.directory import Directory
-from aeorsync.folder.disk.file_content import read_fresh
+from aeorsync.folder.disk.file_content import read_files
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
@@ -270,7 +270,7 @@ def read_contents(context: PassContext, files: Mapping[str, LocalChange]) -> dic
         for path, found in files.items()
         if found.content is None and found.fingerprint is not None
     }
-    return contents | read_fresh(context.root, unread, keep_data=False).contents
+    return contents | read_files(context.root, unread, keep_data=False).contents
 
 
 def _compare(

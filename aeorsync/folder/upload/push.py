@@ -50,7 +50,7 @@ from aeorsync.errors import (
 )
 from aeorsync.folder.context import PassContext, ProgressCount
 from aeorsync.folder.disk import directory_ids
-from aeorsync.folder.disk.file_content import ReadResults, modes_of, read_fresh, read_wanted
+from aeorsync.folder.disk.file_content import ReadResults, modes_of, read_files, read_wanted
 from aeorsync.folder.model.events import (
     Deleted,
     Moved,
@@ -299,7 +299,7 @@ class _Push:
 
     def _read(self, unread: list[Upload]) -> tuple[ReadResults, list[Problem]]:
         """Read files, and find the key files among them that must not be uploaded."""
-        fresh = read_fresh(self._context.root, {step.path: step.fingerprint for step in unread})
+        fresh = read_files(self._context.root, {step.path: step.fingerprint for step in unread})
         return fresh, exclusions.exclude_key_files(self._context.ledger, fresh.data)
 
     def _without(self, batch: CommitBatch, failed: Mapping[str, AeorError]) -> CommitBatch:
