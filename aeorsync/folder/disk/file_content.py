@@ -109,7 +109,7 @@ def require_content(handle: int, fingerprint: Fingerprint, found: Content, *, ma
     raise StaleError(_CHANGED)
 
 
-def read_wanted(
+def read_wanted_chunks(
     root: SafeRoot, sources: Iterable[Upload], wanted: Iterable[bytes], fresh: ReadResults
 ) -> tuple[list[Chunk], dict[str, AeorError]]:
     """Read the wanted chunks of some files, each chunk once. Blocking.

@@ -50,7 +50,7 @@ from aeorsync.errors import (
 )
 from aeorsync.folder.context import PassContext, ProgressCount
 from aeorsync.folder.disk import directory_ids
-from aeorsync.folder.disk.file_content import ReadResults, modes_of, read_files, read_wanted
+from aeorsync.folder.disk.file_content import ReadResults, modes_of, read_files, read_wanted_chunks
 from aeorsync.folder.model.events import (
     Deleted,
     Moved,
@@ -291,7 +291,7 @@ class _Push:
             }
         async with turn:
             chunks, failed = await bridge.run(
-                read_wanted, self._context.root, files, wanted, fresh
+                read_wanted_chunks, self._context.root, files, wanted, fresh
             )
         if batch.size > MAX_UNCHECKED_BYTES and any(step.synced for step in files):
             chunks = await RecipeSender(self._context).send(files, chunks)
