@@ -135,7 +135,7 @@ def read_wanted_chunks(
     return chunks, failed
 
 
-def read_some(root: SafeRoot, source: Upload, ranges: list[ChunkRange]) -> list[Chunk]:
+def read_chunks(root: SafeRoot, source: Upload, ranges: list[ChunkRange]) -> list[Chunk]:
     """Read some chunks of one file; raise if it has changed or cannot be read. Blocking."""
     with Holder(root) as parents:
         return _read_places(parents, source, ranges)

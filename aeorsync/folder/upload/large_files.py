@@ -42,7 +42,7 @@ from aeorsync.folder.disk.file_content import (
     Cut,
     Cutting,
     read_edited,
-    read_some,
+    read_chunks,
     require_content,
 )
 from aeorsync.folder.disk.root import DiskError, disk_errors
@@ -90,7 +90,7 @@ async def read_all_chunks(
         while waiting:
             some = [waiting.popleft() for _ in range(min(len(waiting), _CHUNKS_PER_READ))]
             try:
-                chunks = await bridge.run(read_some, context.root, step, some)
+                chunks = await bridge.run(read_chunks, context.root, step, some)
             except AeorError as error:
                 refusal = BadRequestError(error.message)
                 refusal.path = context.scope.absolute(step.path)
@@ -135,7 +135,7 @@ class LargeUpload:
             some = self._next(self._missing)
         if not some:
             return False
-        chunks = await bridge.run(read_some, self.context.root, self.give, some)
+        chunks = await bridge.run(read_chunks, self.context.root, self.give, some)
         chunks = await self._recipes.send([self.give], chunks)
         await self._send(chunks, self.size - self.done)
         self.done += sum(chunk_range.size for chunk_range in some)
