@@ -28,7 +28,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError
 from aeorsync.folder.disk import names, temp_names
 from aeorsync.folder.disk.directory import Directory
-from aeorsync.folder.disk.file_content import Holder
+from aeorsync.folder.disk.file_content import ParentDirectoryCache
 from aeorsync.folder.disk.leftovers import sweep
 from aeorsync.folder.disk.root import LostError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
@@ -87,7 +87,7 @@ class TargetFolder:
         """Return the downloads that are made in batches, for the paths in ``only`` or for all."""
         plan = Plan()
         self._inside.clear()
-        with Holder(self._root) as held:
+        with ParentDirectoryCache(self._root) as held:
             if only is None:
                 self._tidy()
             for path in sorted(
@@ -111,7 +111,7 @@ class TargetFolder:
                     plan.downloads.append(take)
         return plan
 
-    def _take(self, held: Holder, path: str, remote: RemoteState) -> Download | None:
+    def _take(self, held: ParentDirectoryCache, path: str, remote: RemoteState) -> Download | None:
         """Return the download for a path; None if it is not fetched in a batch."""
         if path in self._flaws:
             self._leave(path, f"{self._flaws[path]} It stays on the server.")

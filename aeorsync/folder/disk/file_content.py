@@ -59,7 +59,7 @@ def read_files(root: SafeRoot, fingerprints: Mapping[str, Fingerprint], *, keep_
     With ``keep_data`` their data is returned too, so all of them must fit into memory.
     """
     found = ReadResults()
-    with Holder(root) as parents:
+    with ParentDirectoryCache(root) as parents:
         for path, fingerprint in fingerprints.items():
             try:
                 folder = parents.folder_of(path)
@@ -117,7 +117,7 @@ def read_wanted_chunks(
     The chunks of the ``fresh`` files are already in memory. Also returns the errors by path.
     """
     chunks, failed, left = list[Chunk](), dict[str, AeorError](), set(wanted)
-    with Holder(root) as parents:
+    with ParentDirectoryCache(root) as parents:
         for source in sources:
             packed = source.content.chunks if source.content else b""
             if source.path in fresh.data:
@@ -137,11 +137,11 @@ def read_wanted_chunks(
 
 def read_chunks(root: SafeRoot, source: Upload, ranges: list[ChunkRange]) -> list[Chunk]:
     """Read some chunks of one file; raise if it has changed or cannot be read. Blocking."""
-    with Holder(root) as parents:
+    with ParentDirectoryCache(root) as parents:
         return _read_places(parents, source, ranges)
 
 
-class Holder:
+class ParentDirectoryCache:
     """Keeps the last path's parent directory open, since the next path often shares it."""
 
     def __init__(self, root: SafeRoot) -> None:
@@ -169,7 +169,7 @@ class Holder:
         self._folder = None
 
 
-def _read_places(parents: Holder, source: Upload, ranges: list[ChunkRange]) -> list[Chunk]:
+def _read_places(parents: ParentDirectoryCache, source: Upload, ranges: list[ChunkRange]) -> list[Chunk]:
     # `read_place` checks each chunk's hash, so it does not matter what else has changed.
     folder = parents.folder_of(source.path)
     with disk_errors(source.path), folder.open(local.name(source.path)) as handle:
@@ -185,7 +185,7 @@ def modes_of(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:
     if not root.has_modes:
         return None
     found: dict[str, int] = {}
-    with Holder(root) as parents:
+    with ParentDirectoryCache(root) as parents:
         for path in paths:
             try:
                 seen = parents.folder_of(path).stat(local.name(path))

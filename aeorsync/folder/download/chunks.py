@@ -19,7 +19,7 @@ from aeorsync.core.chunks.delta_bases import find_replaced
 from aeorsync.core.hashing import HASH_SIZE, Buffer, chunk_id
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.disk.file_content import Holder, read_place
+from aeorsync.folder.disk.file_content import ParentDirectoryCache, read_place
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.local import ChunkRange, chunk_ranges, name
@@ -88,7 +88,7 @@ class ChunkSources:
     """Reads fetched chunks and local chunks. Blocking. For one thread at a time."""
 
     def __init__(self, root: SafeRoot, chunks: Sequence[Chunk], on_disk: ChunkLocations) -> None:
-        self._held = Holder(root)
+        self._held = ParentDirectoryCache(root)
         self._chunking = root.chunking
         self._fetched = {chunk.id: chunk for chunk in chunks}
         self._on_disk = on_disk
