@@ -127,7 +127,7 @@ def read_wanted_chunks(
                         chunks.append(pack(name, fresh.chunks[name]))
             elif ranges := [chunk_range for chunk_range in local.chunk_ranges(packed) if chunk_range.id in left]:
                 try:
-                    chunks += _read_places(parents, source, ranges)
+                    chunks += _read_ranges(parents, source, ranges)
                 except AeorError as error:
                     failed[source.path] = error
                 else:
@@ -138,7 +138,7 @@ def read_wanted_chunks(
 def read_chunks(root: SafeRoot, source: Upload, ranges: list[ChunkRange]) -> list[Chunk]:
     """Read some chunks of one file; raise if it has changed or cannot be read. Blocking."""
     with ParentDirectoryCache(root) as parents:
-        return _read_places(parents, source, ranges)
+        return _read_ranges(parents, source, ranges)
 
 
 class ParentDirectoryCache:
@@ -169,7 +169,7 @@ class ParentDirectoryCache:
         self._folder = None
 
 
-def _read_places(parents: ParentDirectoryCache, source: Upload, ranges: list[ChunkRange]) -> list[Chunk]:
+def _read_ranges(parents: ParentDirectoryCache, source: Upload, ranges: list[ChunkRange]) -> list[Chunk]:
     # `read_place` checks each chunk's hash, so it does not matter what else has changed.
     folder = parents.folder_of(source.path)
     with disk_errors(source.path), folder.open(local.name(source.path)) as handle:
