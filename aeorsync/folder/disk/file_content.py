@@ -248,12 +248,12 @@ def read(handle: int, chunking: Chunking, hint: int, max_bytes: int | None = Non
     data = os.pread(handle, min(hint, MIN_CHUNK) + 1, 0)
     if len(data) <= min(hint, MIN_CHUNK):
         return of(data, chunking)
-    cutting = Cutting(handle, chunking, max_bytes)
+    cutting = FileChunker(handle, chunking, max_bytes)
     cut = [REFERENCE.pack(name, size) for name, size, _ in cutting.chunks()]
     return Content(cutting.hash, cutting.size, b"".join(cut))
 
 
-class Cutting:
+class FileChunker:
     """Hashes an open file and splits it into chunks in one read. For one thread at a time."""
 
     def __init__(self, handle: int, chunking: Chunking, max_bytes: int | None = None) -> None:

@@ -40,7 +40,7 @@ from aeorsync.errors import (
 from aeorsync.folder.context import PassContext, ProgressCount
 from aeorsync.folder.disk.file_content import (
     Cut,
-    Cutting,
+    FileChunker,
     read_edited,
     read_chunks,
     require_content,
@@ -192,7 +192,7 @@ class NewUpload(LargeUpload):
         super().__init__(context, step)
         self._handle = -1
         self._may_grow = False
-        self._cutting: Cutting | None = None
+        self._cutting: FileChunker | None = None
         self._chunks: Iterator[Cut] = iter(())
         self._seen_ids: set[bytes] = set()
         self._cut: list[bytes] = []
@@ -239,7 +239,7 @@ class NewUpload(LargeUpload):
             self._may_grow = self.context.keeps_changing(self.path)
             with self.context.root.at(self.path) as (folder, name):
                 self._handle = folder.open_for_hashing(name)
-            self._cutting = Cutting(self._handle, self.context.root.chunking, self.size)
+            self._cutting = FileChunker(self._handle, self.context.root.chunking, self.size)
             self._chunks = self._cutting.chunks()
         found: dict[bytes, memoryview | bytes] = {}
         stop = self._read + self.context.request_sizer.request_bytes
