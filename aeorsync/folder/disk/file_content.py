@@ -66,7 +66,7 @@ def read_files(root: SafeRoot, fingerprints: Mapping[str, Fingerprint], *, keep_
                 with disk_errors(path), folder.open_for_hashing(local.name(path)) as handle:
                     if keep_data:
                         data = os.pread(handle, fingerprint.size, 0)
-                        content, cuts = cut_up(data, root.chunking)
+                        content, cuts = split_into_chunks(data, root.chunking)
                     else:
                         require_unchanged(handle, fingerprint)  # else a long file is read in vain
                         data, cuts = b"", []
@@ -295,10 +295,10 @@ class FileChunker:
 
 def of(data: bytes, chunking: Chunking = PLAIN) -> Content:
     """Return the content of a file whose bytes are given."""
-    return cut_up(data, chunking)[0]
+    return split_into_chunks(data, chunking)[0]
 
 
-def cut_up(data: bytes, chunking: Chunking) -> tuple[Content, list[Cut]]:
+def split_into_chunks(data: bytes, chunking: Chunking) -> tuple[Content, list[Cut]]:
     """Return the content of a file whose bytes are given, and its chunks."""
     size = len(data)
     if 0 < size <= MIN_CHUNK:
