@@ -170,10 +170,10 @@ class ParentDirectoryCache:
 
 
 def _read_ranges(parents: ParentDirectoryCache, source: Upload, ranges: list[ChunkRange]) -> list[Chunk]:
-    # `read_place` checks each chunk's hash, so it does not matter what else has changed.
+    # `read_range` checks each chunk's hash, so it does not matter what else has changed.
     folder = parents.folder_of(source.path)
     with disk_errors(source.path), folder.open(local.name(source.path)) as handle:
-        return [pack(one.id, read_place(handle, one, folder.settings.chunking)[1]) for one in ranges]
+        return [pack(one.id, read_range(handle, one, folder.settings.chunking)[1]) for one in ranges]
 
 
 def modes_of(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:
@@ -312,7 +312,7 @@ def split_into_chunks(data: bytes, chunking: Chunking) -> tuple[Content, list[Cu
     return Content(content_hash(data), size, packed), cuts
 
 
-def read_place(
+def read_range(
     handle: int, chunk_range: ChunkRange, chunking: Chunking
 ) -> tuple[bytes, memoryview | bytes]:
     """Return the data in a range of an open file, and the chunk that holds it.

@@ -19,7 +19,7 @@ from aeorsync.core.chunks.delta_bases import find_replaced
 from aeorsync.core.hashing import HASH_SIZE, Buffer, chunk_id
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.disk.file_content import ParentDirectoryCache, read_place
+from aeorsync.folder.disk.file_content import ParentDirectoryCache, read_range
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.local import ChunkRange, chunk_ranges, name
@@ -119,7 +119,7 @@ class ChunkSources:
                     os.close(self._open.popitem()[1])
                 handle = self._held.folder_of(where.path).open(name(where.path))
                 self._open[where.path] = handle
-            return read_place(handle, where.place, self._chunking)[0]
+            return read_range(handle, where.place, self._chunking)[0]
         except (AeorError, OSError):
             return None
 
