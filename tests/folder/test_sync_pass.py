@@ -22,9 +22,9 @@ def test_only_a_look_that_is_sure_stands_for_the_content(
 ) -> None:
     (root.path / "file").write_bytes(NEW)
     look = Fingerprint.of((root.path / "file").stat())
-    known = file_content.of(OLD)
+    known = file_content.content_from_bytes(OLD)
     was = replace(SyncedState(look, 0, known.hash, known.chunks), **change)
     give = Upload("file", look, None, "", "", None, is_unread=True)
     plan = Plan(uploads=[give], remote_deletes=[DeleteRemote("before", was, "")])
     read_moved(root, plan)
-    assert plan.uploads == [give._replace(content=file_content.of(found), is_unread=False)]
+    assert plan.uploads == [give._replace(content=file_content.content_from_bytes(found), is_unread=False)]

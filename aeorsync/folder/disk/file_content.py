@@ -244,10 +244,10 @@ def read(handle: int, chunking: Chunking, hint: int, max_bytes: int | None = Non
     ``hint`` is its probable size.
     """
     if max_bytes is not None and max_bytes <= MIN_CHUNK:
-        return of(os.pread(handle, max_bytes, 0), chunking)
+        return content_from_bytes(os.pread(handle, max_bytes, 0), chunking)
     data = os.pread(handle, min(hint, MIN_CHUNK) + 1, 0)
     if len(data) <= min(hint, MIN_CHUNK):
-        return of(data, chunking)
+        return content_from_bytes(data, chunking)
     cutting = FileChunker(handle, chunking, max_bytes)
     cut = [REFERENCE.pack(name, size) for name, size, _ in cutting.chunks()]
     return Content(cutting.hash, cutting.size, b"".join(cut))
@@ -293,7 +293,7 @@ class FileChunker:
         return [] if ahead is None else ahead.result()
 
 
-def of(data: bytes, chunking: Chunking = PLAIN) -> Content:
+def content_from_bytes(data: bytes, chunking: Chunking = PLAIN) -> Content:
     """Return the content of a file whose bytes are given."""
     return split_into_chunks(data, chunking)[0]
 

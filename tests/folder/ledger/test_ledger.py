@@ -15,7 +15,7 @@ import pytest
 
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, BusyError, CorruptError, UnavailableError
-from aeorsync.folder.disk.file_content import of as small
+from aeorsync.folder.disk.file_content import content_from_bytes as small
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import PairLock
 from aeorsync.folder.model.local import FOLDER, ConflictCopy, Fingerprint, SyncedState
