@@ -439,7 +439,7 @@ class FolderSync:
             # renamed.
             tag = ledger.journal.tag = content_hash(name.encode()).hex()[:8]
         chunking = PLAIN if self._private is None else self._private.key
-        root = SafeRoot(self.root, tag, identity.known(ledger), chunking)
+        root = SafeRoot(self.root, tag, identity.stored_id(ledger), chunking)
         scope = RemoteScope.of(self.remote_path)
         traffic = TransferManager(self._clock)
         # A dry run writes nothing, not even the file that is used to read the disk's clock.

@@ -119,7 +119,7 @@ def _record_of(
 def _is_another_folder(record: FolderRecord, local: Path) -> bool:
     """Whether the record belongs to a folder that is not the one at this path now."""
     with suppress(AeorError), Ledger(record.ledger) as ledger:
-        if identity.known(ledger) is None:  # the only sync so far failed before it began
+        if identity.stored_id(ledger) is None:  # the only sync so far failed before it began
             return False
     return not identity.is_there(record.ledger, local)
 

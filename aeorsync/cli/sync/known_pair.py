@@ -59,7 +59,7 @@ class KnownPair:
         self.has_lost_ledger = False
         # Whatever is wrong with the ledger is reported when the folder is opened.
         with suppress(AeorError), Ledger(record.ledger, read_only=True) as ledger:
-            if root := identity.known(ledger):
+            if root := identity.stored_id(ledger):
                 self._root, self._ledger_stamp, self._was_synced = root, stamp, True
                 self._cluster = ledger.journal.cluster or note.cluster
             else:

@@ -111,7 +111,7 @@ def is_replaced(folder: int, mark: str) -> bool:
     return False
 
 
-def known(ledger: Ledger) -> RootId | None:
+def stored_id(ledger: Ledger) -> RootId | None:
     """Return the folder identity stored in a ledger, or None before the first sync."""
     text = ledger.journal.root
     return None if text is None else RootId.parse(text, ledger.journal.folder_id or "")
@@ -124,7 +124,7 @@ def is_under_another_name(ledger: Path, before: Path, now: Path) -> bool:
     That of a whole disk has the same one; then the original may still be at its path.
     """
     with suppress(AeorError), Ledger(ledger) as opened:
-        wanted = known(opened)
+        wanted = stored_id(opened)
         if wanted is None or not wanted.mark or _at(now) != wanted:
             return False
         return _at(before) != wanted or before.samefile(now)
@@ -134,7 +134,7 @@ def is_under_another_name(ledger: Path, before: Path, now: Path) -> bool:
 def is_there(ledger: Path, path: Path) -> bool:
     """Whether the folder that a ledger is about is at a path now."""
     with suppress(AeorError, OSError), Ledger(ledger) as opened:
-        wanted = known(opened)
+        wanted = stored_id(opened)
         with Handle(os.open(path, _OPEN)) as handle:
             return wanted is not None and wanted.is_at(handle, RootId.of(handle))
     return False
@@ -149,7 +149,7 @@ def _at(path: Path) -> RootId | None:
 
 def remember(ledger: Ledger, found: RootId) -> None:
     """Store the folder's identity in the ledger, if it differs from the stored one."""
-    if known(ledger) != found:
+    if stored_id(ledger) != found:
         with ledger.transaction():
             ledger.journal.root = str(found)
             ledger.journal.folder_id = found.mark or None

@@ -30,7 +30,7 @@ def stick(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def sync(ledger: Ledger, folder: Path) -> RootId:
     """What a pass has to do with it."""
-    with SafeRoot(folder, "0123abcd", identity.known(ledger)) as root:
+    with SafeRoot(folder, "0123abcd", identity.stored_id(ledger)) as root:
         identity.remember(ledger, root.ensure_id())
         return root.id
 
@@ -132,7 +132,7 @@ def test_a_stick_that_refuses_permissions_gets_its_id_and_is_not_taken_to_keep_t
 ) -> None:
     with patch.object(os, "fchmod", side_effect=OSError(number, "refused")):
         assert sync(ledger, folder).mark
-        with SafeRoot(folder, "0123abcd", identity.known(ledger)) as root:
+        with SafeRoot(folder, "0123abcd", identity.stored_id(ledger)) as root:
             assert not root.has_modes
 
 
