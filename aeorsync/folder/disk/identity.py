@@ -155,7 +155,7 @@ def remember(ledger: Ledger, found: RootId) -> None:
             ledger.journal.folder_id = found.mark or None
 
 
-def give(top: Directory, mark: str) -> str:
+def assign_id(top: Directory, mark: str) -> str:
     """Durably write an ID into a folder, before a ledger records it.
 
     ``mark`` is the folder's previous ID, or empty to create a new one.

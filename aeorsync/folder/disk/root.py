@@ -167,7 +167,7 @@ class SafeRoot:
                 with self.folder() as top:
                     # Another client of this folder may have given it an id since it was opened.
                     mark = "" if before else identity.read(top.handle)
-                    self.id = replace(self.id, mark=mark or identity.give(top, before))
+                    self.id = replace(self.id, mark=mark or identity.assign_id(top, before))
         return self.id
 
     def check(self) -> None:
