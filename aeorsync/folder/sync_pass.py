@@ -406,7 +406,7 @@ class SyncPass:
     def _record_equal(self, plan: Plan) -> None:
         """Record paths at which both sides are equal."""
         # Mark the folder before recording any state, so no other folder is mistaken for it.
-        identity.remember(self._ledger, self._pair.root.ensure_id())
+        identity.store_id(self._ledger, self._pair.root.ensure_id())
         self._context.record_scanned(plan.state_updates)
 
     # Scanning

@@ -147,7 +147,7 @@ def _at(path: Path) -> RootId | None:
     return None
 
 
-def remember(ledger: Ledger, found: RootId) -> None:
+def store_id(ledger: Ledger, found: RootId) -> None:
     """Store the folder's identity in the ledger, if it differs from the stored one."""
     if stored_id(ledger) != found:
         with ledger.transaction():

@@ -31,7 +31,7 @@ def stick(monkeypatch: pytest.MonkeyPatch) -> None:
 def sync(ledger: Ledger, folder: Path) -> RootId:
     """What a pass has to do with it."""
     with SafeRoot(folder, "0123abcd", identity.stored_id(ledger)) as root:
-        identity.remember(ledger, root.ensure_id())
+        identity.store_id(ledger, root.ensure_id())
         return root.id
 
 
