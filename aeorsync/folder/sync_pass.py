@@ -33,7 +33,7 @@ from aeorsync.folder.conflicts import (
 from aeorsync.folder.context import PassContext, PassStats, RemainingWork, Urgency
 from aeorsync.folder.disk import directory_ids, identity, temp_names
 from aeorsync.folder.disk.file_content import read_files
-from aeorsync.folder.disk.leftovers import end_needless, sweep
+from aeorsync.folder.disk.leftovers import end_needless, clean_temp_files
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download.local_writer import LocalWriter, apply_case_renames
 from aeorsync.folder.download.pull import pull
@@ -517,7 +517,7 @@ class SyncPass:
     def _clean_temp_files(self, scan: Scan) -> None:
         self._drop_obsolete_parts()
         # Another scan follows, so only the problems of the cleanup are kept.
-        self._problems[:] = sweep(self._pair.root, self._ledger, scan.temps, self._pair.clock)
+        self._problems[:] = clean_temp_files(self._pair.root, self._ledger, scan.temps, self._pair.clock)
 
     def _drop_obsolete_parts(self) -> None:
         end_needless(self._pair.root, self._ledger, self._pair.traffic.downloads.__contains__)
@@ -535,7 +535,7 @@ class SyncPass:
         ours = temp_names.Temp(pair.root.tag, "s")
         staged = [path for path in temps if temp_names.parse(local.name(path)) == ours]
         if staged:
-            sweep(pair.root, ledger, staged, pair.clock)
+            clean_temp_files(pair.root, ledger, staged, pair.clock)
 
     def _new_scan(self) -> Scan:
         pair = self._pair

@@ -12,7 +12,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.folder.disk import temp_names
-from aeorsync.folder.disk.leftovers import end_needless, sweep
+from aeorsync.folder.disk.leftovers import end_needless, clean_temp_files
 from aeorsync.folder.ledger.ledger import Ledger, PartialDownload
 from aeorsync.runtime.clock import SystemClock
 from tests.folder.stories import Person, are_equal
@@ -100,7 +100,7 @@ def restart(world: World) -> dict[str, str]:
     """What is in the folder after the next run has seen to what was left."""
     scan = world.look()
     list(scan.all())
-    sweep(world.root, world.ledger, scan.temps, world.clock)
+    clean_temp_files(world.root, world.ledger, scan.temps, world.clock)
     texts = {path.name: path.read_text() for path in world.path.iterdir()}
     assert not [name for name in texts if name.startswith(".")]
     return texts
@@ -114,7 +114,7 @@ def test_staged_files_go_but_for_downloads_to_resume_and_those_of_others(world: 
     world.ledger.begin_part(PartialDownload("large", kept, b""))
     scan = world.look()
     assert list(scan.all()) == []
-    assert sweep(world.root, world.ledger, scan.temps, SystemClock()) == []
+    assert clean_temp_files(world.root, world.ledger, scan.temps, SystemClock()) == []
     assert {path.name for path in world.path.iterdir()} == {kept, foreign, odd}
     assert world.scan() == {}
 
@@ -131,7 +131,7 @@ def test_a_file_whose_name_nobody_knows_gets_one_that_is_seen(world: World) -> N
     (world.path / ".aeorsync-tmp-0123abcd-d-0000000000000001").write_text("mine")
     scan = world.look()
     list(scan.all())
-    [trouble] = sweep(world.root, world.ledger, scan.temps, world.clock)
+    [trouble] = clean_temp_files(world.root, world.ledger, scan.temps, world.clock)
     assert (world.path / trouble.path).read_text() == "mine"
     assert list(world.scan()) == [trouble.path]
 

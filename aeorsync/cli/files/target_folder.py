@@ -29,7 +29,7 @@ from aeorsync.errors import AeorError
 from aeorsync.folder.disk import names, temp_names
 from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.disk.file_content import ParentDirectoryCache
-from aeorsync.folder.disk.leftovers import sweep
+from aeorsync.folder.disk.leftovers import clean_temp_files
 from aeorsync.folder.disk.root import LostError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
@@ -175,7 +175,7 @@ class TargetFolder:
         ]
         if left:
             with Ledger(NO_FILE) as ledger:
-                sweep(self._root, ledger, left, SystemClock())
+                clean_temp_files(self._root, ledger, left, SystemClock())
 
 
 def _flaw(path: str, remote: RemoteState) -> str | None:

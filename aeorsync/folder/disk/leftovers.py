@@ -33,7 +33,7 @@ _FOREIGN_NS: Final = 7 * 24 * 3600 * 1_000_000_000
 _NAMELESS: Final = "left by aeorsync"
 
 
-def sweep(root: SafeRoot, ledger: Ledger, found: Iterable[str], clock: WallClock) -> list[Problem]:
+def clean_temp_files(root: SafeRoot, ledger: Ledger, found: Iterable[str], clock: WallClock) -> list[Problem]:
     """Clean up the temporary files of earlier runs; no download of this run may be under way.
 
     ``found`` are those that a scan met (`Scan.temps`).
@@ -66,7 +66,7 @@ def end_needless(root: SafeRoot, ledger: Ledger, is_running: Callable[[str], boo
         if is_running(part.path) or ledger.pending_at(part.path) is not None:
             continue
         if temp_names.parse(part.temp) == Temp(root.tag, "s"):
-            # What cannot be deleted now is left to `sweep`.
+            # What cannot be deleted now is left to `clean_temp_files`.
             with suppress(AeorError), root.at(part.path) as (folder, _):
                 os.unlink(part.temp, dir_fd=folder.handle)
         ledger.end_part(part.path)
