@@ -33,7 +33,7 @@ from aeorsync.folder.conflicts import (
 from aeorsync.folder.context import PassContext, PassStats, RemainingWork, Urgency
 from aeorsync.folder.disk import directory_ids, identity, temp_names
 from aeorsync.folder.disk.file_content import read_files
-from aeorsync.folder.disk.leftovers import end_needless, clean_temp_files
+from aeorsync.folder.disk.leftovers import delete_obsolete_partials, clean_temp_files
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download.local_writer import LocalWriter, apply_case_renames
 from aeorsync.folder.download.pull import pull
@@ -520,7 +520,7 @@ class SyncPass:
         self._problems[:] = clean_temp_files(self._pair.root, self._ledger, scan.temps, self._pair.clock)
 
     def _drop_obsolete_parts(self) -> None:
-        end_needless(self._pair.root, self._ledger, self._pair.traffic.downloads.__contains__)
+        delete_obsolete_partials(self._pair.root, self._ledger, self._pair.traffic.downloads.__contains__)
 
     def _remove_stale_temps(self) -> None:
         """Delete our partial downloads of ignored files, and those that moved with a folder."""

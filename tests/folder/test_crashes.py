@@ -12,7 +12,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.folder.disk import temp_names
-from aeorsync.folder.disk.leftovers import end_needless, clean_temp_files
+from aeorsync.folder.disk.leftovers import delete_obsolete_partials, clean_temp_files
 from aeorsync.folder.ledger.ledger import Ledger, PartialDownload
 from aeorsync.runtime.clock import SystemClock
 from tests.folder.stories import Person, are_equal
@@ -142,6 +142,6 @@ def test_a_part_that_nobody_waits_for_goes_with_the_next_pass(world: World) -> N
         world.make(name)
         world.ledger.begin_part(PartialDownload(path, name, b""))
     world.ledger.add_pending({"awaited": b"what the server told"})
-    end_needless(world.root, world.ledger, lambda path: path == "moving")
+    delete_obsolete_partials(world.root, world.ledger, lambda path: path == "moving")
     assert {part.path for part in world.ledger.parts()} == {"awaited", "moving"}
     assert {path.name for path in world.path.iterdir()} == {names["awaited"], names["moving"]}

@@ -57,7 +57,7 @@ def clean_temp_files(root: SafeRoot, ledger: Ledger, found: Iterable[str], clock
     return problems
 
 
-def end_needless(root: SafeRoot, ledger: Ledger, is_running: Callable[[str], bool]) -> None:
+def delete_obsolete_partials(root: SafeRoot, ledger: Ledger, is_running: Callable[[str], bool]) -> None:
     """Delete partial downloads that no pending remote change needs. Blocking.
 
     Downloads for which ``is_running`` returns true are kept.
