@@ -82,7 +82,7 @@ def _clean_up(folder: Directory, ledger: Ledger, name: str, temp: Temp) -> Probl
         return None
     was = next((row for row in ledger.rows(folder.path) if row[5] == seen.inode), None)
     wanted = _NAMELESS if was is None else was[0]
-    if was is not None and _is_needless(folder, ledger, wanted, seen):
+    if was is not None and _is_redundant(folder, ledger, wanted, seen):
         os.unlink(name, dir_fd=folder.handle)
         return None
     given = folder.restore_name(name, wanted)
@@ -94,7 +94,7 @@ def _clean_up(folder: Directory, ledger: Ledger, name: str, temp: Temp) -> Probl
     return Problem(shown, ProblemReason.CHANGING, text)
 
 
-def _is_needless(folder: Directory, ledger: Ledger, wanted: str, seen: Fingerprint) -> bool:
+def _is_redundant(folder: Directory, ledger: Ledger, wanted: str, seen: Fingerprint) -> bool:
     """Whether a displaced file is a hard link of its old name, or equals the synced state."""
     there = folder.look(wanted)
     if there is None:
