@@ -199,7 +199,7 @@ def test_a_folder_client_sends_and_takes_the_same_names() -> None:
     for name in NAMES:
         if name.text.endswith("/"):
             continue  # no disk has such names, and no server tells of them
-        flaw = local_names.flaw(name.text)
+        flaw = local_names.path_error(name.text)
         found = "kept" if flaw is None else "refused"
         told.append(("folder", name, found, expected(name).replace("hidden", "refused")))
     assert wrong(told) == []

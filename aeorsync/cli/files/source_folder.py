@@ -74,7 +74,7 @@ class SourceFolder:
                 yield from self._entry(place, join(path, place.name))
 
     def _entry(self, place: Path, path: str) -> Iterator[Upload]:
-        flaw = names.flaw(self.scope.absolute(path)[1:])
+        flaw = names.path_error(self.scope.absolute(path)[1:])
         try:
             here = Fingerprint.of(place.lstat())
             target = str(place.readlink()) if here and here.kind is Kind.SYMLINK else ""

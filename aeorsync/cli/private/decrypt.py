@@ -135,7 +135,7 @@ class _Decryptor:
                 self._report.problems.append((path, why or str(error)))
 
     def _entry(self, source: int, name: str, path: str, *, is_folder: bool) -> None:
-        if flaw := names.flaw(path):
+        if flaw := names.path_error(path):
             raise ConflictError(flaw)
         *way, own = path.split("/")
         with self._made([*way, own] if is_folder else way) as folder:

@@ -53,7 +53,7 @@ def is_text(name: str) -> bool:
     return True
 
 
-def flaw(path: str) -> str | None:
+def path_error(path: str) -> str | None:
     """Return what is wrong with a path, as a sentence for the user; None when nothing is.
 
     The path is relative to the folder; a name that is not UTF-8 has lone surrogates in it.

@@ -90,7 +90,7 @@ class _Pull:
         await self._place_leaves([step for step in leaves if is_folder(step.fingerprint)])
 
     def _has_valid_name(self, step: Download) -> bool:
-        error_text = names.flaw(step.path)
+        error_text = names.path_error(step.path)
         if error_text is None and step.remote.kind == Kind.SYMLINK:
             error_text = names.target_flaw(step.remote.content.decode())
         if error_text is not None:

@@ -153,7 +153,7 @@ def _is_chmod(synced: SyncedState, state: RemoteState) -> bool:
 
 def _downloaded_fingerprint(root: SafeRoot, path: str, state: RemoteState) -> Fingerprint | None:
     """Return the fingerprint of an entry if a download may have created it."""
-    if names.flaw(path) is not None:
+    if names.path_error(path) is not None:
         return None
     with suppress(AeorError), root.at(path) as (folder, name):
         fingerprint = folder.look(name)

@@ -45,7 +45,7 @@ class Placeholders:
         may_be_one = program_files.is_placeholder(name, 0)
         if not may_be_one and self._missing.get(parent) is False:
             return False  # the parent is just missing, as in a first download
-        if names.flaw(path) is not None:
+        if names.path_error(path) is not None:
             return False  # the download reports the invalid name
         if may_be_one:
             remote_size = state.size if state is not None and state.kind == Kind.FILE else None

@@ -424,7 +424,7 @@ class DirectoryComparison:
             )
             return
         fingerprint = Fingerprint.from_stat_fields(*fields)
-        name_error = names.flaw(path) if row is None else None
+        name_error = names.path_error(path) if row is None else None
         if fingerprint is None:
             self._skip(
                 name, ProblemReason.SPECIAL, "is left out: it is not a file, folder or link"
@@ -514,7 +514,7 @@ class DirectoryComparison:
 
     def _new_folder(self, name: str) -> Iterator[LocalChange]:
         path = local.join(self._folder.path, name)
-        name_error = names.flaw(path)
+        name_error = names.path_error(path)
         if name_error is not None:
             self.closed.add(name)
             self._skip(name, ProblemReason.NAME, f"is left out with all that is in it: {name_error}")
