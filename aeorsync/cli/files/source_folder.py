@@ -85,7 +85,7 @@ class SourceFolder:
         if here is None:
             flaw = flaw or "it is a special file here; it was left out"
         elif here.kind is Kind.SYMLINK:
-            flaw = flaw or names.target_flaw(target)
+            flaw = flaw or names.link_target_error(target)
         if here is None or flaw is not None:
             self._leave(path, flaw or "")
             return

@@ -182,7 +182,7 @@ def _flaw(path: str, remote: RemoteState) -> str | None:
     """Return why a path from the server must not be written to disk; None if it may be."""
     flaw = names.path_error(path)
     if flaw is None and remote.kind == Kind.SYMLINK:
-        flaw = names.target_flaw(remote.content.decode())
+        flaw = names.link_target_error(remote.content.decode())
     return flaw
 
 

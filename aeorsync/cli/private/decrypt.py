@@ -149,7 +149,7 @@ class _Decryptor:
                     return
                 if seal.kind == "file":
                     self._write(Path(f"/proc/self/fd/{folder}", own), seal, pieces)
-                elif flaw := names.target_flaw(seal.target):
+                elif flaw := names.link_target_error(seal.target):
                     raise ConflictError(flaw)
                 else:
                     os.symlink(seal.target, own, dir_fd=folder)

@@ -70,7 +70,7 @@ def path_error(path: str) -> str | None:
     return None
 
 
-def target_flaw(target: str) -> str | None:
+def link_target_error(target: str) -> str | None:
     """Return what is wrong with the target of a symlink; None when nothing is."""
     if not is_text(target):
         return "The target of the link is not UTF-8."

@@ -92,7 +92,7 @@ class _Pull:
     def _has_valid_name(self, step: Download) -> bool:
         error_text = names.path_error(step.path)
         if error_text is None and step.remote.kind == Kind.SYMLINK:
-            error_text = names.target_flaw(step.remote.content.decode())
+            error_text = names.link_target_error(step.remote.content.decode())
         if error_text is not None:
             self._context.report_problem(
                 step.path, ProblemReason.NAME, f"{error_text} It stays on the server."

@@ -469,7 +469,7 @@ class DirectoryComparison:
             target = self._folder.read_link(name)
             if self._folder.look(name) != fingerprint:
                 raise StaleError("it was replaced")
-            if (name_error := names.target_flaw(target)) is not None:
+            if (name_error := names.link_target_error(target)) is not None:
                 self._skip(name, ProblemReason.NAME, f"is left out: {name_error}")
                 return None
             found = LocalChange(
