@@ -442,7 +442,7 @@ class Directory:
             try:
                 rename.rename_new(self.handle, temp_name, self.handle, wanted)
             except FileExistsError:
-                wanted = names.rescued(name)
+                wanted = names.rescue_name(name)
             else:
                 return wanted
 

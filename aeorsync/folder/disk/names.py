@@ -79,7 +79,7 @@ def link_target_error(target: str) -> str | None:
     return "The target of the link contains a NUL." if "\0" in target else None
 
 
-def rescued(name: str) -> str:
+def rescue_name(name: str) -> str:
     """Return another name to use beside ``name``, short enough for the disk."""
     mark = f" (rescued {randomness.token_hex(2)})"
     stem, dot, suffix = name.rpartition(".")
