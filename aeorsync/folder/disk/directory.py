@@ -281,7 +281,7 @@ class Directory:
                 self._raise_changed(name)
         except FileNotFoundError:
             # Some disks say so when they cannot hold a name.
-            raise names.impossible(name) from None
+            raise names.invalid_name_error(name) from None
         else:
             self._undo_if_truncated(name, os.rmdir)
 
@@ -466,7 +466,7 @@ class Directory:
         except FileNotFoundError:
             if self.stat(staged.name) is None:
                 raise
-            raise names.impossible(name) from None
+            raise names.invalid_name_error(name) from None
         staged.name = ""
         self._undo_if_truncated(name, os.unlink)
 

@@ -174,10 +174,10 @@ def oddly_spelled(folder: int) -> frozenset[str]:
 def require_kept(folder: int, name: str) -> None:
     """Raise `OSError` if the disk has cut off the end of a name that was just given."""
     if name[-1] in _CUT and is_misnamed(folder, name):
-        raise impossible(name)
+        raise invalid_name_error(name)
 
 
-def impossible(name: str) -> OSError:
+def invalid_name_error(name: str) -> OSError:
     """Return the error for a name that the disk cannot hold."""
     return OSError(errno.EINVAL, os.strerror(errno.EINVAL), name)
 
