@@ -473,7 +473,7 @@ class Directory:
     def _undo_if_truncated(self, name: str, undo: Callable[..., None]) -> None:
         """Undo a creation if the file system truncated the end of the name."""
         try:
-            names.require_kept(self.handle, name)
+            names.require_not_truncated(self.handle, name)
         except OSError:
             undo(name, dir_fd=self.handle)
             raise

@@ -171,7 +171,7 @@ def oddly_spelled(folder: int) -> frozenset[str]:
     return frozenset(name for name in names if "?" in name or not is_text(name))
 
 
-def require_kept(folder: int, name: str) -> None:
+def require_not_truncated(folder: int, name: str) -> None:
     """Raise `OSError` if the disk has cut off the end of a name that was just given."""
     if name[-1] in _CUT and is_misnamed(folder, name):
         raise invalid_name_error(name)
