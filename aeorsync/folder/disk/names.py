@@ -129,9 +129,9 @@ def is_respelled(folder: int, name: str) -> bool:
     """Whether an entry that answers to a name is listed under another spelling of it."""
     if not any(_is_there(folder, one) for one in variants(name)):
         return False
-    folded, asked = fold(name), _looks(folder, name)
+    folded, asked = fold(name), _stat_summary(folder, name)
     listed = [entry.name for entry in entries(folder) if fold(entry.name) == folded]
-    return name not in listed and any(_looks(folder, one) == asked for one in listed)
+    return name not in listed and any(_stat_summary(folder, one) == asked for one in listed)
 
 
 def respell(folder: int, name: str, wanted: str) -> bool:
@@ -191,7 +191,7 @@ def _composed(name: str) -> str:
     return unicodedata.normalize("NFC", name)
 
 
-def _looks(folder: int, name: str) -> tuple[int, int, int]:
+def _stat_summary(folder: int, name: str) -> tuple[int, int, int]:
     found = os.stat(name, dir_fd=folder, follow_symlinks=False)
     return found.st_mode, found.st_size, found.st_mtime_ns
 
