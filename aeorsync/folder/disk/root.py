@@ -53,7 +53,7 @@ _MOVED: Final = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP}
 _UNDATED: Final = frozenset(("vfat", "msdos", "exfat"))
 """Some kernels show a ctime for these, which is lost once the disk is unmounted."""
 _LONG_AGO_NS: Final = 1_000_000_000 * 1_000_000_000
-_LASTS_NS: Final = 600 * 1_000_000_000
+_CLOCK_OFFSET_TTL_NS: Final = 600 * 1_000_000_000
 """How long a measured clock offset stays valid, since either clock may be adjusted."""
 
 
@@ -373,7 +373,7 @@ class DiskClock:
         Rather too few than too many, so that no change seems older than it is.
         """
         now = self._clock.now_ns()
-        if self._root.is_shared and (self._measured_at_ns is None or abs(now - self._measured_at_ns) > _LASTS_NS):
+        if self._root.is_shared and (self._measured_at_ns is None or abs(now - self._measured_at_ns) > _CLOCK_OFFSET_TTL_NS):
             with suppress(AeorError, OSError), self._root.folder() as top:
                 with closing(top.stage()) as staged:
                     dated = os.stat(staged.name, dir_fd=top.handle).st_mtime_ns
