@@ -40,7 +40,7 @@ from aeorsync.errors import (
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.disk.file_content import content_of, modes_of
-from aeorsync.folder.disk.root import LostError
+from aeorsync.folder.disk.root import ParentGoneError
 from aeorsync.folder.download.large_files import fetch_file
 from aeorsync.folder.download.local_writer import LocalWriter
 from aeorsync.folder.ledger.ledger import Ledger
@@ -312,7 +312,7 @@ class _CopyUpdater:
         try:
             with self._context.root.at(self._path) as (folder, original):
                 fingerprint = set(_entries(folder.handle, original))
-        except LostError:
+        except ParentGoneError:
             return None
         # The name of a copy that was just deleted stays reserved for its version.
         written = _written(self._context.ledger.copies_in(self._folder))
@@ -333,7 +333,7 @@ class _CopyUpdater:
                         self._require_as_written(folder, path, copy, fingerprint)
                         folder.remove(name, fingerprint)
                         folder.sync()
-            except LostError:
+            except ParentGoneError:
                 pass
             except StaleError:
                 changed.append(path)

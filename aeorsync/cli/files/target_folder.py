@@ -30,7 +30,7 @@ from aeorsync.folder.disk import names, temp_names
 from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.disk.file_content import ParentDirectoryCache
 from aeorsync.folder.disk.leftovers import clean_temp_files
-from aeorsync.folder.disk.root import LostError, SafeRoot
+from aeorsync.folder.disk.root import ParentGoneError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import Fingerprint
@@ -150,7 +150,7 @@ class TargetFolder:
         if found is None:
             found = set()
             with (
-                suppress(LostError),
+                suppress(ParentGoneError),
                 self._root.folder(folder) as here,
                 os.scandir(here.handle) as entries,
             ):

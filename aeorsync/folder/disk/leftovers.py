@@ -21,7 +21,7 @@ from typing import Final
 from aeorsync.errors import AeorError
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.disk.directory import Directory
-from aeorsync.folder.disk.root import LostError, SafeRoot
+from aeorsync.folder.disk.root import ParentGoneError, SafeRoot
 from aeorsync.folder.disk.temp_names import Temp
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
@@ -47,7 +47,7 @@ def clean_temp_files(root: SafeRoot, ledger: Ledger, found: Iterable[str], clock
         temp = temp_names.parse(local.name(path))
         if temp is None or path in kept:
             continue
-        with suppress(LostError), root.at(path) as (folder, name):
+        with suppress(ParentGoneError), root.at(path) as (folder, name):
             if temp.tag != root.tag:
                 seen = folder.stat(name)
                 if seen is None or seen.st_ctime_ns >= clock.now_ns() - _FOREIGN_NS:

@@ -61,7 +61,7 @@ class RootGoneError(UnavailableError):
     """The folder does not exist, or is another one than before: a disk may not be mounted."""
 
 
-class LostError(StaleError):
+class ParentGoneError(StaleError):
     """A parent directory is missing or is no longer a directory. Nothing was changed."""
 
 
@@ -288,7 +288,7 @@ class SafeRoot:
 
     def look(self, path: str) -> local.Fingerprint | None:
         """Return the fingerprint of an entry, or None if it is missing or a special file."""
-        with suppress(LostError), self.folder(local.parent(path)) as folder:
+        with suppress(ParentGoneError), self.folder(local.parent(path)) as folder:
             return folder.look(local.name(path)) if path else local.FOLDER
         return None
 
@@ -317,7 +317,7 @@ class disk_errors:  # noqa: N801 - used like a function, several times a file
         reason = error.strerror or str(error)
         if error.errno in _MOVED:
             text = f"{shown} changed meanwhile ({reason}); it will be checked again"
-            raise LostError(text) from error
+            raise ParentGoneError(text) from error
         if error.errno in _NAME:
             raise BadNameError(f"this disk cannot hold the name {shown} ({reason})") from error
         raise DiskError(f"the disk refused {shown}: {reason}; what was there is kept") from error

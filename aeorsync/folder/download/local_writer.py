@@ -34,7 +34,7 @@ from aeorsync.folder.disk.directory import (
     ReplacedError,
     StagedFile,
 )
-from aeorsync.folder.disk.root import BadNameError, LostError, SafeRoot, disk_errors
+from aeorsync.folder.disk.root import BadNameError, ParentGoneError, SafeRoot, disk_errors
 from aeorsync.folder.download.chunks import (
     ChunkLocations,
     ChunkSources,
@@ -566,7 +566,7 @@ def apply_case_renames(context: PassContext, plan: Plan) -> bool:
         is_new = download.remote.kind == Kind.DIRECTORY and download.fingerprint is None
         if old is None or not is_new or local.parent(old) != local.parent(new):
             continue
-        with suppress(LostError), context.root.at(new) as (folder, name):
+        with suppress(ParentGoneError), context.root.at(new) as (folder, name):
             if names.respell(folder.handle, local.name(old), name):
                 folder.sync()
                 _move_records(context.ledger, old, new)

@@ -30,7 +30,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import names
-from aeorsync.folder.disk.root import LostError, SafeRoot
+from aeorsync.folder.disk.root import ParentGoneError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Problem, ProblemReason
@@ -108,7 +108,7 @@ def _has_ended(root: SafeRoot, path: str, kind: str, is_private: Callable[[int],
             return _holds_no_key(root, path)
         return kind == LINK and root.look(path) == local.FOLDER
     except AeorError as error:
-        return isinstance(error, LostError)
+        return isinstance(error, ParentGoneError)
 
 
 def _holds_no_key(root: SafeRoot, path: str) -> bool:

@@ -42,7 +42,7 @@ from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.disk.directory import ChangedError, Directory
-from aeorsync.folder.disk.root import DiskError, LostError, SafeRoot
+from aeorsync.folder.disk.root import DiskError, ParentGoneError, SafeRoot
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.scan import patterns, program_files
@@ -361,7 +361,7 @@ class Selection:
                 if encryption.is_locked(held.handle) or above.is_private(held.handle):
                     return None
                 return above.enter(name, held)
-        except LostError:
+        except ParentGoneError:
             return above.enter(name, None)
         except DiskError:
             # The directory is unreadable, which the scan reports. Its remote changes stay pending.

@@ -13,7 +13,7 @@ import pytest
 
 from aeorsync.folder.disk import directory
 from aeorsync.folder.disk.directory import ChangedError, Directory, NameTakenError
-from aeorsync.folder.disk.root import BadNameError, LostError, SafeRoot, disk_errors
+from aeorsync.folder.disk.root import BadNameError, ParentGoneError, SafeRoot, disk_errors
 from aeorsync.runtime.disk import rename
 from aeorsync.runtime.disk.open_files import entries
 from tests.support.folders import change, put, texts
@@ -81,7 +81,7 @@ def test_no_way_leads_through_a_link(root: SafeRoot, folder: Directory, tmp_path
     (tmp_path / "outside/file").touch()
     (root.path / "link").symlink_to(tmp_path / "outside")
     (root.path / "to a file").symlink_to(tmp_path / "outside/file")
-    with pytest.raises(LostError), root.folder("link"):
+    with pytest.raises(ParentGoneError), root.folder("link"):
         pass
     for name in ("link", "to a file"):
         with pytest.raises(ChangedError):
