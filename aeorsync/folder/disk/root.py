@@ -132,7 +132,7 @@ class SafeRoot:
         """Whether the disk keeps permissions; others show every file as executable."""
         with self.folder() as top:
             found = top.look(identity.FILE)
-            if found and found.kind is Kind.FILE and (found.executable or _takes_modes(top)):
+            if found and found.kind is Kind.FILE and (found.executable or _supports_chmod(top)):
                 return not found.executable  # this file was created without that bit
         return not mounts.is_plain(mounts.kind(self._handle))
 
@@ -340,7 +340,7 @@ def _umask() -> int:
     return 0o022
 
 
-def _takes_modes(top: Directory) -> bool:
+def _supports_chmod(top: Directory) -> bool:
     """Whether a disk lets us set permissions; True where that cannot be tried."""
     with suppress(OSError), closing(top.stage()) as staged:
         try:
