@@ -302,9 +302,9 @@ class Directory:
     def _remove_copied(self, name: str) -> bool:
         """Remove a folder that holds nothing but the id of a synced folder it is a copy of."""
         with Handle(os.open(name, OPEN_FOLDER, dir_fd=self.handle)) as handle:
-            if any(entry.name != temp_names.MARK for entry in entries(handle)):
+            if any(entry.name != temp_names.ID_FILE for entry in entries(handle)):
                 return False
-            os.unlink(temp_names.MARK, dir_fd=handle)
+            os.unlink(temp_names.ID_FILE, dir_fd=handle)
         return self.remove_folder(name)
 
     def stage(self) -> StagedFile:

@@ -41,7 +41,7 @@ from aeorsync.runtime import randomness
 from aeorsync.runtime.disk import mounts, rename
 
 ATTRIBUTE: Final = "user.aeorsync.folder"
-FILE: Final = temp_names.MARK
+FILE: Final = temp_names.ID_FILE
 _TEXT: Final = (
     "{}\naeorsync knows this folder by this file. It is not synced; please leave it here.\n"
 )

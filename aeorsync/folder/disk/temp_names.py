@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from aeorsync.runtime import randomness
 
 PREFIX: Final = ".aeorsync-tmp-"
-MARK: Final = f"{PREFIX}folder"
+ID_FILE: Final = f"{PREFIX}folder"
 """Clients of all versions ignore it for its prefix, and never delete it for its ending."""
 _FORM: Final = re.compile(
     re.escape(PREFIX) + r"(?P<tag>[0-9a-f]{8})-(?:s|d|x(?P<inode>[0-9a-f]+))-[0-9a-f]{16}\Z"

@@ -29,7 +29,7 @@ StatFields: TypeAlias = tuple[int, int, int, int, int]
 GONE: Final[StatFields] = (0, 0, 0, 0, 0)
 """Stands for an entry that does not exist any more."""
 _AFTER: Final = temp_names.PREFIX[:-1] + chr(ord(temp_names.PREFIX[-1]) + 1)
-_PERMANENT: Final = frozenset({temp_names.MARK, private_marker.FILE, private_marker.EXEMPTION})
+_PERMANENT: Final = frozenset({temp_names.ID_FILE, private_marker.FILE, private_marker.EXEMPTION})
 _SIZE: Final = 20
 _FORM: Final = 2
 """The last format of `marshal` that always writes equal numbers as equal bytes."""

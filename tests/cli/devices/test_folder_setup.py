@@ -11,7 +11,7 @@ from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, Target
 from aeorsync.core.paths import parse
-from aeorsync.folder.disk.temp_names import MARK
+from aeorsync.folder.disk.temp_names import ID_FILE
 
 URL = "https://nas.example:6830"
 
@@ -45,7 +45,7 @@ def test_the_marks_of_a_folder_are_not_counted_among_its_files(
     monkeypatch.setattr(folder_setup.keeper, "run", lambda *_: Exit.OK)
     notes = tmp_path / "notes"
     notes.mkdir()
-    for name in ("a.txt", ".hidden", MARK):
+    for name in ("a.txt", ".hidden", ID_FILE):
         (notes / name).touch()
     node, path = Target(URL, "key"), parse("/notes")
     assert (
