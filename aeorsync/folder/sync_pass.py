@@ -532,7 +532,7 @@ class SyncPass:
             if part.path in self._skipped:
                 ledger.end_part(part.path)
                 temps.append(local.join(local.parent(part.path), part.temp))
-        ours = temp_names.Temp(pair.root.tag, "s")
+        ours = temp_names.TempName(pair.root.tag, "s")
         staged = [path for path in temps if temp_names.parse(local.name(path)) == ours]
         if staged:
             clean_temp_files(pair.root, ledger, staged, pair.clock)

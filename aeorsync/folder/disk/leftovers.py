@@ -22,7 +22,7 @@ from aeorsync.errors import AeorError
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.disk.root import ParentGoneError, SafeRoot
-from aeorsync.folder.disk.temp_names import Temp
+from aeorsync.folder.disk.temp_names import TempName
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, ProblemReason
@@ -65,14 +65,14 @@ def delete_obsolete_partials(root: SafeRoot, ledger: Ledger, is_running: Callabl
     for part in ledger.parts():
         if is_running(part.path) or ledger.pending_at(part.path) is not None:
             continue
-        if temp_names.parse(part.temp) == Temp(root.tag, "s"):
+        if temp_names.parse(part.temp) == TempName(root.tag, "s"):
             # What cannot be deleted now is left to `clean_temp_files`.
             with suppress(AeorError), root.at(part.path) as (folder, _):
                 os.unlink(part.temp, dir_fd=folder.handle)
         ledger.end_part(part.path)
 
 
-def _clean_up(folder: Directory, ledger: Ledger, name: str, temp: Temp) -> Problem | None:
+def _clean_up(folder: Directory, ledger: Ledger, name: str, temp: TempName) -> Problem | None:
     seen = folder.look(name)
     if seen is None:
         return None

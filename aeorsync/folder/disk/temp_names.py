@@ -26,7 +26,7 @@ _DELETED: Final = re.compile(r"\.(?:nfs[0-9a-f]{24}|fuse_hidden[0-9a-f]{16})\Z")
 _ROLE: Final = len(PREFIX) + 9
 
 
-class Temp(NamedTuple):
+class TempName(NamedTuple):
     """What the name of a temporary file says.
 
     Attributes:
@@ -49,12 +49,12 @@ def is_temp(name: str) -> bool:
     )
 
 
-def parse(name: str) -> Temp | None:
+def parse(name: str) -> TempName | None:
     """Return what a name says; None when it is not exactly of one of these forms."""
     found = _FORM.match(name)
     if found is None:
         return None
-    return Temp(found["tag"], name[_ROLE], int(found["inode"] or "0", 16))
+    return TempName(found["tag"], name[_ROLE], int(found["inode"] or "0", 16))
 
 
 def staged(tag: str) -> str:
