@@ -122,7 +122,7 @@ def test_staged_files_go_but_for_downloads_to_resume_and_those_of_others(world: 
 def test_a_staged_file_that_may_not_be_deleted_holds_nothing_up(a: Person) -> None:
     a.sync()
     with Ledger(a.ledger) as ledger:
-        a.make(temp_names.staged(ledger.journal.tag), "new")
+        a.make(temp_names.staged_name(ledger.journal.tag), "new")
     with patch.object(os, "unlink", side_effect=PermissionError):
         assert a.sync().uploaded == 1
 
@@ -137,7 +137,7 @@ def test_a_file_whose_name_nobody_knows_gets_one_that_is_seen(world: World) -> N
 
 
 def test_a_part_that_nobody_waits_for_goes_with_the_next_pass(world: World) -> None:
-    names = {path: temp_names.staged(world.root.tag) for path in ("needless", "awaited", "moving")}
+    names = {path: temp_names.staged_name(world.root.tag) for path in ("needless", "awaited", "moving")}
     for path, name in names.items():
         world.make(name)
         world.ledger.begin_part(PartialDownload(path, name, b""))

@@ -225,7 +225,7 @@ def test_a_dry_run_says_what_it_would_do_and_does_nothing(a: Person, b: Person) 
 def test_a_dry_run_leaves_the_temporary_files_of_a_sync_that_runs(a: Person) -> None:
     a.sync()
     with Ledger(a.ledger) as ledger:
-        arriving = a.path / temp_names.staged(ledger.journal.tag)
+        arriving = a.path / temp_names.staged_name(ledger.journal.tag)
     arriving.write_text("half")
     assert not a.sync(Options(dry_run=True)).problems
     assert arriving.exists()

@@ -309,7 +309,7 @@ class Directory:
 
     def stage(self) -> StagedFile:
         """Create an empty file under a temporary name; until it is placed, it is for us alone."""
-        name = temp_names.staged(self.settings.tag)
+        name = temp_names.staged_name(self.settings.tag)
         handle = os.open(name, _MAKE, 0o600, dir_fd=self.handle)
         return StagedFile(self.handle, name, handle, local.inode(os.fstat(handle)), self.settings.mode)
 
@@ -330,7 +330,7 @@ class Directory:
 
     def stage_link(self, target: str, mtime_ns: int) -> StagedFile:
         """Create a symlink under a temporary name."""
-        name = temp_names.staged(self.settings.tag)
+        name = temp_names.staged_name(self.settings.tag)
         try:
             os.symlink(target, name, dir_fd=self.handle)
         except OSError as error:

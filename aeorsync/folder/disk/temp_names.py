@@ -57,7 +57,7 @@ def parse(name: str) -> TempName | None:
     return TempName(found["tag"], name[_ROLE], int(found["inode"] or "0", 16))
 
 
-def staged(tag: str) -> str:
+def staged_name(tag: str) -> str:
     """Return a new name for content that is being written."""
     return f"{PREFIX}{tag}-s-{randomness.token_hex(8)}"
 
