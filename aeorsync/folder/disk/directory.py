@@ -482,7 +482,7 @@ class Directory:
         self._require_unchanged(name, expected)
         self.require_exact(name, in_any_form=True)
         # A crash from here on may leave the user's file under this name, whose inode tells so.
-        armed = temp_names.armed(self.settings.tag, staged.inode)
+        armed = temp_names.exchange_name(self.settings.tag, staged.inode)
         rename.replace(self.handle, staged.name, self.handle, armed)
         staged.name = armed
         try:

@@ -62,7 +62,7 @@ def staged_name(tag: str) -> str:
     return f"{PREFIX}{tag}-s-{randomness.token_hex(8)}"
 
 
-def armed(tag: str, inode: int) -> str:
+def exchange_name(tag: str, inode: int) -> str:
     """Return a new name for a staged file that is about to be exchanged with another."""
     return f"{PREFIX}{tag}-x{inode:x}-{randomness.token_hex(8)}"
 

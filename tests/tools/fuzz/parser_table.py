@@ -1173,7 +1173,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     Parser(
         "temporary name",
         lambda data: temp_names.parse(text(data)),
-        lines(temp_names.staged_name("0" * 8), temp_names.armed("0" * 8, 255)),
+        lines(temp_names.staged_name("0" * 8), temp_names.exchange_name("0" * 8, 255)),
         ("folder.disk.temp_names:parse",),
     ),
     # documents
