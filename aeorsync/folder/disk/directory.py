@@ -448,7 +448,7 @@ class Directory:
 
     def _displace(self, name: str, expected: Fingerprint) -> str:
         """Give an entry a temporary name, if it is as expected; return that name."""
-        temp_name = temp_names.displaced(self.settings.tag)
+        temp_name = temp_names.displaced_name(self.settings.tag)
         with self._expecting(name):
             inode = rename.rename_new(self.handle, name, self.handle, temp_name)
         if not self._is_unchanged(temp_name, expected.with_inode(inode)):

@@ -67,6 +67,6 @@ def exchange_name(tag: str, inode: int) -> str:
     return f"{PREFIX}{tag}-x{inode:x}-{randomness.token_hex(8)}"
 
 
-def displaced(tag: str) -> str:
+def displaced_name(tag: str) -> str:
     """Return a new name for a file that is about to be deleted."""
     return f"{PREFIX}{tag}-d-{randomness.token_hex(8)}"
