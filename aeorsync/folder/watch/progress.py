@@ -25,7 +25,7 @@ from aeorsync.folder.transfers import Transfer, TransferManager
 from aeorsync.runtime.concurrency.task_group import end
 
 EVERY_S: Final = 0.25
-_PATIENCE_S: Final = 0.5
+_MIN_REPORTED_PASS_S: Final = 0.5
 """Passes shorter than this are not reported as outstanding work."""
 _BYTES_S: Final = 1.0
 _NAMED: Final = 20
@@ -115,7 +115,7 @@ class ProgressMeter:
         late.sort(key=lambda one: one.done - one.size)
         waiting = len(self._reasons) + len(late)
         now = asyncio.get_running_loop().time()
-        is_long = self._began is not None and now - self._began >= _PATIENCE_S
+        is_long = self._began is not None and now - self._began >= _MIN_REPORTED_PASS_S
         waiting += max(sum(self._left.values()), int(is_long and not self._has_failed))
         left = sum(one.size - one.done for one in late)
         return Waiting(waiting, left, tuple(late[:_NAMED]))
