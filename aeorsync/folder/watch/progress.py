@@ -28,7 +28,7 @@ EVERY_S: Final = 0.25
 _MIN_REPORTED_PASS_S: Final = 0.5
 """Passes shorter than this are not reported as outstanding work."""
 _BYTES_S: Final = 1.0
-_NAMED: Final = 20
+_MAX_LISTED_PATHS: Final = 20
 _DELAYS: Final = {Phase.PUSH: DelayReason.SENDING, Phase.PULL: DelayReason.FETCHING}
 
 
@@ -118,7 +118,7 @@ class ProgressMeter:
         is_long = self._began is not None and now - self._began >= _MIN_REPORTED_PASS_S
         waiting += max(sum(self._left.values()), int(is_long and not self._has_failed))
         left = sum(one.size - one.done for one in late)
-        return Waiting(waiting, left, tuple(late[:_NAMED]))
+        return Waiting(waiting, left, tuple(late[:_MAX_LISTED_PATHS]))
 
     def _queues(self) -> Iterator[tuple[Phase, list[Transfer]]]:
         yield Phase.PUSH, list(self._traffic.uploads)
