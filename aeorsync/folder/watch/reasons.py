@@ -49,7 +49,7 @@ MAX_ECHO_S: Final = 3.0
 changed here for `_ECHO_S`, and at the latest after `MAX_ECHO_S`.
 """
 _CHANGING_RETRY_S: Final = 0.1
-MAX_AGAIN_S: Final = 30.0
+MAX_CHANGING_RETRY_S: Final = 30.0
 """Initial and maximum delay between retries of a path that keeps changing."""
 _REFUSED_S: Final = 5.0
 _MAX_REFUSED_S: Final = 300.0
@@ -155,7 +155,7 @@ class Reasons:
         self._pass_root_hash = remaining.root_hash
         self._is_full |= remaining.needs_full_pass
         for path in remaining.retry_paths:
-            self._later[path] = now + backoff(tries[path], _CHANGING_RETRY_S, MAX_AGAIN_S, jitter=1)
+            self._later[path] = now + backoff(tries[path], _CHANGING_RETRY_S, MAX_CHANGING_RETRY_S, jitter=1)
         for path, seconds in remaining.settling.items():
             self._later[path] = min(now + seconds, self._later.get(path, math.inf))
         self._deferred.extend(remaining.deferred)

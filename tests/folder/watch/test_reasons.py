@@ -5,7 +5,7 @@ import pytest
 from aeorsync.folder.context import RemainingWork
 from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.sync_pass import ScanScope
-from aeorsync.folder.watch.reasons import MAX_AGAIN_S, MAX_ECHO_S, SLICE, Reasons
+from aeorsync.folder.watch.reasons import MAX_CHANGING_RETRY_S, MAX_ECHO_S, SLICE, Reasons
 
 SOME = frozenset({"x"})
 
@@ -121,9 +121,9 @@ def test_after_a_failure_the_same_is_tried_again_and_the_server_is_asked_what_it
 def test_what_is_open_for_days_is_looked_at_again_every_half_minute() -> None:
     reasons = Reasons()
     reasons.pass_ended(RemainingWork(retry_paths={"x"}), {"x": 5000}, 100, is_much=False)
-    assert reasons.next_at() == 100 + MAX_AGAIN_S
+    assert reasons.next_at() == 100 + MAX_CHANGING_RETRY_S
     assert reasons.next(100) is None
-    assert reasons.next(100 + MAX_AGAIN_S) == ScanScope("local", SOME, remote=False)
+    assert reasons.next(100 + MAX_CHANGING_RETRY_S) == ScanScope("local", SOME, remote=False)
 
 
 def test_what_the_disk_refused_is_tried_again_after_longer_and_longer_pauses() -> None:
