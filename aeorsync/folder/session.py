@@ -55,7 +55,7 @@ from aeorsync.folder.sync_pass import ScanScope, SyncPair, SyncPass
 from aeorsync.folder.transfers import TransferManager
 from aeorsync.folder.watch.confirmations import poll_confirmations
 from aeorsync.folder.watch.progress import ProgressMeter
-from aeorsync.folder.watch.reasons import Reasons, hear_folder, hear_server, watch_over
+from aeorsync.folder.watch.reasons import PassTriggers, hear_folder, hear_server, watch_over
 from aeorsync.folder.watch.retry import Retry, keeps_folder_open
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock, WallClock
@@ -175,7 +175,7 @@ class FolderSync:
         """
         pair = self._opened
         pair.is_watching = True
-        triggers = Reasons(pair.traffic.wakeup)
+        triggers = PassTriggers(pair.traffic.wakeup)
         # Start watching first, or changes made during the first pass could be missed.
         async with watch_over(pair.root, pair.ledger, self.options, report) as watch:
             meter = ProgressMeter(pair.traffic, report, triggers, watch.written)
@@ -252,7 +252,7 @@ class FolderSync:
     # While watching
 
     async def _sync_continuously(
-        self, triggers: Reasons, meter: ProgressMeter, retry: Retry
+        self, triggers: PassTriggers, meter: ProgressMeter, retry: Retry
     ) -> None:
         async with meter.running() as metered:
 
@@ -286,7 +286,7 @@ class FolderSync:
                 scan_scope = await self._wait_for_trigger(triggers)
 
     async def _run_triggered_pass(
-        self, triggers: Reasons, scan_scope: ScanScope, report: Report
+        self, triggers: PassTriggers, scan_scope: ScanScope, report: Report
     ) -> None:
         """Run one pass and schedule its remaining work for later passes."""
         run = _Run(self._clock.monotonic(), triggers.urgency)
@@ -298,7 +298,7 @@ class FolderSync:
         outcome = await self._end(run, report)
         triggers.schedule_retries(scan_scope, outcome.problems, _now())
 
-    async def _wait_for_trigger(self, triggers: Reasons) -> ScanScope:
+    async def _wait_for_trigger(self, triggers: PassTriggers) -> ScanScope:
         """Wait for a trigger and return the scope of the next pass."""
         traffic = self._opened.traffic
         while (scan_scope := triggers.next(_now(), has_arrived=traffic.has_finished)) is None:
@@ -308,7 +308,7 @@ class FolderSync:
                     await triggers.wakeup.wait()
         return scan_scope
 
-    async def _watch_releases(self, triggers: Reasons) -> None:
+    async def _watch_releases(self, triggers: PassTriggers) -> None:
         """Request a full scan whenever the user releases held deletions or withheld paths."""
         while True:
             await self._wait_for_release()
@@ -500,7 +500,7 @@ class _Run(msgspec.Struct):
         return mended
 
 
-async def _wait_for_remote_change(triggers: Reasons) -> None:
+async def _wait_for_remote_change(triggers: PassTriggers) -> None:
     """Wait until the server reports a change."""
     while not (triggers.has_remote_changes and triggers.urgency.is_set):
         triggers.wakeup.clear()

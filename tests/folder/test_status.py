@@ -15,7 +15,7 @@ from aeorsync.folder.plan.holds import release
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME
 from aeorsync.folder.sync_pass import ScanScope, SyncPass
-from aeorsync.folder.watch.reasons import Reasons
+from aeorsync.folder.watch.reasons import PassTriggers
 from tests.folder.stories import (
     PUSH,
     Person,
@@ -121,7 +121,7 @@ async def test_a_problem_ends_when_its_file_is_deleted_on_the_server(a: Person) 
 
 
 def test_missing_content_is_requested_again_every_few_seconds() -> None:
-    reasons, now, look = Reasons(), 0.0, ScanScope()
+    reasons, now, look = PassTriggers(), 0.0, ScanScope()
     for _ in range(20):
         reasons.schedule_retries(look, [Problem("x", ProblemReason.MISSING_CONTENT, "")], now)
         due = reasons.next_at()

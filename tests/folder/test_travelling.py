@@ -25,7 +25,7 @@ from aeorsync.folder.model.events import (
 )
 from aeorsync.folder.transfers import TransferManager
 from aeorsync.folder.watch.progress import EVERY_S, ProgressMeter
-from aeorsync.folder.watch.reasons import Reasons
+from aeorsync.folder.watch.reasons import PassTriggers
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.deltas import Bases, Delta
@@ -178,7 +178,7 @@ async def test_a_film_that_has_travelled_is_not_read_again_because_its_commit_fa
 
 async def test_nobody_hears_that_nothing_waits_while_a_pass_has_it_in_hand() -> None:
     heard: list[Event] = []
-    reasons = Reasons()
+    reasons = PassTriggers()
     async with ProgressMeter(
         TransferManager(SystemClock()), heard.append, reasons
     ).running() as report:

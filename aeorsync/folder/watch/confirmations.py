@@ -14,7 +14,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Side
 from aeorsync.folder.plan import holds
 from aeorsync.folder.sync_pass import SyncPair
-from aeorsync.folder.watch.reasons import Reasons
+from aeorsync.folder.watch.reasons import PassTriggers
 from aeorsync.runtime import bridge
 
 POLL_S: Final = 3.0
@@ -22,7 +22,7 @@ MAX_PATHS: Final = 500
 """Paths in one request. The paths of a larger hold take turns."""
 
 
-async def poll_confirmations(pair: SyncPair, triggers: Reasons) -> None:
+async def poll_confirmations(pair: SyncPair, triggers: PassTriggers) -> None:
     """Start a full pass whenever a held deletion is newly confirmed, until cancelled."""
     if pair.options.max_delete.is_strict:
         return

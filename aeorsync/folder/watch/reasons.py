@@ -74,7 +74,7 @@ KINDS: Final = (
 _RETRY_S: Final = 5.0
 
 
-class Reasons:
+class PassTriggers:
     """Collects the triggers for the next pass. Times are from the event loop's clock.
 
     Attributes:
@@ -236,7 +236,7 @@ class Reasons:
             self._paths[path] = None
 
 
-async def hear_server(server: Server, scope: RemoteScope, triggers: Reasons) -> None:
+async def hear_server(server: Server, scope: RemoteScope, triggers: PassTriggers) -> None:
     """Register the server's events as triggers, until cancelled."""
     prefix = scope.prefix or None
     while True:
@@ -274,7 +274,7 @@ def watch_over(root: SafeRoot, ledger: Ledger, options: Options, report: Report)
     return Watch(root, rules, report, Pace(quiet=options.debounce_s, rescan=options.rescan_s))
 
 
-async def hear_folder(watch: Watch, root: SafeRoot, ledger: Ledger, triggers: Reasons) -> None:
+async def hear_folder(watch: Watch, root: SafeRoot, ledger: Ledger, triggers: PassTriggers) -> None:
     """Register local changes as triggers, until cancelled."""
     while True:
         paths = await watch.changed()

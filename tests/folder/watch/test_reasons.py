@@ -5,13 +5,13 @@ import pytest
 from aeorsync.folder.context import RemainingWork
 from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.sync_pass import ScanScope
-from aeorsync.folder.watch.reasons import MAX_CHANGING_RETRY_S, MAX_ECHO_S, SLICE, Reasons
+from aeorsync.folder.watch.reasons import MAX_CHANGING_RETRY_S, MAX_ECHO_S, SLICE, PassTriggers
 
 SOME = frozenset({"x"})
 
 
 def test_what_changed_here_is_looked_at_once() -> None:
-    reasons = Reasons()
+    reasons = PassTriggers()
     assert (reasons.next(0), reasons.next_at()) == (None, None)
     reasons.add_local(["x"])
     assert reasons.next(0) == ScanScope("local", SOME, remote=False)
@@ -19,7 +19,7 @@ def test_what_changed_here_is_looked_at_once() -> None:
 
 
 def test_the_latest_changes_go_first() -> None:
-    reasons = Reasons()
+    reasons = PassTriggers()
     reasons.add_local(map(str, range(SLICE + 1)))
     reasons.add_local(["0"])
     latest = frozenset({"0", *map(str, range(2, SLICE + 1))})
@@ -28,7 +28,7 @@ def test_the_latest_changes_go_first() -> None:
 
 
 def test_the_report_of_our_own_commit_is_no_reason() -> None:
-    reasons = Reasons()
+    reasons = PassTriggers()
     reasons.add_local(["x"])
     reasons.next(0)
     reasons.remote(["x"], "ours")  # before the answer was recorded
@@ -40,7 +40,7 @@ def test_the_report_of_our_own_commit_is_no_reason() -> None:
 
 @pytest.mark.parametrize("is_late", [False, True])
 def test_what_others_committed_before_or_after_ours_is_a_reason(*, is_late: bool) -> None:
-    reasons = Reasons()
+    reasons = PassTriggers()
     reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
     told = ["ours", "theirs"] if is_late else ["theirs"]
     for root in told:
@@ -53,7 +53,7 @@ def test_what_others_committed_before_or_after_ours_is_a_reason(*, is_late: bool
 
 
 def test_a_server_that_does_not_say_what_its_changes_led_to_is_always_asked() -> None:
-    reasons = Reasons()
+    reasons = PassTriggers()
     reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
     reasons.remote(["x"])
     reasons.remote(["x"], "ours")
@@ -61,7 +61,7 @@ def test_a_server_that_does_not_say_what_its_changes_led_to_is_always_asked() ->
 
 
 def test_news_wait_for_an_edit_only_after_much_was_sent() -> None:
-    reasons = Reasons()
+    reasons = PassTriggers()
     reasons.remote()
     reasons.add_local(["x"])
     assert reasons.next(0) == ScanScope("local", SOME)
@@ -79,7 +79,7 @@ def test_news_wait_for_an_edit_only_after_much_was_sent() -> None:
 
 
 def test_news_do_not_wait_for_edits_for_ever() -> None:
-    reasons = Reasons()
+    reasons = PassTriggers()
     reasons.pass_ended(RemainingWork(has_remote_changes=True), {}, 0, is_much=True)
     now = 0.0
     while now < MAX_ECHO_S:
@@ -91,7 +91,7 @@ def test_news_do_not_wait_for_edits_for_ever() -> None:
 
 
 def test_what_was_left_for_something_urgent_goes_on_once_there_is_nothing_else() -> None:
-    reasons = Reasons()
+    reasons = PassTriggers()
     reasons.pass_ended(RemainingWork(deferred=["x"]), {}, 0, is_much=False)
     reasons.add_local(["urgent"])
     assert reasons.next(0) == ScanScope("local", frozenset({"urgent"}), remote=False)
@@ -102,7 +102,7 @@ def test_what_was_left_for_something_urgent_goes_on_once_there_is_nothing_else()
 
 def test_what_changed_here_is_named_to_a_pass_also_after_one_over_everything() -> None:
     """Only then is it read where dates do not tell of every change."""
-    reasons = Reasons()
+    reasons = PassTriggers()
     reasons.add_local(SOME)
     reasons.add_local(None)
     assert reasons.next(0) == ScanScope("interval", None)
@@ -110,7 +110,7 @@ def test_what_changed_here_is_named_to_a_pass_also_after_one_over_everything() -
 
 
 def test_after_a_failure_the_same_is_tried_again_and_the_server_is_asked_what_it_got() -> None:
-    reasons = Reasons()
+    reasons = PassTriggers()
     reasons.pass_failed(ScanScope("local", SOME, remote=False))
     assert reasons.next(0) == ScanScope("retry", SOME, remote=True, all_pending=True)
     reasons.pass_failed(ScanScope())
@@ -119,7 +119,7 @@ def test_after_a_failure_the_same_is_tried_again_and_the_server_is_asked_what_it
 
 
 def test_what_is_open_for_days_is_looked_at_again_every_half_minute() -> None:
-    reasons = Reasons()
+    reasons = PassTriggers()
     reasons.pass_ended(RemainingWork(retry_paths={"x"}), {"x": 5000}, 100, is_much=False)
     assert reasons.next_at() == 100 + MAX_CHANGING_RETRY_S
     assert reasons.next(100) is None
@@ -127,7 +127,7 @@ def test_what_is_open_for_days_is_looked_at_again_every_half_minute() -> None:
 
 
 def test_what_the_disk_refused_is_tried_again_after_longer_and_longer_pauses() -> None:
-    reasons, now, pauses = Reasons(), 0.0, list[float]()
+    reasons, now, pauses = PassTriggers(), 0.0, list[float]()
     problems = [Problem("x", ProblemReason.DISK, ""), Problem("y", ProblemReason.NAME, "")]
     look = ScanScope("local", SOME)
     for _ in range(8):
@@ -146,7 +146,7 @@ def test_what_the_disk_refused_is_tried_again_after_longer_and_longer_pauses() -
 
 
 def test_a_server_that_lags_is_asked_again_about_everything() -> None:
-    reasons = Reasons()
+    reasons = PassTriggers()
     reasons.schedule_retries(ScanScope(), [Problem("x", ProblemReason.UNHEARD, "")], 0)
     at = reasons.next_at()
     assert at
