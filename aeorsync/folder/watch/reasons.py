@@ -236,7 +236,7 @@ class PassTriggers:
             self._paths[path] = None
 
 
-async def hear_server(server: Server, scope: RemoteScope, triggers: PassTriggers) -> None:
+async def listen_to_server(server: Server, scope: RemoteScope, triggers: PassTriggers) -> None:
     """Register the server's events as triggers, until cancelled."""
     prefix = scope.prefix or None
     while True:
