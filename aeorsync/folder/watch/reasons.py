@@ -274,7 +274,7 @@ def watch_over(root: SafeRoot, ledger: Ledger, options: Options, report: Report)
     return Watch(root, rules, report, Pace(quiet=options.debounce_s, rescan=options.rescan_s))
 
 
-async def hear_folder(watch: Watch, root: SafeRoot, ledger: Ledger, triggers: PassTriggers) -> None:
+async def listen_to_folder(watch: Watch, root: SafeRoot, ledger: Ledger, triggers: PassTriggers) -> None:
     """Register local changes as triggers, until cancelled."""
     while True:
         paths = await watch.changed()
