@@ -55,7 +55,7 @@ from aeorsync.folder.sync_pass import ScanScope, SyncPair, SyncPass
 from aeorsync.folder.transfers import TransferManager
 from aeorsync.folder.watch.confirmations import poll_confirmations
 from aeorsync.folder.watch.progress import ProgressMeter
-from aeorsync.folder.watch.reasons import PassTriggers, listen_to_folder, listen_to_server, watch_over
+from aeorsync.folder.watch.reasons import PassTriggers, listen_to_folder, listen_to_server, create_watcher
 from aeorsync.folder.watch.retry import Retry, keeps_folder_open
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock, WallClock
@@ -177,7 +177,7 @@ class FolderSync:
         pair.is_watching = True
         triggers = PassTriggers(pair.traffic.wakeup)
         # Start watching first, or changes made during the first pass could be missed.
-        async with watch_over(pair.root, pair.ledger, self.options, report) as watch:
+        async with create_watcher(pair.root, pair.ledger, self.options, report) as watch:
             meter = ProgressMeter(pair.traffic, report, triggers, watch.written)
             await task_group(
                 listen_to_folder(watch, pair.root, pair.ledger, triggers),

@@ -262,7 +262,7 @@ def _paths_of(event: Any, scope: RemoteScope) -> list[str] | None:  # noqa: ANN4
     return [path for path in paths if path is not None]
 
 
-def watch_over(root: SafeRoot, ledger: Ledger, options: Options, report: Report) -> Watch:
+def create_watcher(root: SafeRoot, ledger: Ledger, options: Options, report: Report) -> Watch:
     """Return a watcher for a folder. It starts when entered, and reports its problems."""
     given = Ignore.parse(options.include, options.exclude)
 
