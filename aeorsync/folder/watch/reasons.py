@@ -281,13 +281,13 @@ async def listen_to_folder(watch: Watch, root: SafeRoot, ledger: Ledger, trigger
         if paths:
             # Each pass writes to the ledger, which may lie in the folder.
             excluded = await bridge.run(ledger.journal.exclusions.all)
-            paths = frozenset(path for path in paths if not _is_apart(path, excluded))
+            paths = frozenset(path for path in paths if not _is_excluded(path, excluded))
             if not paths:
                 continue
         triggers.add_local(paths if root.preserves_names else _as_named(paths))
 
 
-def _is_apart(path: str, excluded: Mapping[str, str]) -> bool:
+def _is_excluded(path: str, excluded: Mapping[str, str]) -> bool:
     """Whether a change is in an excluded path, and cannot end that exclusion."""
     is_rechecked = excluded.get(path) in exclusions.RECHECKED
     return not is_rechecked and not excluded.keys().isdisjoint(local.path_and_ancestors(path))
