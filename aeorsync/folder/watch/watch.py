@@ -47,7 +47,7 @@ from aeorsync.runtime.disk.open_files import entries
 
 MAX_PATHS: Final = 100_000
 """Maximum number of changed paths reported individually. More cause a full scan."""
-FEW: Final = 8
+SMALL_BURST_PATHS: Final = 8
 _STILL_S: Final = 1.0
 _MAX_WRITING_S: Final = 2.5
 """A file that is written to all the time is reported so long after it began, again and again."""
@@ -87,7 +87,7 @@ class Pace:
 
     Attributes:
         quiet: A burst is over when nothing has happened for so long.
-        few: The same for a burst of at most `FEW` paths, if that is less. It is longer than a feed
+        few: The same for a burst of at most `SMALL_BURST_PATHS` paths, if that is less. It is longer than a feed
             gathers events before it delivers them, so a burst that goes on is noticed.
         rescan: Time between two scans of the whole folder.
         poll: The same where not everything can be watched, or others change the folder unseen.
@@ -446,7 +446,7 @@ class Watch:
         due = self._last_full_scan + rest
         if self._paths or self._is_everything:
             quiet = self._pace.quiet
-            is_few = len(self._paths) <= FEW and not self._is_everything
+            is_few = len(self._paths) <= SMALL_BURST_PATHS and not self._is_everything
             wait = min(self._pace.few, quiet) if is_few else quiet
             if is_few and self._unsure.isdisjoint(self._paths):
                 wait = 0.0

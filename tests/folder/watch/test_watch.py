@@ -14,7 +14,7 @@ import pytest
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.model.events import Problem
 from aeorsync.folder.watch import watch as watch_module
-from aeorsync.folder.watch.watch import FEW, FileChange, Pace, Watch
+from aeorsync.folder.watch.watch import SMALL_BURST_PATHS, FileChange, Pace, Watch
 from aeorsync.runtime.disk import inotify, mounts
 
 SLOW = Pace(quiet=0.03, rescan=100.0, poll=100.0)
@@ -169,7 +169,7 @@ async def test_a_few_paths_are_told_sooner_than_many(root: SafeRoot) -> None:
     async with watching(root, Pace(quiet=60.0, few=0.02, rescan=100.0, poll=100.0)) as watch:
         write(root, "one")
         assert await told(watch, "one") == {"one"}
-        for number in range(FEW + 1):
+        for number in range(SMALL_BURST_PATHS + 1):
             watch._process_events([(FileChange.CHANGED, f"{number}")])
         assert await quiet(watch)
 
