@@ -37,7 +37,7 @@ from aeorsync.folder.observe import exclusions
 from aeorsync.folder.scan.ignore import Ignore, Selection
 from aeorsync.folder.scan.scan import PRIVATE
 from aeorsync.folder.sync_pass import ScanScope
-from aeorsync.folder.watch.watch import Pace, Skip, Watch
+from aeorsync.folder.watch.watch import WatchTiming, Skip, Watch
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.backoff import backoff
 
@@ -271,7 +271,7 @@ def create_watcher(root: SafeRoot, ledger: Ledger, options: Options, report: Rep
         excluded = [at for at, what in ledger.journal.exclusions.all().items() if what != PRIVATE]
         return Selection(root, given.without(excluded)).ignores
 
-    return Watch(root, rules, report, Pace(quiet=options.debounce_s, rescan=options.rescan_s))
+    return Watch(root, rules, report, WatchTiming(quiet=options.debounce_s, rescan=options.rescan_s))
 
 
 async def listen_to_folder(watch: Watch, root: SafeRoot, ledger: Ledger, triggers: PassTriggers) -> None:

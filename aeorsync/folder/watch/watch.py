@@ -82,7 +82,7 @@ _REST_MS: Final = 50
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Pace:
+class WatchTiming:
     """How long a watcher waits, in seconds.
 
     Attributes:
@@ -295,7 +295,7 @@ class Watch:
         root: SafeRoot,
         rules: Callable[[], Skip],
         on_problem: Callable[[Problem], None],
-        pace: Pace,
+        pace: WatchTiming,
     ) -> None:
         """Prepare the watcher. ``on_problem`` is called in the loop if watching is limited.
 

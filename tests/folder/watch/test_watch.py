@@ -14,16 +14,16 @@ import pytest
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.model.events import Problem
 from aeorsync.folder.watch import watch as watch_module
-from aeorsync.folder.watch.watch import SMALL_BURST_PATHS, FileChange, Pace, Watch
+from aeorsync.folder.watch.watch import SMALL_BURST_PATHS, FileChange, WatchTiming, Watch
 from aeorsync.runtime.disk import inotify, mounts
 
-SLOW = Pace(quiet=0.03, rescan=100.0, poll=100.0)
-PATIENT = Pace(quiet=60.0, few=60.0, rescan=100.0, poll=100.0)
-OFTEN = Pace(quiet=0.03, rescan=100.0, poll=0.05)
+SLOW = WatchTiming(quiet=0.03, rescan=100.0, poll=100.0)
+PATIENT = WatchTiming(quiet=60.0, few=60.0, rescan=100.0, poll=100.0)
+OFTEN = WatchTiming(quiet=0.03, rescan=100.0, poll=0.05)
 
 
 @asynccontextmanager
-async def watching(root: SafeRoot, pace: Pace = SLOW, says: str = "") -> AsyncIterator[Watch]:
+async def watching(root: SafeRoot, pace: WatchTiming = SLOW, says: str = "") -> AsyncIterator[Watch]:
     """Watch all but ``skipped``; one trouble is told if it ``says`` something, else none."""
     troubles: list[Problem] = []
     async with Watch(
@@ -166,7 +166,7 @@ async def test_a_file_that_stays_open_is_told_once_it_is_still_or_every_few_seco
 
 
 async def test_a_few_paths_are_told_sooner_than_many(root: SafeRoot) -> None:
-    async with watching(root, Pace(quiet=60.0, few=0.02, rescan=100.0, poll=100.0)) as watch:
+    async with watching(root, WatchTiming(quiet=60.0, few=0.02, rescan=100.0, poll=100.0)) as watch:
         write(root, "one")
         assert await told(watch, "one") == {"one"}
         for number in range(SMALL_BURST_PATHS + 1):
@@ -209,7 +209,7 @@ async def test_very_much_at_once_is_the_whole_folder(
     root: SafeRoot, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watch_module, "MAX_PATHS", 50)
-    async with watching(root, Pace(quiet=1.0, few=1.0, rescan=100.0, poll=100.0)) as watch:
+    async with watching(root, WatchTiming(quiet=1.0, few=1.0, rescan=100.0, poll=100.0)) as watch:
         for number in range(60):
             (root.path / str(number)).touch()
         async with asyncio.timeout(60):
