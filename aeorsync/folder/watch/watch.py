@@ -111,7 +111,7 @@ class FileChange(Enum):
     EVERYTHING = "anything may have changed"
 
 
-Piece: TypeAlias = tuple[FileChange, str]
+PathEvent: TypeAlias = tuple[FileChange, str]
 
 
 class Skip(Protocol):
@@ -155,7 +155,7 @@ class Feed:
         for handle in (self._queue, self._wake, self._waker):
             os.close(handle)
 
-    def run(self, deliver: Callable[[list[Piece]], None]) -> None:
+    def run(self, deliver: Callable[[list[PathEvent]], None]) -> None:
         """Deliver events until stopped. Blocking."""
         self._add("")
         deliver([(FileChange.LIMITED if self._is_limited else FileChange.WATCHING, "")])
@@ -172,7 +172,7 @@ class Feed:
             if changes := list(self._read()):
                 deliver(changes)
 
-    def _read(self) -> Iterator[Piece]:
+    def _read(self) -> Iterator[PathEvent]:
         was_limited = self._is_limited
         events = list(inotify.read(self._queue))
         if any(event.mask & (Mask.IS_FOLDER | Mask.OVERFLOW) for event in events):
@@ -183,7 +183,7 @@ class Feed:
         if self._is_limited and not was_limited:
             yield FileChange.LIMITED, ""
 
-    def _translate_event(self, event: Event) -> Iterator[Piece]:
+    def _translate_event(self, event: Event) -> Iterator[PathEvent]:
         mask = event.mask
         if mask & Mask.OVERFLOW:
             # Folders that were created meanwhile are not watched yet.
@@ -206,7 +206,7 @@ class Feed:
         else:
             yield from self._entry(local.join(folder, event.name), mask)
 
-    def _entry(self, path: str, mask: Mask) -> Iterator[Piece]:
+    def _entry(self, path: str, mask: Mask) -> Iterator[PathEvent]:
         is_text = names.is_text(path)
         if mask & Mask.MODIFY:
             # An ignored log is written to all day.
@@ -376,10 +376,10 @@ class Watch:
                 return self._feed.run(self._deliver)
         return self._deliver([(FileChange.LIMITED, "")])
 
-    def _deliver(self, changes: list[Piece]) -> None:
+    def _deliver(self, changes: list[PathEvent]) -> None:
         self._loop.call_soon_threadsafe(self._process_events, changes)
 
-    def _process_events(self, changes: list[Piece]) -> None:
+    def _process_events(self, changes: list[PathEvent]) -> None:
         """Process events from the feed, in the event loop."""
         now = self._loop.time()
         last = ""
