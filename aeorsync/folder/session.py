@@ -55,7 +55,12 @@ from aeorsync.folder.sync_pass import ScanScope, SyncPair, SyncPass
 from aeorsync.folder.transfers import TransferManager
 from aeorsync.folder.watch.confirmations import poll_confirmations
 from aeorsync.folder.watch.progress import ProgressMeter
-from aeorsync.folder.watch.reasons import PassTriggers, listen_to_folder, listen_to_server, create_watcher
+from aeorsync.folder.watch.reasons import (
+    PassTriggers,
+    create_watcher,
+    listen_to_folder,
+    listen_to_server,
+)
 from aeorsync.folder.watch.retry import Retry, keeps_folder_open
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock, WallClock

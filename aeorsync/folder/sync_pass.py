@@ -33,7 +33,7 @@ from aeorsync.folder.conflicts import (
 from aeorsync.folder.context import PassContext, PassStats, RemainingWork, Urgency
 from aeorsync.folder.disk import directory_ids, identity, temp_names
 from aeorsync.folder.disk.file_content import read_files
-from aeorsync.folder.disk.leftovers import delete_obsolete_partials, clean_temp_files
+from aeorsync.folder.disk.leftovers import clean_temp_files, delete_obsolete_partials
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download.local_writer import LocalWriter, apply_case_renames
 from aeorsync.folder.download.pull import pull
@@ -517,10 +517,14 @@ class SyncPass:
     def _clean_temp_files(self, scan: Scan) -> None:
         self._drop_obsolete_parts()
         # Another scan follows, so only the problems of the cleanup are kept.
-        self._problems[:] = clean_temp_files(self._pair.root, self._ledger, scan.temps, self._pair.clock)
+        self._problems[:] = clean_temp_files(
+            self._pair.root, self._ledger, scan.temps, self._pair.clock
+        )
 
     def _drop_obsolete_parts(self) -> None:
-        delete_obsolete_partials(self._pair.root, self._ledger, self._pair.traffic.downloads.__contains__)
+        delete_obsolete_partials(
+            self._pair.root, self._ledger, self._pair.traffic.downloads.__contains__
+        )
 
     def _remove_stale_temps(self) -> None:
         """Delete our partial downloads of ignored files, and those that moved with a folder."""

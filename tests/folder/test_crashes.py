@@ -12,7 +12,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.folder.disk import temp_names
-from aeorsync.folder.disk.leftovers import delete_obsolete_partials, clean_temp_files
+from aeorsync.folder.disk.leftovers import clean_temp_files, delete_obsolete_partials
 from aeorsync.folder.ledger.ledger import Ledger, PartialDownload
 from aeorsync.runtime.clock import SystemClock
 from tests.folder.stories import Person, are_equal
@@ -137,7 +137,9 @@ def test_a_file_whose_name_nobody_knows_gets_one_that_is_seen(world: World) -> N
 
 
 def test_a_part_that_nobody_waits_for_goes_with_the_next_pass(world: World) -> None:
-    names = {path: temp_names.staged_name(world.root.tag) for path in ("needless", "awaited", "moving")}
+    names = {
+        path: temp_names.staged_name(world.root.tag) for path in ("needless", "awaited", "moving")
+    }
     for path, name in names.items():
         world.make(name)
         world.ledger.begin_part(PartialDownload(path, name, b""))

@@ -27,4 +27,6 @@ def test_only_a_look_that_is_sure_stands_for_the_content(
     give = Upload("file", look, None, "", "", None, is_unread=True)
     plan = Plan(uploads=[give], remote_deletes=[DeleteRemote("before", was, "")])
     read_moved(root, plan)
-    assert plan.uploads == [give._replace(content=file_content.content_from_bytes(found), is_unread=False)]
+    assert plan.uploads == [
+        give._replace(content=file_content.content_from_bytes(found), is_unread=False)
+    ]

@@ -311,7 +311,9 @@ class Directory:
         """Create an empty file under a temporary name; until it is placed, it is for us alone."""
         name = temp_names.staged_name(self.settings.tag)
         handle = os.open(name, _MAKE, 0o600, dir_fd=self.handle)
-        return StagedFile(self.handle, name, handle, local.inode(os.fstat(handle)), self.settings.mode)
+        return StagedFile(
+            self.handle, name, handle, local.inode(os.fstat(handle)), self.settings.mode
+        )
 
     def restage(self, name: str) -> StagedFile | None:
         """Open a file that an earlier run staged; None when it is gone, or not only ours."""
@@ -326,7 +328,9 @@ class Directory:
         if not stat.S_ISREG(seen.st_mode) or seen.st_nlink != 1:
             os.close(handle)
             return None
-        return StagedFile(self.handle, name, handle, local.inode(seen), self.settings.mode, seen.st_size)
+        return StagedFile(
+            self.handle, name, handle, local.inode(seen), self.settings.mode, seen.st_size
+        )
 
     def stage_link(self, target: str, mtime_ns: int) -> StagedFile:
         """Create a symlink under a temporary name."""
@@ -498,7 +502,9 @@ class Directory:
         self._put_back(staged, name)
         self._raise_changed(name)
 
-    def _put_over_without_exchange(self, staged: StagedFile, name: str, expected: Fingerprint) -> None:
+    def _put_over_without_exchange(
+        self, staged: StagedFile, name: str, expected: Fingerprint
+    ) -> None:
         """Replace an entry without an atomic exchange. The name is briefly missing."""
         temp_name = self._displace(name, expected)
         try:

@@ -66,7 +66,9 @@ def store_ids(ledger: Ledger, ids: Mapping[str, int]) -> None:
     """Store the IDs of those paths that are synced directories."""
     with ledger.transaction(durable=False):
         rows = ((path, ledger.synced_state(path)) for path in ids)
-        known = [(path, synced) for path, synced in rows if synced and synced.kind is Kind.DIRECTORY]
+        known = [
+            (path, synced) for path, synced in rows if synced and synced.kind is Kind.DIRECTORY
+        ]
         ledger.record((path, replace(synced, mtime_ns=ids[path])) for path, synced in known)
 
 

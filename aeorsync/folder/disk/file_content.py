@@ -53,7 +53,9 @@ class ReadResults(msgspec.Struct):
     failed: dict[str, AeorError] = msgspec.field(default_factory=dict)
 
 
-def read_files(root: SafeRoot, fingerprints: Mapping[str, Fingerprint], *, keep_data: bool = True) -> ReadResults:
+def read_files(
+    root: SafeRoot, fingerprints: Mapping[str, Fingerprint], *, keep_data: bool = True
+) -> ReadResults:
     """Read whole files whose fingerprints are unchanged since the scan. Blocking.
 
     With ``keep_data`` their data is returned too, so all of them must fit into memory.
@@ -92,7 +94,9 @@ def read_edited(root: SafeRoot, source: Upload, *, may_grow: bool) -> Content:
     return found
 
 
-def require_content(handle: int, fingerprint: Fingerprint, found: Content, *, may_grow: bool) -> None:
+def require_content(
+    handle: int, fingerprint: Fingerprint, found: Content, *, may_grow: bool
+) -> None:
     """Raise `StaleError` unless an open file still has the content that was read.
 
     With ``may_grow`` it is enough that the file begins with that content, like a growing log. The
@@ -103,7 +107,11 @@ def require_content(handle: int, fingerprint: Fingerprint, found: Content, *, ma
     if found.size == fingerprint.size:
         if Fingerprint.of(seen) == fingerprint:
             return
-        has_grown = may_grow and seen.st_size >= fingerprint.size and local.inode(seen) == fingerprint.inode
+        has_grown = (
+            may_grow
+            and seen.st_size >= fingerprint.size
+            and local.inode(seen) == fingerprint.inode
+        )
         if has_grown and _hash(handle, fingerprint.size) == found.hash:
             return
     raise StaleError(_CHANGED)
@@ -125,7 +133,9 @@ def read_wanted_chunks(
                     if name in left:
                         left.remove(name)
                         chunks.append(pack(name, fresh.chunks[name]))
-            elif ranges := [chunk_range for chunk_range in local.chunk_ranges(packed) if chunk_range.id in left]:
+            elif ranges := [
+                chunk_range for chunk_range in local.chunk_ranges(packed) if chunk_range.id in left
+            ]:
                 try:
                     chunks += _read_ranges(parents, source, ranges)
                 except AeorError as error:
@@ -169,11 +179,15 @@ class ParentDirectoryCache:
         self._folder = None
 
 
-def _read_ranges(parents: ParentDirectoryCache, source: Upload, ranges: list[ChunkRange]) -> list[Chunk]:
+def _read_ranges(
+    parents: ParentDirectoryCache, source: Upload, ranges: list[ChunkRange]
+) -> list[Chunk]:
     # `read_range` checks each chunk's hash, so it does not matter what else has changed.
     folder = parents.folder_of(source.path)
     with disk_errors(source.path), folder.open(local.name(source.path)) as handle:
-        return [pack(one.id, read_range(handle, one, folder.settings.chunking)[1]) for one in ranges]
+        return [
+            pack(one.id, read_range(handle, one, folder.settings.chunking)[1]) for one in ranges
+        ]
 
 
 def modes_of(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:
@@ -201,7 +215,9 @@ def require_unchanged(handle: int, fingerprint: Fingerprint) -> int:
     found = os.fstat(handle)
     fingerprints = found.st_size, found.st_mtime_ns, found.st_ctime_ns, found.st_ino
     # The quick comparison mostly suffices; else compare the fingerprints.
-    is_same = fingerprints == fingerprint[1:5] and found.st_mode & _MODE == (_RUN if fingerprint.executable else _PLAIN)
+    is_same = fingerprints == fingerprint[1:5] and found.st_mode & _MODE == (
+        _RUN if fingerprint.executable else _PLAIN
+    )
     if not is_same and (fingerprint.kind is not Kind.FILE or Fingerprint.of(found) != fingerprint):
         raise StaleError(_CHANGED)
     return found.st_mode & 0o777
@@ -334,7 +350,9 @@ def _cut(part: bytes | memoryview, chunking: Chunking) -> Cut:
 def _pieces(handle: int, max_bytes: int | None) -> Iterator[bytes]:
     """Yield the file, piece by piece, unless the caller is cancelled."""
     at = 0
-    while data := os.pread(handle, _PIECE if max_bytes is None else min(_PIECE, max_bytes - at), at):
+    while data := os.pread(
+        handle, _PIECE if max_bytes is None else min(_PIECE, max_bytes - at), at
+    ):
         yield data
         at += len(data)
         bridge.wait_for_end()

@@ -33,7 +33,9 @@ _FOREIGN_NS: Final = 7 * 24 * 3600 * 1_000_000_000
 _NAMELESS: Final = "left by aeorsync"
 
 
-def clean_temp_files(root: SafeRoot, ledger: Ledger, found: Iterable[str], clock: WallClock) -> list[Problem]:
+def clean_temp_files(
+    root: SafeRoot, ledger: Ledger, found: Iterable[str], clock: WallClock
+) -> list[Problem]:
     """Clean up the temporary files of earlier runs; no download of this run may be under way.
 
     ``found`` are those that a scan met (`Scan.temps`).
@@ -57,7 +59,9 @@ def clean_temp_files(root: SafeRoot, ledger: Ledger, found: Iterable[str], clock
     return problems
 
 
-def delete_obsolete_partials(root: SafeRoot, ledger: Ledger, is_running: Callable[[str], bool]) -> None:
+def delete_obsolete_partials(
+    root: SafeRoot, ledger: Ledger, is_running: Callable[[str], bool]
+) -> None:
     """Delete partial downloads that no pending remote change needs. Blocking.
 
     Downloads for which ``is_running`` returns true are kept.

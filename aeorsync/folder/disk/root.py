@@ -104,7 +104,9 @@ class SafeRoot:
         self._known = known
         self._is_marked = False
         self.id = RootId.of(self._handle)
-        self.settings = RootSettings(tag, found.st_dev, 0o777 & ~_umask(), self._leads_to, chunking)
+        self.settings = RootSettings(
+            tag, found.st_dev, 0o777 & ~_umask(), self._leads_to, chunking
+        )
         self.chunking = chunking
         if known is not None and not known.is_at(self._handle, self.id):
             self.close()
@@ -373,7 +375,9 @@ class DiskClock:
         Rather too few than too many, so that no change seems older than it is.
         """
         now = self._clock.now_ns()
-        if self._root.is_shared and (self._measured_at_ns is None or abs(now - self._measured_at_ns) > _CLOCK_OFFSET_TTL_NS):
+        if self._root.is_shared and (
+            self._measured_at_ns is None or abs(now - self._measured_at_ns) > _CLOCK_OFFSET_TTL_NS
+        ):
             with suppress(AeorError, OSError), self._root.folder() as top:
                 with closing(top.stage()) as staged:
                     dated = os.stat(staged.name, dir_fd=top.handle).st_mtime_ns

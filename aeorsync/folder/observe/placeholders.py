@@ -50,7 +50,9 @@ class Placeholders:
         if may_be_one:
             remote_size = state.size if state is not None and state.kind == Kind.FILE else None
             sizes = (self._root.size(path), remote_size)
-            if any(size is not None and program_files.is_placeholder(name, size) for size in sizes):
+            if any(
+                size is not None and program_files.is_placeholder(name, size) for size in sizes
+            ):
                 return True
         return self.has_placeholder(path)
 

@@ -112,7 +112,11 @@ class Planner:
         state: None if the path does not exist, or `UNCHANGED` for the synced state. ``is_unseen``
         means that the server has never seen the synced version.
         """
-        if isinstance(reported, RemoteState) and reported.losers and program_files.is_git_bookkeeping(path):
+        if (
+            isinstance(reported, RemoteState)
+            and reported.losers
+            and program_files.is_git_bookkeeping(path)
+        ):
             reported = self._without_losers(path, reported)
         before = None if synced is None else synced.state
         local_state = before if change is None else change.state

@@ -226,7 +226,9 @@ class Ignore(msgspec.Struct, frozen=True):
 
     def includes(self, name: str, *, is_folder: bool) -> bool:
         """Whether an entry of this directory is synced itself."""
-        return not (self.ignores(name, is_folder=is_folder) or (is_folder and self.is_traversed_only(name)))
+        return not (
+            self.ignores(name, is_folder=is_folder) or (is_folder and self.is_traversed_only(name))
+        )
 
     def _matches_ignore(self, name: str, *, is_folder: bool) -> bool:
         for level in self.excluded:

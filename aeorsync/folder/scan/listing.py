@@ -33,7 +33,9 @@ _PERMANENT: Final = frozenset({temp_names.ID_FILE, private_marker.FILE, private_
 _SIZE: Final = 20
 _FORM: Final = 2
 """The last format of `marshal` that always writes equal numbers as equal bytes."""
-_stat_fields: Final = operator.attrgetter("st_mode", "st_size", "st_mtime_ns", "st_ctime_ns", "st_ino")
+_stat_fields: Final = operator.attrgetter(
+    "st_mode", "st_size", "st_mtime_ns", "st_ctime_ns", "st_ino"
+)
 
 
 class Listing(msgspec.Struct):

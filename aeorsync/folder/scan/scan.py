@@ -396,7 +396,9 @@ class DirectoryComparison:
         yield from self._gone(known)
         yield from self._copies_gone(found, names)
 
-    def _others(self, some: list[str], stats: list[StatFields], known: Known) -> Iterator[LocalChange]:
+    def _others(
+        self, some: list[str], stats: list[StatFields], known: Known
+    ) -> Iterator[LocalChange]:
         has_patterns = bool(self._rules.salt)
         ignored: list[tuple[str, Row]] = []
         for name, fields in zip(some, stats, strict=True):
@@ -415,7 +417,9 @@ class DirectoryComparison:
                 for name, row in ignored:
                     self._forget(name, row)
 
-    def _other(self, path: str, name: str, fields: StatFields, row: Row | None) -> Iterator[LocalChange]:
+    def _other(
+        self, path: str, name: str, fields: StatFields, row: Row | None
+    ) -> Iterator[LocalChange]:
         """Yield the change for a non-directory entry that has no row or differs from it."""
         copy = self._copies.pop(path, None)
         if fields == GONE:
@@ -478,7 +482,9 @@ class DirectoryComparison:
             value = target.encode()
         else:
             fingerprint, data = file_content.read_file(self._folder, name)
-            found = LocalChange(path, fingerprint, synced, data, "", copy, fingerprint.is_racy(now))
+            found = LocalChange(
+                path, fingerprint, synced, data, "", copy, fingerprint.is_racy(now)
+            )
             value = data.hash
         if copy is not None and copy.content == value:
             self._ledger.add_copy(path, replace(copy, fingerprint=fingerprint))
@@ -497,7 +503,10 @@ class DirectoryComparison:
 
     def _can_defer_read(self, name: str, synced: SyncedState | None, now: Fingerprint) -> bool:
         """Whether to defer reading a file to the upload: it certainly changed or is large."""
-        is_alike = synced is not None and (synced.kind, synced.fingerprint.size) == (now.kind, now.size)
+        is_alike = synced is not None and (synced.kind, synced.fingerprint.size) == (
+            now.kind,
+            now.size,
+        )
         if is_alike and now.size <= transfers.MAX_REQUEST_BYTES:
             return False
         return os.access(name, os.R_OK, dir_fd=self._folder.handle, effective_ids=True)
@@ -517,7 +526,9 @@ class DirectoryComparison:
         name_error = names.path_error(path)
         if name_error is not None:
             self.closed.add(name)
-            self._skip(name, ProblemReason.NAME, f"is left out with all that is in it: {name_error}")
+            self._skip(
+                name, ProblemReason.NAME, f"is left out with all that is in it: {name_error}"
+            )
             return
         yield self._note_change(LocalChange(path, FOLDER, self._ledger.synced_state(path)))
 
@@ -641,4 +652,8 @@ def _matches_row(row: Row, fields: StatFields) -> bool:
 def is_untouched(synced_state: SyncedState, now: Fingerprint) -> bool:
     """Whether kind, mtime and executable bit equal the synced ones, given equal content."""
     synced = synced_state.fingerprint
-    return (synced.kind, synced.mtime_ns, synced.executable) == (now.kind, now.mtime_ns, now.executable)
+    return (synced.kind, synced.mtime_ns, synced.executable) == (
+        now.kind,
+        now.mtime_ns,
+        now.executable,
+    )

@@ -41,8 +41,8 @@ from aeorsync.folder.context import PassContext, ProgressCount
 from aeorsync.folder.disk.file_content import (
     Cut,
     FileChunker,
-    read_edited,
     read_chunks,
+    read_edited,
     require_content,
 )
 from aeorsync.folder.disk.root import DiskError, disk_errors

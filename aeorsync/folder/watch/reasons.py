@@ -37,7 +37,7 @@ from aeorsync.folder.observe import exclusions
 from aeorsync.folder.scan.ignore import Ignore, Selection
 from aeorsync.folder.scan.scan import PRIVATE
 from aeorsync.folder.sync_pass import ScanScope
-from aeorsync.folder.watch.watch import WatchTiming, Skip, Watch
+from aeorsync.folder.watch.watch import Skip, Watch, WatchTiming
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.backoff import backoff
 
@@ -155,7 +155,9 @@ class PassTriggers:
         self._pass_root_hash = remaining.root_hash
         self._is_full |= remaining.needs_full_pass
         for path in remaining.retry_paths:
-            self._later[path] = now + backoff(tries[path], _CHANGING_RETRY_S, MAX_CHANGING_RETRY_S, jitter=1)
+            self._later[path] = now + backoff(
+                tries[path], _CHANGING_RETRY_S, MAX_CHANGING_RETRY_S, jitter=1
+            )
         for path, seconds in remaining.settling.items():
             self._later[path] = min(now + seconds, self._later.get(path, math.inf))
         self._deferred.extend(remaining.deferred)
@@ -163,7 +165,9 @@ class PassTriggers:
         if remaining.has_remote_changes and is_much:
             self._echo_at, self._echo_end = now + _ECHO_S, now + MAX_ECHO_S
 
-    def schedule_retries(self, scan_scope: ScanScope, problems: Iterable[Problem], now: float) -> None:
+    def schedule_retries(
+        self, scan_scope: ScanScope, problems: Iterable[Problem], now: float
+    ) -> None:
         """Schedule retries for those problems of a pass that may be temporary."""
         again = [problem for problem in problems if problem.why in _RETRIED]
         paths = {problem.path for problem in again}
@@ -192,7 +196,14 @@ class PassTriggers:
         is_early = now < self._echo_at
         has_remote_changes = self.has_remote_changes and not is_early
         is_retry = self._has_failed
-        if not (is_retry or self._is_full or self._paths or has_remote_changes or self._deferred or has_arrived):
+        if not (
+            is_retry
+            or self._is_full
+            or self._paths
+            or has_remote_changes
+            or self._deferred
+            or has_arrived
+        ):
             if self._refused_at is None or now < self._refused_at:
                 return None
             is_retry, self._is_full = True, self._is_late
@@ -208,7 +219,9 @@ class PassTriggers:
         paths = frozenset(self._paths.popitem()[0] for _ in range(min(len(self._paths), SLICE)))
         if is_retry or has_remote_changes or (paths and not is_early):
             reason = "retry" if is_retry else "local" if paths else "remote"
-            return ScanScope(reason, paths, remote=self._consume_remote_changes(), all_pending=is_retry)
+            return ScanScope(
+                reason, paths, remote=self._consume_remote_changes(), all_pending=is_retry
+            )
         if paths:
             self._echo_at = min(now + _ECHO_S, self._echo_end)
         else:
@@ -271,10 +284,14 @@ def create_watcher(root: SafeRoot, ledger: Ledger, options: Options, report: Rep
         excluded = [at for at, what in ledger.journal.exclusions.all().items() if what != PRIVATE]
         return Selection(root, given.without(excluded)).ignores
 
-    return Watch(root, rules, report, WatchTiming(quiet=options.debounce_s, rescan=options.rescan_s))
+    return Watch(
+        root, rules, report, WatchTiming(quiet=options.debounce_s, rescan=options.rescan_s)
+    )
 
 
-async def listen_to_folder(watch: Watch, root: SafeRoot, ledger: Ledger, triggers: PassTriggers) -> None:
+async def listen_to_folder(
+    watch: Watch, root: SafeRoot, ledger: Ledger, triggers: PassTriggers
+) -> None:
     """Register local changes as triggers, until cancelled."""
     while True:
         paths = await watch.changed()

@@ -18,10 +18,10 @@ as well: the scan finds them to be as agreed. What the kernel misses, the next s
 folder finds. If not every folder can be watched (the system limits the number of watches), that is
 reported, and the whole folder is scanned much more often.
 
-The kernel's events (inotify) come by a `Feed`, which runs in a thread of its own and delivers
-lists of `FileChange`. The first one says whether everything is watched. From then on the feed
-misses nothing, but for what it says it missed (`FileChange.EVERYTHING`). It walks the folders on
-held descriptors, so the kernel never watches anything outside through a symlink.
+The kernel's events (inotify) come by a `InotifyFeed`, which runs in a thread of its own and
+delivers lists of `FileChange`. The first one says whether everything is watched. From then on the
+feed misses nothing, but for what it says it missed (`FileChange.EVERYTHING`). It walks the folders
+on held descriptors, so the kernel never watches anything outside through a symlink.
 """
 
 import asyncio
@@ -87,8 +87,9 @@ class WatchTiming:
 
     Attributes:
         quiet: A burst is over when nothing has happened for so long.
-        few: The same for a burst of at most `SMALL_BURST_PATHS` paths, if that is less. It is longer than a feed
-            gathers events before it delivers them, so a burst that goes on is noticed.
+        few: The same for a burst of at most `SMALL_BURST_PATHS` paths, if that is less. It is
+            longer than a feed gathers events before it delivers them, so a burst that goes on is
+            noticed.
         rescan: Time between two scans of the whole folder.
         poll: The same where not everything can be watched, or others change the folder unseen.
     """
@@ -121,7 +122,7 @@ class Skip(Protocol):
         """Whether a path is ignored."""
 
 
-class Feed:
+class InotifyFeed:
     """Delivers events of inotify."""
 
     def __init__(self, root: SafeRoot, rules: Callable[[], Skip]) -> None:
@@ -328,9 +329,9 @@ class Watch:
         """Begin: changes from here on are reported."""
         self._loop = asyncio.get_running_loop()
         self._last_full_scan = self._loop.time()
-        self._feed: Feed | None = None
+        self._feed: InotifyFeed | None = None
         try:
-            self._feed = Feed(self._root, self._rules)
+            self._feed = InotifyFeed(self._root, self._rules)
         except OSError as error:
             if error.errno == errno.EMFILE:  # or the process has too many open files
                 self._exhausted_limit = "max_user_instances"

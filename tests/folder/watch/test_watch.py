@@ -14,7 +14,7 @@ import pytest
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.model.events import Problem
 from aeorsync.folder.watch import watch as watch_module
-from aeorsync.folder.watch.watch import SMALL_BURST_PATHS, FileChange, WatchTiming, Watch
+from aeorsync.folder.watch.watch import SMALL_BURST_PATHS, FileChange, Watch, WatchTiming
 from aeorsync.runtime.disk import inotify, mounts
 
 SLOW = WatchTiming(quiet=0.03, rescan=100.0, poll=100.0)
@@ -23,7 +23,9 @@ OFTEN = WatchTiming(quiet=0.03, rescan=100.0, poll=0.05)
 
 
 @asynccontextmanager
-async def watching(root: SafeRoot, pace: WatchTiming = SLOW, says: str = "") -> AsyncIterator[Watch]:
+async def watching(
+    root: SafeRoot, pace: WatchTiming = SLOW, says: str = ""
+) -> AsyncIterator[Watch]:
     """Watch all but ``skipped``; one trouble is told if it ``says`` something, else none."""
     troubles: list[Problem] = []
     async with Watch(
@@ -166,7 +168,9 @@ async def test_a_file_that_stays_open_is_told_once_it_is_still_or_every_few_seco
 
 
 async def test_a_few_paths_are_told_sooner_than_many(root: SafeRoot) -> None:
-    async with watching(root, WatchTiming(quiet=60.0, few=0.02, rescan=100.0, poll=100.0)) as watch:
+    async with watching(
+        root, WatchTiming(quiet=60.0, few=0.02, rescan=100.0, poll=100.0)
+    ) as watch:
         write(root, "one")
         assert await told(watch, "one") == {"one"}
         for number in range(SMALL_BURST_PATHS + 1):
