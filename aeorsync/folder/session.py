@@ -4,7 +4,7 @@
         outcome = await sync.run_once(report)
         await sync.watch(report)                       # until it is cancelled
 
-A single run repeats passes (`sync_pass`) until no work is left. While watching, `watch.reasons`
+A single run repeats passes (`sync_pass`) until no work is left. While watching, `watch.triggers`
 decides when a pass starts and which paths it scans.
 
 After a pass with many changes, new local edits are uploaded before the client reads the server's
@@ -55,13 +55,13 @@ from aeorsync.folder.sync_pass import ScanScope, SyncPair, SyncPass
 from aeorsync.folder.transfers import TransferManager
 from aeorsync.folder.watch.confirmations import poll_confirmations
 from aeorsync.folder.watch.progress import ProgressMeter
-from aeorsync.folder.watch.reasons import (
+from aeorsync.folder.watch.retry import Retry, keeps_folder_open
+from aeorsync.folder.watch.triggers import (
     PassTriggers,
     create_watcher,
     listen_to_folder,
     listen_to_server,
 )
-from aeorsync.folder.watch.retry import Retry, keeps_folder_open
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.concurrency.task_group import task_group

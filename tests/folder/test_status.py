@@ -15,7 +15,7 @@ from aeorsync.folder.plan.holds import release
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME
 from aeorsync.folder.sync_pass import ScanScope, SyncPass
-from aeorsync.folder.watch.reasons import PassTriggers
+from aeorsync.folder.watch.triggers import PassTriggers
 from tests.folder.stories import (
     PUSH,
     Person,

@@ -25,7 +25,7 @@ from aeorsync.folder.model.events import (
 )
 from aeorsync.folder.transfers import TransferManager
 from aeorsync.folder.watch.progress import EVERY_S, ProgressMeter
-from aeorsync.folder.watch.reasons import PassTriggers
+from aeorsync.folder.watch.triggers import PassTriggers
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.deltas import Bases, Delta

@@ -159,7 +159,7 @@ async def test_what_changes_goes_before_what_the_server_tells_of_much_that_was_s
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, *, is_edited: bool
 ) -> None:
     monkeypatch.setattr(session, "LARGE_PASS_PATHS", MANY)
-    monkeypatch.setattr("aeorsync.folder.watch.reasons._ECHO_S", 1.5)
+    monkeypatch.setattr("aeorsync.folder.watch.triggers._ECHO_S", 1.5)
     b.make(*(f"many/{number}" for number in range(MANY)))
     client = Recording(a, lambda: a.write("many/7", "edited") if is_edited else a.delete("many/7"))
     async with watching(a, client):

@@ -14,7 +14,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Side
 from aeorsync.folder.plan import holds
 from aeorsync.folder.sync_pass import SyncPair
-from aeorsync.folder.watch.reasons import PassTriggers
+from aeorsync.folder.watch.triggers import PassTriggers
 from aeorsync.runtime import bridge
 
 POLL_S: Final = 3.0
