@@ -76,7 +76,7 @@ class WriteOptions:
     fork: str | None = None
     consistency: Consistency | None = None
 
-    def with_defaults_from(self, stat_result: os.stat_result | None) -> "WriteOptions":
+    def completed(self, stat_result: os.stat_result | None) -> "WriteOptions":
         """Return the options with defaults filled in from the file's stat result."""
         if stat_result is None:
             return self
@@ -164,7 +164,7 @@ class WriteCalls(SyncCalls):
             consistency=consistency,
         )
         with open_source(source) as local:
-            options = options.with_defaults_from(local.facts)
+            options = options.completed(local.facts)
             head = await bridge.run(local.read, SMALL + 1)
             if len(head) <= SMALL:
                 await bridge.run(local.check)
