@@ -31,6 +31,7 @@ from aeorsync.errors import AeorError, BadRequestError, NotFoundError, StartupEr
 
 if TYPE_CHECKING:
     from aeorsync.client import AsyncClient
+    from aeorsync.client.base import BaseClient
 
 T = TypeVar("T")
 
@@ -222,7 +223,7 @@ def resolve_paths(texts: Sequence[str], server: Server) -> list[ServerPath]:
     return found
 
 
-async def is_folder(client: "AsyncClient", path: str) -> bool:
+async def is_folder(client: "BaseClient", path: str) -> bool:
     """Whether a folder is at a path of a server."""
     try:
         return (await client.stat(path)).is_folder

@@ -36,7 +36,7 @@ from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Status
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
-    from aeorsync.client import AsyncClient
+    from aeorsync.client.base import BaseClient
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,7 +176,7 @@ def _has_key_of_other(node: Target, note: StatusRecord, server: Server) -> bool:
 def _has_path(node: Target, names: tuple[str, ...], *, is_secret: bool) -> bool:
     """Whether a server has a path. A secret path is one name, and is looked up in a listing."""
 
-    async def has(client: "AsyncClient") -> bool:
+    async def has(client: "BaseClient") -> bool:
         try:
             if is_secret:
                 return names[0] in {one.name async for one in client.list("/")}
@@ -190,7 +190,7 @@ def _has_path(node: Target, names: tuple[str, ...], *, is_secret: bool) -> bool:
     return run_with_client(node, has)
 
 
-async def _is_known(client: "AsyncClient", path: str) -> bool:
+async def _is_known(client: "BaseClient", path: str) -> bool:
     """Whether something is at a path, or was deleted there."""
     try:
         return await client.exists(path) or bool(await client.trash(path, 1))

@@ -29,7 +29,7 @@ from aeorsync.core.text import decode_text
 from aeorsync.errors import NotFoundError, StartupError, UnauthorizedError
 
 if TYPE_CHECKING:
-    from aeorsync.client import AsyncClient
+    from aeorsync.client.base import BaseClient
 
 EPILOG: Final = """\
 Examples:
@@ -218,7 +218,7 @@ def _read_secret() -> str:
     return decode_text(sys.stdin.buffer.read(_MAX_KEY))
 
 
-async def _check(client: "AsyncClient") -> str:
+async def _check(client: "BaseClient") -> str:
     """Check that the server accepts the key; returns the server's version."""
     version = str((await client.health()).get("version", "?"))
     # Every valid key may make this call; whether it may see anything does not matter here.

@@ -22,7 +22,7 @@ from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
-    from aeorsync.client import AsyncClient
+    from aeorsync.client.base import BaseClient
 
 
 class _Match(NamedTuple):
@@ -55,7 +55,7 @@ def _check(node: Target, path: TreePath) -> str | None:
     return None
 
 
-async def _find(client: "AsyncClient", path: TreePath) -> _Match:
+async def _find(client: "BaseClient", path: TreePath) -> _Match:
     """Look a path up name by name, so that no name inside a private folder is sent."""
     found, names = ROOT, to_names(path)
     for depth, name in enumerate(names, 1):

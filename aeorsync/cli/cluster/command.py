@@ -32,7 +32,7 @@ from aeorsync.errors import AeorError, NotFoundError, UnavailableError
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
-    from aeorsync.client import AsyncClient
+    from aeorsync.client.base import BaseClient
 
 EPILOG: Final = """\
 Examples:
@@ -377,7 +377,7 @@ def _join_cluster(
 def _await_ready(node: Target) -> None:
     """Wait until a restarting node is ready, so that the next command can reach it."""
 
-    async def wait(client: "AsyncClient") -> None:
+    async def wait(client: "BaseClient") -> None:
         for _ in range(_TRIES):
             try:
                 await client.call("GET", "/system/ready")

@@ -24,9 +24,10 @@ from aeorsync.cli.output.text import (
     size,
 )
 from aeorsync.cli.partial_results import report_progress_on_error
+from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.undo_commands import node_command, undo_command, undo_resolving_command
-from aeorsync.client import AsyncClient
+from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Conflict, ConflictVersion, Kept, Resolved, to_json
 from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.config.settings import Exit, Target
@@ -50,7 +51,9 @@ THIS: Final = "this"
 
 def print_conflicts(where: ServerPath, *, as_json: bool) -> None:
     """List the conflicts at and below a path."""
-    found, has_private = run_on_paths([where], lambda client: _conflicts(client, where))
+    found, has_private = run_on_paths(
+        [where], lambda client: _conflicts(client, where), PrivateCheck.MARKER
+    )
     conflicts = [one for one in found if _is_below(one.path, where)]
     if as_json:
         say_json({"items": to_json(conflicts), "count": len(conflicts)})
@@ -67,7 +70,7 @@ def print_conflicts(where: ServerPath, *, as_json: bool) -> None:
     )
 
 
-async def _conflicts(client: AsyncClient, where: ServerPath) -> tuple[list[Conflict], bool]:
+async def _conflicts(client: BaseClient, where: ServerPath) -> tuple[list[Conflict], bool]:
     """Return the conflicts outside locked private folders, and whether any were omitted."""
     found, roots, shut = [], PrivateRootFinder(client), Counter[str]()
     for one in await client.conflicts():
@@ -92,7 +95,9 @@ def _is_private(wanted: Sequence[ServerPath]) -> bool:
 
 def print_conflict(where: ServerPath, *, as_json: bool) -> None:
     """Show one conflict."""
-    conflict = run_on_paths([where], lambda client: client.conflict(where.path))
+    conflict = run_on_paths(
+        [where], lambda client: client.conflict(where.path), PrivateCheck.MARKER
+    )
     if as_json:
         say_json(to_json(conflict))
         return
@@ -102,11 +107,11 @@ def print_conflict(where: ServerPath, *, as_json: bool) -> None:
 def compare(where: ServerPath, old: str, new: str) -> None:
     """Show what differs between two versions."""
 
-    async def look(client: AsyncClient) -> tuple[list[tuple[str, bytes]], Conflict]:
+    async def look(client: BaseClient) -> tuple[list[tuple[str, bytes]], Conflict]:
         conflict = await client.conflict(where.path)
         return [await _content(client, conflict, word, where) for word in (old, new)], conflict
 
-    [old_content, new_content], conflict = run_on_paths([where], look)
+    [old_content, new_content], conflict = run_on_paths([where], look, PrivateCheck.MARKER)
     say_difference(conflict.path, old_content, new_content)
 
 
@@ -125,7 +130,7 @@ def resolve(
     node = wanted[0].node
 
     async def choose(
-        client: AsyncClient, conflict: Conflict, where: ServerPath | None
+        client: BaseClient, conflict: Conflict, where: ServerPath | None
     ) -> _Resolution:
         chosen = _chosen_version(conflict, pick, where)
         if dry_run:
@@ -156,7 +161,7 @@ def keep_both(
 ) -> None:
     """Resolve conflicts, saving the other versions as copies."""
 
-    async def keep(client: AsyncClient, conflict: Conflict, where: ServerPath | None) -> Resolved:
+    async def keep(client: BaseClient, conflict: Conflict, where: ServerPath | None) -> Resolved:
         stays = None if pick is None else _chosen_version(conflict, pick, where).id
         return await client.keep_both(conflict.path, name, stays, if_match=conflict.etag)
 
@@ -180,14 +185,14 @@ def keep_both(
 
 def _on_conflicts(
     wanted: Sequence[ServerPath],
-    act: Callable[[AsyncClient, Conflict, ServerPath | None], Awaitable[T]],
+    act: Callable[[BaseClient, Conflict, ServerPath | None], Awaitable[T]],
     *,
     are_globs: bool,
     dry_run: bool = False,
 ) -> tuple[list[T], _Failed]:
     """Apply an action to the selected conflicts. Returns the results and the failures."""
 
-    async def work(client: AsyncClient) -> tuple[list[T], _Failed]:
+    async def work(client: BaseClient) -> tuple[list[T], _Failed]:
         done: list[T] = []
         failed: _Failed = []
         for conflict, where in await _select_conflicts(client, wanted, are_globs=are_globs):
@@ -203,13 +208,15 @@ def _on_conflicts(
         return done, failed
 
     with report_progress_on_error("resolved") as resolved:
-        return run_on_paths(wanted, work)
+        return run_on_paths(wanted, work, PrivateCheck.MARKER)
 
 
 def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) -> None:
     """Reopen the most recently resolved conflict at each path."""
     with report_progress_on_error("undone") as undone:
-        done, failed = run_on_paths(wanted, lambda client: _undo(client, wanted, version, undone))
+        done, failed = run_on_paths(
+            wanted, lambda client: _undo(client, wanted, version, undone), PrivateCheck.MARKER
+        )
     if as_json:
         say_json({"undone": to_json(done), "errors": failed})
     else:
@@ -221,7 +228,7 @@ def undo(wanted: Sequence[ServerPath], version: str | None, *, as_json: bool) ->
 
 
 async def _undo(
-    client: AsyncClient, wanted: Sequence[ServerPath], version: str | None, undone: list[str]
+    client: BaseClient, wanted: Sequence[ServerPath], version: str | None, undone: list[str]
 ) -> tuple[list[Resolved], _Failed]:
     done: list[Resolved] = []
     failed: _Failed = []
@@ -237,7 +244,7 @@ async def _undo(
     return done, failed
 
 
-async def _current_version(client: AsyncClient, where: ServerPath) -> str:
+async def _current_version(client: BaseClient, where: ServerPath) -> str:
     """Return the id of the version that readers see."""
     try:
         found = await client.stat(where.path)
@@ -299,7 +306,7 @@ def _named(conflict: Conflict, version: ConflictVersion) -> str:
 
 
 async def _select_conflicts(
-    client: AsyncClient, wanted: Sequence[ServerPath], *, are_globs: bool
+    client: BaseClient, wanted: Sequence[ServerPath], *, are_globs: bool
 ) -> list[tuple[Conflict, ServerPath | None]]:
     """Return the conflicts at some paths, each with its argument; or those that globs match."""
     if not are_globs:
@@ -357,7 +364,7 @@ def _shown_by(file: Path | None, conflict: Conflict) -> ConflictVersion:
 
 
 async def _content(
-    client: AsyncClient, conflict: Conflict, word: str, where: ServerPath
+    client: BaseClient, conflict: Conflict, word: str, where: ServerPath
 ) -> tuple[str, bytes]:
     """Return a name for a version, and its bytes."""
     if word == "base":
@@ -376,7 +383,7 @@ async def _content(
     return shown, await client.read(conflict.path, version=version.id)
 
 
-async def _base(client: AsyncClient, conflict: Conflict) -> tuple[str, bytes]:
+async def _base(client: BaseClient, conflict: Conflict) -> tuple[str, bytes]:
     """Return the content that all versions were edited from, if a snapshot or the node has it."""
     first = min(version.updated_at for version in conflict.versions)
     ids = {version.id for version in conflict.versions}

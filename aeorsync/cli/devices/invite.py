@@ -35,7 +35,7 @@ from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
     from aeorsync.cli.devices.service import ServiceManager
-    from aeorsync.client import AsyncClient
+    from aeorsync.client.base import BaseClient
 
 EPILOG: Final = """\
 Examples:
@@ -267,7 +267,7 @@ def _confirm_merge(node: Target, path: TreePath, local: Path) -> None:
         raise CommandError(f"{text} Nothing was sent. {advice}", Exit.USAGE)
 
 
-async def _is_empty(client: "AsyncClient", path: TreePath) -> bool:
+async def _is_empty(client: "BaseClient", path: TreePath) -> bool:
     async with aclosing(client.list(path, after="")) as entries:
         return await anext(entries, None) is None
 
@@ -314,7 +314,7 @@ def _await_guest(node: Target, made: Reply, *, may_write: bool) -> None:
     """Wait until the code is redeemed, and report who redeemed it."""
     place = f"/invitations/{made['code'].partition('-')[0]}"
 
-    async def came(client: "AsyncClient") -> Any:  # noqa: ANN401  # any JSON
+    async def came(client: "BaseClient") -> Any:  # noqa: ANN401  # any JSON
         while True:
             state = await client.call("GET", place)
             if state["state"] != "open":

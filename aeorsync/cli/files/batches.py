@@ -20,7 +20,7 @@ from aeorsync.cli.files.transfer_report import ProgressBar, TransferReport
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import count
 from aeorsync.cli.private.opening import as_private
-from aeorsync.client import AsyncClient
+from aeorsync.client.base import BaseClient
 from aeorsync.client.call import PATIENCE_S, Backoff
 from aeorsync.client.calls.changes import diff_pages
 from aeorsync.config.settings import Exit
@@ -50,7 +50,7 @@ NO_FILE: Final = Path(":memory:")
 
 
 @asynccontextmanager
-async def open_root(folder: Path, tag: str, client: AsyncClient) -> AsyncIterator[SafeRoot]:
+async def open_root(folder: Path, tag: str, client: BaseClient) -> AsyncIterator[SafeRoot]:
     """Open a local folder, using the chunking that the client requires.
 
     Raises:
@@ -74,7 +74,7 @@ class BatchTransfer:
 
     def __init__(
         self,
-        client: AsyncClient,
+        client: BaseClient,
         root: SafeRoot,
         scope: RemoteScope,
         report: TransferReport,
@@ -174,7 +174,7 @@ class BatchTransfer:
                 pass
 
 
-def _server(client: AsyncClient, scope: RemoteScope) -> Server:
+def _server(client: BaseClient, scope: RemoteScope) -> Server:
     """Return what has the calls of the folder client for a folder, be it plain or private."""
     private = as_private(client)
     return client if private is None else private.store.part(scope.prefix)
@@ -193,7 +193,7 @@ def _size(plan: Plan) -> int:
     return plan.upload_bytes(()) + sum(take.remote.size for take in plan.downloads)
 
 
-async def list_remote_folder(client: AsyncClient, scope: RemoteScope) -> dict[str, RemoteState]:
+async def list_remote_folder(client: BaseClient, scope: RemoteScope) -> dict[str, RemoteState]:
     """Return everything in a folder on the server by relative paths, with the chunks of files.
 
     Raises:
@@ -220,7 +220,7 @@ class _RetryTimer:
         self._since = 0.0
         self._pauses = Backoff()
 
-    async def rest(self, client: AsyncClient, error: UnavailableError, done: int) -> None:
+    async def rest(self, client: BaseClient, error: UnavailableError, done: int) -> None:
         """Wait a moment, or raise ``error`` if the time is over; it starts again with progress."""
         now = self._clock.monotonic()
         if done > self._done:

@@ -22,13 +22,14 @@ from aeorsync.cli.node_call import CommandError, error_text
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import count, join_printable, say, say_json
 from aeorsync.cli.partial_results import report_progress_on_error
-from aeorsync.cli.private.opening import PrivateCheck, run_on_paths
+from aeorsync.cli.private.checks import PrivateCheck
+from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.config.settings import Exit
 from aeorsync.core.paths import join, name
 from aeorsync.errors import AeorError, ConflictError, NotFoundError
 
 if TYPE_CHECKING:
-    from aeorsync.client import AsyncClient
+    from aeorsync.client.base import BaseClient
     from aeorsync.client.model import Copied
 
 MKDIR_EPILOG: Final = """\
@@ -81,11 +82,11 @@ def mkdir(paths: PathsArgument, *, caller: Caller) -> None:
     """Create folders, including missing parents."""
     wanted = resolve_paths(paths, caller)
 
-    async def make(client: "AsyncClient") -> list[dict[str, object]]:
+    async def make(client: "BaseClient") -> list[dict[str, object]]:
         return [{"path": one.path, "created": await client.mkdir(one.path)} for one in wanted]
 
     made = run_on_paths(
-        [dataclasses.replace(one, is_folder=False) for one in wanted], make, PrivateCheck.KEYS
+        [dataclasses.replace(one, is_folder=False) for one in wanted], make, PrivateCheck.WRITE
     )
     if caller.as_json:
         say_json({"items": made})
@@ -110,7 +111,7 @@ def mv(
     *sources, to = _resolve_sources_and_target(paths, caller)
     moved: list[dict[str, str | int]] = []
 
-    async def move(client: "AsyncClient") -> None:
+    async def move(client: "BaseClient") -> None:
         from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
 
         into = await _is_into(client, sources, to)
@@ -129,7 +130,7 @@ def mv(
             finished.append(source.path)
 
     with report_progress_on_error("moved") as finished:
-        run_on_paths(sources, move, PrivateCheck.ABOVE, goal=to)
+        run_on_paths(sources, move, PrivateCheck.PARENTS, goal=to)
     say_pending([to, *sources])
     if caller.as_json:
         say_json({"items": moved})
@@ -139,7 +140,7 @@ def mv(
         say(f"{count(links, 'public link')} updated")
 
 
-async def _require_files(client: "AsyncClient", goals: Sequence[str]) -> None:
+async def _require_files(client: "BaseClient", goals: Sequence[str]) -> None:
     """Refuse to replace a whole folder, or what the same command has just moved."""
     from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
 
@@ -172,7 +173,7 @@ def cp(
     """
     *sources, to = _resolve_sources_and_target(paths, caller)
 
-    async def copy(client: "AsyncClient") -> "Copied":
+    async def copy(client: "BaseClient") -> "Copied":
         from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
         from aeorsync.client.model import Copied  # noqa: PLC0415
 
@@ -194,20 +195,20 @@ def cp(
         with _naming_replace(replace):
             return await client.copy(sources[0].path, to.path, exact=True, replace=replace)
 
-    done = run_on_paths(sources, copy, PrivateCheck.ABOVE, goal=to)
+    done = run_on_paths(sources, copy, PrivateCheck.PARENTS, goal=to)
     if done.copied:
         say_pending([to])
     if caller.as_json:
         say_json({"copied": done.copied, "errors": done.errors})
     if done.errors:
         is_there = run_on_paths(
-            sources, lambda client: _are_there(client, sources), PrivateCheck.ABOVE
+            sources, lambda client: _are_there(client, sources), PrivateCheck.PARENTS
         )
         code = Exit.FAILED if is_there else Exit.NOT_FOUND
         raise CommandError(f"not copied: {join_printable(done.errors)}", code, is_told=True)
 
 
-async def _are_there(client: "AsyncClient", some: Sequence[ServerPath]) -> bool:
+async def _are_there(client: "BaseClient", some: Sequence[ServerPath]) -> bool:
     """Whether at least one of the paths exists."""
     return any([await client.exists(one.path) for one in some])
 
@@ -223,7 +224,9 @@ def ln(
 ) -> None:
     """Create a symbolic link. The target is relative to the link, or absolute on the server."""
     where = resolve_path(path, caller)
-    made = run_on_paths([where], lambda client: client.link(where.path, target), PrivateCheck.KEYS)
+    made = run_on_paths(
+        [where], lambda client: client.link(where.path, target), PrivateCheck.WRITE
+    )
     if caller.as_json:
         say_json({"path": made.path, "target": target, "etag": made.etag})
     say_pending([where])
@@ -253,7 +256,7 @@ def rm(
         failed = run_on_paths(
             wanted,
             lambda client: _delete(client, wanted, fork, gone, recursive=recursive),
-            PrivateCheck.ABOVE,
+            PrivateCheck.PARENTS,
         )
     if caller.as_json:
         say_json({"deleted": gone, "errors": failed})
@@ -264,7 +267,7 @@ def rm(
 
 
 async def _delete(
-    client: "AsyncClient",
+    client: "BaseClient",
     wanted: Sequence[ServerPath],
     fork: str | None,
     gone: list[str],
@@ -313,6 +316,6 @@ def _naming_replace(is_given: bool) -> Iterator[None]:  # noqa: FBT001
         raise CommandError(f"{error_text(error)}; use --replace to overwrite it") from error
 
 
-async def _is_into(client: "AsyncClient", sources: Sequence[ServerPath], to: ServerPath) -> bool:
+async def _is_into(client: "BaseClient", sources: Sequence[ServerPath], to: ServerPath) -> bool:
     """Whether the sources go into a folder and keep their names."""
     return len(sources) > 1 or to.is_folder or await is_folder(client, to.path)

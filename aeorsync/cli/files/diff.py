@@ -17,12 +17,13 @@ from aeorsync.cli.output.text import (
     say,
     size,
 )
+from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.config.settings import Exit
 from aeorsync.errors import NotFoundError
 
 if TYPE_CHECKING:
-    from aeorsync.client import AsyncClient
+    from aeorsync.client.base import BaseClient
     from aeorsync.client.model import Version
 
 DIFF_EPILOG: Final = """\
@@ -71,26 +72,26 @@ def diff(
     if len(moments) + len(ids) > 2:  # noqa: PLR2004  # two sides
         raise CommandError("at most two versions can be compared", Exit.USAGE)
 
-    async def look(client: "AsyncClient") -> list[tuple[str, bytes]]:
+    async def look(client: "BaseClient") -> list[tuple[str, bytes]]:
         sides = await _sides(client, where.path, ids, moments)
         if max(0 if one is None else one.size for one in sides) > comparing.MAX_COMPARED:
             sizes = " and ".join(f"{size(one.size)} in {_named(one)}" for one in sides if one)
             raise CommandError(f"{where.path} is too large to compare: {sizes}")
         return [(_named(one), await _text(client, where.path, one)) for one in sides]
 
-    old, new = run_on_paths([where], look)
+    old, new = run_on_paths([where], look, PrivateCheck.MARKER)
     if old == new:
         say(Text(f"nothing changed: that is {old[0]}"))
         return
     comparing.say_difference(where.path, old, new)
 
 
-async def _text(client: "AsyncClient", path: str, one: "Version | None") -> bytes:
+async def _text(client: "BaseClient", path: str, one: "Version | None") -> bytes:
     return b"" if one is None else await client.read(one.path or path, version=one.id)
 
 
 async def _sides(
-    client: "AsyncClient", path: str, ids: list[str], moments: list[int]
+    client: "BaseClient", path: str, ids: list[str], moments: list[int]
 ) -> "list[Version | None]":
     """Return the older and the newer version to compare; None stands for a deletion."""
     from aeorsync.client.calls.moments import version_of  # noqa: PLC0415  # loaded by now

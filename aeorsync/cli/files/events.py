@@ -18,7 +18,7 @@ from aeorsync.runtime.redact import printable
 from aeorsync.wire.event_kinds import KINDS
 
 if TYPE_CHECKING:
-    from aeorsync.client import AsyncClient
+    from aeorsync.client.base import BaseClient
     from aeorsync.client.model import Event
 
 EVENTS_EPILOG: Final = """\
@@ -77,7 +77,7 @@ def events(
         require_plain(where, "nodes report events with encrypted paths; see aeorsync private path")
         node, folder = where.node, where.path
 
-    async def listen(client: "AsyncClient") -> None:
+    async def listen(client: "BaseClient") -> None:
         left = count
         async for event in client.events(kind or (), prefix=folder, last_id=since):
             _print_event(event, as_json=caller.as_json)
@@ -109,7 +109,7 @@ def trigger(
         raise CommandError("--direction: pull or push", Exit.USAGE)
     way: Final = "push" if direction == "push" else "pull"
 
-    async def ask(client: "AsyncClient") -> Reply:
+    async def ask(client: "BaseClient") -> Reply:
         return await client.trigger(direction=way, force=force)
 
     report = run_with_client(caller.node, ask)

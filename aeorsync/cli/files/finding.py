@@ -20,13 +20,14 @@ from aeorsync.cli.files.listing import (
 )
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import format_time, say, say_json
+from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths, run_unless_private
 from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.clock import SystemClock
 
 if TYPE_CHECKING:
-    from aeorsync.client import AsyncClient
+    from aeorsync.client.base import BaseClient
     from aeorsync.client.model import Change, Entry
 
 EPILOG: Final = """\
@@ -112,7 +113,7 @@ def find(  # noqa: PLR0913  # one parameter a flag
         _watch(where, asked, as_json=caller.as_json)
         return
 
-    async def look(client: "AsyncClient") -> "tuple[list[Entry], bool]":
+    async def look(client: "BaseClient") -> "tuple[list[Entry], bool]":
         found = client.query(
             where.path,
             **asked,
@@ -124,7 +125,7 @@ def find(  # noqa: PLR0913  # one parameter a flag
         )
         return await first_entries(found, limit)
 
-    entries, is_more = run_on_paths([where], look)
+    entries, is_more = run_on_paths([where], look, PrivateCheck.MARKER)
     if caller.as_json:
         say_entries_json(where, entries, is_more=is_more)
     else:
@@ -135,7 +136,7 @@ def find(  # noqa: PLR0913  # one parameter a flag
 def _watch(where: ServerPath, asked: dict[str, Any], *, as_json: bool) -> None:
     """Show what matches, and then each change, until Ctrl-C."""
 
-    async def listen(client: "AsyncClient") -> None:
+    async def listen(client: "BaseClient") -> None:
         is_ready = False
         async for change in client.watch(where.path, **asked):
             if as_json:

@@ -25,8 +25,9 @@ from aeorsync.cli.files.transfer_report import (
 )
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
-from aeorsync.cli.private.opening import PrivateCheck, as_private, run_on_paths
-from aeorsync.client import AsyncClient
+from aeorsync.cli.private.checks import PrivateCheck
+from aeorsync.cli.private.opening import as_private, run_on_paths
+from aeorsync.client.base import BaseClient
 from aeorsync.client.call import url_path
 from aeorsync.client.model import Entry
 from aeorsync.config.settings import Exit
@@ -53,7 +54,7 @@ class State:
 def cat(where: ServerPath, part: str | None, state: State, at: int | None) -> None:
     """Print a file, or a part of it; ``at`` is the moment to read from."""
 
-    async def work(client: AsyncClient) -> None:
+    async def work(client: BaseClient) -> None:
         start, stop = 0, None
         path, chosen_state = await _state_at(client, where.path, state, at)
         chosen = asdict(chosen_state)
@@ -64,7 +65,7 @@ def cat(where: ServerPath, part: str | None, state: State, at: int | None) -> No
             async for piece in download:
                 await bridge.run(_write, sys.stdout.buffer, piece)
 
-    run_on_paths([where], work, PrivateCheck.ABOVE)
+    run_on_paths([where], work, PrivateCheck.PARENTS)
     sys.stdout.buffer.flush()
 
 
@@ -84,7 +85,9 @@ def get(  # one parameter a flag
     report = TransferReport()
     with progress_bar(is_quiet=is_quiet) as shown:
         run = _Downloader(state, report, shown, force=force)
-        run_on_paths(wanted, lambda client: run.all(client, wanted, output, at))
+        run_on_paths(
+            wanted, lambda client: run.all(client, wanted, output, at), PrivateCheck.MARKER
+        )
     report.end("fetched", as_json=as_json, is_quiet=is_quiet)
 
 
@@ -101,7 +104,7 @@ class _Downloader:
 
     async def all(
         self,
-        client: AsyncClient,
+        client: BaseClient,
         wanted: Sequence[ServerPath],
         output: str | None,
         at: int | None,
@@ -127,7 +130,7 @@ class _Downloader:
         await run_jobs(files, self._report, alone=is_one)
 
     async def _folder(
-        self, client: AsyncClient, path: str, to: Path, then: PastFolder | None = None
+        self, client: BaseClient, path: str, to: Path, then: PastFolder | None = None
     ) -> None:
         """Fetch the contents of a folder, or what they were ``then``, into a local folder."""
         path = path if then else await self._real(client, path)
@@ -169,7 +172,7 @@ class _Downloader:
                 del found[inside]
                 self._report.note_forged(scope.absolute(inside), f"forged: {flaw}")
 
-    async def _real(self, client: AsyncClient, path: str) -> str:
+    async def _real(self, client: BaseClient, path: str) -> str:
         """Return the path of a folder after following symlinks, as the server lists it."""
         state = {"snapshot": self._state.snapshot, "fork": self._state.fork}
         if private := as_private(client):
@@ -178,13 +181,13 @@ class _Downloader:
         page = await client.call("GET", url, query={**state, "after": "", "limit": 1})
         return parent(page["items"][0]["path"]) or "/" if page["items"] else path
 
-    async def _found(self, client: AsyncClient, path: str) -> dict[str, RemoteState]:
+    async def _found(self, client: BaseClient, path: str) -> dict[str, RemoteState]:
         """Return the contents of a folder on the server."""
         if self._state.snapshot is None and self._state.fork is None:
             return await list_remote_folder(client, RemoteScope.of(path))
         return await self._walked(client, path)
 
-    async def _walked(self, client: AsyncClient, path: str) -> dict[str, RemoteState]:
+    async def _walked(self, client: BaseClient, path: str) -> dict[str, RemoteState]:
         """Return the contents of a folder in a snapshot or fork, where chunks are not listed."""
         scope, state = RemoteScope.of(path), self._state
         found = {}
@@ -199,7 +202,7 @@ class _Downloader:
 
     async def _inner(
         self,
-        client: AsyncClient,
+        client: BaseClient,
         root: SafeRoot,
         path: str,
         state: State,
@@ -212,7 +215,7 @@ class _Downloader:
             place = Path(f"/proc/self/fd/{folder.handle}", name(inside))
             await self._get(client, path, state, place, to / inside)
 
-    async def _named(self, client: AsyncClient, state: State, entry: Entry, to: Path) -> None:
+    async def _named(self, client: BaseClient, state: State, entry: Entry, to: Path) -> None:
         """Fetch one file that the user named."""
         if await bridge.run(_is_same, to, entry):
             self._report.skipped += 1
@@ -221,7 +224,7 @@ class _Downloader:
         await self._get(client, entry.path, state, to, to)
 
     async def _get(
-        self, client: AsyncClient, path: str, state: State, to: Path, shown: Path
+        self, client: BaseClient, path: str, state: State, to: Path, shown: Path
     ) -> None:
         """Fetch one file to ``to``; messages call that place ``shown``."""
         tell = self._shown.told(path)
@@ -239,7 +242,7 @@ class _Downloader:
 
 
 async def _state_at(
-    client: AsyncClient, path: str, state: State, at: int | None
+    client: BaseClient, path: str, state: State, at: int | None
 ) -> tuple[str, State]:
     """Return where to read a file: that of a moment, after saying what it was then."""
     if at is None:

@@ -30,6 +30,7 @@ from aeorsync.cli.output.text import (
     say_json,
     size,
 )
+from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.undo_commands import path_command
 from aeorsync.config.settings import Exit
@@ -38,7 +39,7 @@ from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
-    from aeorsync.client import AsyncClient
+    from aeorsync.client.base import BaseClient
     from aeorsync.client.model import Version
     from aeorsync.wire.timeline import Timeline
 
@@ -93,7 +94,9 @@ def history(
     before_ms = None if before is None else parse_moment(before, "--before")
     try:
         with explaining_unsynced(where):
-            found = run_on_paths([where], lambda client: _read(client, where, limit, before_ms))
+            found = run_on_paths(
+                [where], lambda client: _read(client, where, limit, before_ms), PrivateCheck.MARKER
+            )
     except CommandError as error:
         if error.exit_code == Exit.NOT_FOUND and (hint := _hint(where)):
             raise CommandError(hint, Exit.NOT_FOUND) from error
@@ -123,7 +126,7 @@ class _PathHistory(NamedTuple):
 
 
 async def _read(
-    client: "AsyncClient", where: ServerPath, limit: int | None, before_ms: int | None
+    client: "BaseClient", where: ServerPath, limit: int | None, before_ms: int | None
 ) -> _PathHistory:
     """Return the versions of a path and, if it is or was a directory, its timeline."""
     read_timeline = partial(client.timeline, where.path, limit or _ENTRIES, before=before_ms)
@@ -166,7 +169,7 @@ def _show_timeline(
         say(Text(text), Text(f"    {path_command('history', earlier)}", "cyan"))
 
 
-async def _pages(client: "AsyncClient", where: ServerPath, limit: int) -> Reply:
+async def _pages(client: "BaseClient", where: ServerPath, limit: int) -> Reply:
     """Return the history of a path, as many pages of it as it takes."""
     from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
@@ -186,11 +189,11 @@ async def _pages(client: "AsyncClient", where: ServerPath, limit: int) -> Reply:
 
 def _hint(where: ServerPath) -> str | None:
     """Return what happened to a path that has no versions; None if nothing is known."""
-    if run_on_paths([where], lambda client: is_folder(client, where.path)):
+    if run_on_paths([where], lambda client: is_folder(client, where.path), PrivateCheck.MARKER):
         command = path_command("restore", where, "--at", "yesterday", "--dry-run")
         reason = "the server is too old to show its timeline"
         return f"{where.path} is a folder, and {reason}. To see what has changed: {command}"
-    gone = run_on_paths([where], lambda client: client.trash(where.path, 1))
+    gone = run_on_paths([where], lambda client: client.trash(where.path, 1), PrivateCheck.MARKER)
     if gone and gone[0].path == where.path and gone[0].moved_to:
         return f"{where.path} was moved to {gone[0].moved_to}"
     if gone:

@@ -32,6 +32,7 @@ from aeorsync.cli.output.text import (
     say_json,
     size,
 )
+from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config.settings import Exit
@@ -39,7 +40,7 @@ from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
     from aeorsync.cli.files.past_listing import PastListing
-    from aeorsync.client import AsyncClient
+    from aeorsync.client.base import BaseClient
     from aeorsync.client.model import Entry
 
 LS_EPILOG: Final = """\
@@ -147,7 +148,7 @@ def ls(  # noqa: PLR0913  # one parameter a flag
     if limit is not None and after is None and sort == "name" and not reverse:
         after = ""  # so that --after goes on where this ends
 
-    async def look(client: "AsyncClient") -> "tuple[list[Entry], bool]":
+    async def look(client: "BaseClient") -> "tuple[list[Entry], bool]":
         entry = await client.stat(where.path, snapshot=snapshot, fork=fork)
         if not entry.is_folder:
             return [entry], False
@@ -163,7 +164,7 @@ def ls(  # noqa: PLR0913  # one parameter a flag
         )
         return await first_entries(listing, limit)
 
-    entries, is_more = run_on_paths([where], look)
+    entries, is_more = run_on_paths([where], look, PrivateCheck.MARKER)
     if caller.as_json:
         say_entries_json(where, entries, is_more=is_more)
     else:
@@ -175,7 +176,9 @@ def _list_past(where: ServerPath, moment: int, *, recursive: bool) -> "PastListi
     from aeorsync.cli.files.past_listing import list_at  # noqa: PLC0415  # loads HTTP
 
     return run_on_paths(
-        [where], lambda client: list_at(client, where.path, moment, recursive=recursive)
+        [where],
+        lambda client: list_at(client, where.path, moment, recursive=recursive),
+        PrivateCheck.MARKER,
     )
 
 
@@ -239,11 +242,11 @@ def tree(
     """Show a folder and its contents as a tree."""
     where = resolve_path(path, caller)
 
-    async def look(client: "AsyncClient") -> "list[Entry]":
+    async def look(client: "BaseClient") -> "list[Entry]":
         listing = client.walk(where.path, depth=depth, snapshot=snapshot, fork=fork)
         return [entry async for entry in listing]
 
-    entries = run_on_paths([where], look)
+    entries = run_on_paths([where], look, PrivateCheck.MARKER)
     if caller.as_json:
         say_json({"path": where.path, "items": [entry_json(entry) for entry in entries]})
     else:
@@ -268,6 +271,7 @@ def stat(
         lambda client: client.stat(
             where.path, follow=follow, version=version, snapshot=snapshot, fork=fork
         ),
+        PrivateCheck.MARKER,
     )
     if caller.as_json:
         say_json(entry_json(entry))
@@ -306,7 +310,9 @@ async def first_entries(
 
 
 def _list_deleted(where: ServerPath, *, as_json: bool) -> None:
-    found = run_on_paths([where], lambda client: client.trash(where.path, limit=None))
+    found = run_on_paths(
+        [where], lambda client: client.trash(where.path, limit=None), PrivateCheck.MARKER
+    )
     if as_json:
         from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from aeorsync.cli.files.transfer_report import TransferReport
 from aeorsync.cli.private.opening import as_private
-from aeorsync.client import AsyncClient
+from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Entry, MomentChange
 from aeorsync.core.hashing import parse_hash
 from aeorsync.core.private.layout import SUFFIX
@@ -35,7 +35,7 @@ class PastFolder:
     private: list[str] = field(default_factory=list)
     places: dict[str, tuple[str, str]] = field(default_factory=dict)
 
-    async def ask(self, client: AsyncClient) -> None:
+    async def ask(self, client: BaseClient) -> None:
         """Fetch the current differences. Stops early if the path was not a folder."""
         after, inside = None, f"{self.path.rstrip('/')}/"
         while True:
@@ -52,7 +52,7 @@ class PastFolder:
 
     async def apply(
         self,
-        client: AsyncClient,
+        client: BaseClient,
         scope: RemoteScope,
         found: dict[str, RemoteState],
         report: TransferReport,
@@ -92,7 +92,7 @@ class PastFolder:
                 self.places[path] = place
 
 
-async def folder_at(client: AsyncClient, path: str, at: int) -> PastFolder | None:
+async def folder_at(client: BaseClient, path: str, at: int) -> PastFolder | None:
     """Return what was different in a folder at a moment; None if no folder was there."""
     then = PastFolder(path, at)
     await then.ask(client)

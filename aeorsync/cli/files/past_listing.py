@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from aeorsync.cli.files.past_folder import PastFolder, folder_at
-from aeorsync.client import AsyncClient
+from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Entry, MomentChange
 from aeorsync.core import paths
 from aeorsync.core.private.layout import SUFFIX
@@ -29,7 +29,7 @@ class PastListing:
 
 
 async def list_at(
-    client: AsyncClient, path: str, at_ms: int, *, recursive: bool = True
+    client: BaseClient, path: str, at_ms: int, *, recursive: bool = True
 ) -> PastListing:
     """Return what was at a path and in it; if ``recursive``, also in its subdirectories.
 
@@ -77,7 +77,7 @@ async def list_at(
     return PastListing([found[at] for at in ordered], unknown_paths, private)
 
 
-async def _present(client: AsyncClient, then: PastFolder, *, recursive: bool) -> list[Entry]:
+async def _present(client: BaseClient, then: PastFolder, *, recursive: bool) -> list[Entry]:
     """Return the present entries that a listing needs; none if the path is not a folder now."""
     try:
         if not (await client.stat(then.path)).is_folder:
@@ -107,7 +107,7 @@ def _child(folder: str, path: str) -> str:
     return "/".join(path.split("/")[: folder.rstrip("/").count("/") + 2])
 
 
-async def _entry_of(client: AsyncClient, change: MomentChange) -> Entry:
+async def _entry_of(client: BaseClient, change: MomentChange) -> Entry:
     if change.kind == "symlink":  # a change does not have the target
         entry = await client.stat(change.was_at or change.path, version=change.version)
     else:

@@ -22,7 +22,8 @@ from aeorsync.cli.output.text import (
     join_printable,
     say,
 )
-from aeorsync.cli.private.opening import PrivateCheck, as_private, run_on_paths
+from aeorsync.cli.private.checks import PrivateCheck
+from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.undo_commands import path_command
 from aeorsync.config.settings import Exit, Target
 from aeorsync.core.paths import TreePath
@@ -32,7 +33,7 @@ from aeorsync.runtime.redact import printable
 from aeorsync.wire.purges import BYTES_DEFERRED
 
 if TYPE_CHECKING:
-    from aeorsync.client import AsyncClient
+    from aeorsync.client.base import BaseClient
 
 EPILOG: Final = """\
 Examples:
@@ -117,7 +118,7 @@ def purge(
     what += printable(where.path)
     confirm(f"Permanently remove {what} from all nodes of {where.node.url}?", is_agreed=yes)
     if is_inside and not old_versions:
-        run_on_paths([where], lambda client: _delete(client, where.path), PrivateCheck.ABOVE)
+        run_on_paths([where], lambda client: _delete(client, where.path), PrivateCheck.PARENTS)
         before, found = found, preview(where, there)
         if not yes and any(found[fact] > before[fact] for fact in ("files", "contents")):
             raise CommandError(f"{where.path} has changed; it was deleted but not purged")
@@ -184,12 +185,12 @@ def _located(where: ServerPath) -> tuple[str, bool]:
     """Return a path as nodes have it, and whether a private folder is there."""
     from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
 
-    async def locate(client: "AsyncClient") -> tuple[str, bool]:
+    async def locate(client: "BaseClient") -> tuple[str, bool]:
         if private := as_private(client):
             return private.store.server.hide(where.path), False
         return where.path, await whole_folders.is_private_root(client, where.path)
 
-    return run_on_paths([where], locate, PrivateCheck.ABOVE)
+    return run_on_paths([where], locate, PrivateCheck.PARENTS)
 
 
 def _was_root(where: ServerPath) -> bool:
@@ -223,7 +224,7 @@ def _scope(*, old_versions: bool) -> dict[str, bool]:
     return {"old_versions": True} if old_versions else {}
 
 
-async def _delete(client: "AsyncClient", path: str) -> None:
+async def _delete(client: "BaseClient", path: str) -> None:
     """Delete through the private folder, since its clients ignore unauthenticated deletions."""
     with suppress(NotFoundError):
         await client.delete(path, recursive=True)

@@ -25,10 +25,11 @@ from aeorsync.cli.files.transfer_report import (
     run_jobs,
 )
 from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.local import private_folder_of, private_folder_test, require_not_private
-from aeorsync.cli.private.opening import PrivateCheck, as_private, run_on_paths
+from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.private.routing import unshown_roots
-from aeorsync.client import AsyncClient
+from aeorsync.client.base import BaseClient
 from aeorsync.client.calls.writing import WriteOptions
 from aeorsync.client.private.roots import PrivateRootFinder, roots_in
 from aeorsync.config.settings import Exit
@@ -75,7 +76,7 @@ def put(  # one parameter a flag
         run_on_paths(
             [replace(to, is_folder=is_into)],
             lambda client: run.all(client, sources, to),
-            PrivateCheck.KEYS,
+            PrivateCheck.WRITE,
             consistency=consistency,
         )
     report.end("stored", as_json=as_json, is_quiet=is_quiet)
@@ -89,7 +90,7 @@ class _Uploader:
         self._report = report
         self._shown = shown
 
-    async def all(self, client: AsyncClient, sources: Sequence[Path], to: ServerPath) -> None:
+    async def all(self, client: BaseClient, sources: Sequence[Path], to: ServerPath) -> None:
         """Store each source at its place on the server."""
         private = as_private(client)
         if private and (self._wish.fork or self._wish.content_type):
@@ -111,7 +112,7 @@ class _Uploader:
                 raise ConflictError(f"{goal}: {_PRIVATE}")
             await run_jobs([self._job(client, sources[0], goal)], self._report, alone=True)
 
-    async def _kind(self, client: AsyncClient, path: str) -> str | None:
+    async def _kind(self, client: BaseClient, path: str) -> str | None:
         """Return the kind of a path on the server; None if it does not exist for this key."""
         try:
             return (await client.stat(path, fork=self._wish.fork)).kind
@@ -124,7 +125,7 @@ class _Uploader:
                 f"{path} is a {kind} on the server, not a folder; nothing was changed"
             )
 
-    async def _several(self, client: AsyncClient, sources: Sequence[Path], path: str) -> None:
+    async def _several(self, client: BaseClient, sources: Sequence[Path], path: str) -> None:
         """Store each source in a folder."""
         beside: dict[Path, list[str]] = defaultdict(list)
         jobs = []
@@ -158,7 +159,7 @@ class _Uploader:
 
     # Many files
 
-    async def _folder(self, client: AsyncClient, source: Path, path: str) -> None:
+    async def _folder(self, client: BaseClient, source: Path, path: str) -> None:
         load = await bridge.run(SourceFolder, source, path, self._wish)
         if not (load.gives or load.problems or self._wish.fork):
             await client.mkdir(path)
@@ -169,7 +170,7 @@ class _Uploader:
             self._report.note_beside(own, path)
         await self._load(client, load)
 
-    async def _load(self, client: AsyncClient, load: SourceFolder) -> None:
+    async def _load(self, client: BaseClient, load: SourceFolder) -> None:
         """Store the contents of a local folder, as far as possible."""
         if not as_private(client):
             await self._leave_private(client, load)
@@ -193,7 +194,7 @@ class _Uploader:
                 await carrier.carry(push, load.plan)
         self._report.problems += load.problems.items()
 
-    async def _leave_private(self, client: AsyncClient, load: SourceFolder) -> None:
+    async def _leave_private(self, client: BaseClient, load: SourceFolder) -> None:
         """Skip uploads into a nested private folder or over its marker file."""
         absolute, roots = load.scope.absolute, PrivateRootFinder(client)
         has_folders = any(one.fingerprint.kind is Kind.DIRECTORY for one in load.gives)
@@ -208,7 +209,7 @@ class _Uploader:
             for root in await unshown_roots(client, absolute("")):
                 load.leave_out(load.scope.relative(root) or "", _UNSHOWN)
 
-    async def _taken(self, client: AsyncClient, load: SourceFolder) -> Container[str]:
+    async def _taken(self, client: BaseClient, load: SourceFolder) -> Container[str]:
         """Return the paths of a local folder that the server has already."""
         if len(load.gives) > _FEW:
             return await list_remote_folder(client, load.scope)
@@ -217,12 +218,12 @@ class _Uploader:
 
     # One file
 
-    def _job(self, client: AsyncClient, source: Path, path: str) -> Job:
+    def _job(self, client: BaseClient, source: Path, path: str) -> Job:
         if source != _STDIN and source.is_file():
             self._shown.expect(source.stat().st_size)
         return path, partial(self._send, client, source, path)
 
-    async def _send(self, client: AsyncClient, source: Path, path: str) -> None:
+    async def _send(self, client: BaseClient, source: Path, path: str) -> None:
         options = self._wish
         try:
             written = await client.put(

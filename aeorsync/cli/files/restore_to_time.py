@@ -24,9 +24,10 @@ from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import count, join_printable, say, say_json
+from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.undo_commands import path_command
-from aeorsync.client import AsyncClient
+from aeorsync.client.base import BaseClient
 from aeorsync.client.model import MomentChange, Restored, to_json
 from aeorsync.config.settings import Exit
 from aeorsync.core.reconcile import Direction
@@ -46,7 +47,9 @@ def restore_to_time(
     # A directory that was not there then is usually synced by now: do not advise to sync it.
     is_directory = where.local is not None and where.local.is_dir()
     named = dataclasses.replace(where, local=None) if is_directory else where
-    on_server = run_on_paths([named], lambda client: _preview(client, where, moment))
+    on_server = run_on_paths(
+        [named], lambda client: _preview(client, where, moment), PrivateCheck.MARKER
+    )
     target = RestoreTarget(where)
     plan, expected = _with_local_changes(on_server, target)
     if is_dry:
@@ -62,7 +65,7 @@ def restore_to_time(
         done, after = on_server, on_server
         if on_server.changed or target.folder is not None:
             done, after = run_on_paths(
-                [where], lambda client: _restore(client, where.path, moment)
+                [where], lambda client: _restore(client, where.path, moment), PrivateCheck.MARKER
             )
         shortfall = _shortfall(after)
         undo = _undo_lines(where, done)
@@ -77,7 +80,7 @@ def restore_to_time(
     shortfall.require_none(where)
 
 
-async def _differences(client: AsyncClient, path: str, moment: int) -> Restored:
+async def _differences(client: BaseClient, path: str, moment: int) -> Restored:
     """Return everything that a restore would change or leave, from all pages."""
     first = page = await client.restore(path, at=moment, dry_run=True, limit=MAX_RESTORE_PAGE)
     changes, unknown, blocked = [*page.changes], [*page.unknown], [*page.blocked]
@@ -91,7 +94,7 @@ async def _differences(client: AsyncClient, path: str, moment: int) -> Restored:
     return replace(first, changes=changes, unknown=unknown, blocked=blocked, next=None)
 
 
-async def _preview(client: AsyncClient, where: ServerPath, moment: int) -> Restored:
+async def _preview(client: BaseClient, where: ServerPath, moment: int) -> Restored:
     """Return what would change on the server.
 
     Raises:
@@ -115,7 +118,7 @@ async def _preview(client: AsyncClient, where: ServerPath, moment: int) -> Resto
     return plan
 
 
-async def _restore(client: AsyncClient, path: str, moment: int) -> tuple[Restored, Restored]:
+async def _restore(client: BaseClient, path: str, moment: int) -> tuple[Restored, Restored]:
     """Restore on the server; return its reply, and what differs from that time afterwards."""
     plan = await _differences(client, path, moment)
     if not plan.changed:

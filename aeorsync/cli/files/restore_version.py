@@ -9,9 +9,10 @@ from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.restore_report import RestoreFailures, command_lines, name_of
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.output.text import say, say_json
+from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.undo_commands import path_command
-from aeorsync.client import AsyncClient
+from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Restored
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime.clock import exact_time
@@ -27,18 +28,20 @@ def restore_version(
         known = run_with_client(where.node, lambda client: client.snapshots())
         snapshot = latest_pre_restore([one.name for one in known])
 
-    async def restore(client: AsyncClient) -> tuple[Restored, bool]:
+    async def restore(client: BaseClient) -> tuple[Restored, bool]:
         existed = await client.exists(where.path)
         return await client.restore(where.path, snapshot=snapshot, version=version), existed
 
     target = RestoreTarget(where)
     if target.folder is not None:  # a mistyped name must not upload anything
         run_on_paths(
-            [where], lambda client: _require_source(client, where.path, snapshot, version)
+            [where],
+            lambda client: _require_source(client, where.path, snapshot, version),
+            PrivateCheck.MARKER,
         )
     with target.locked():
         target.save()
-        done, existed = run_on_paths([where], restore)
+        done, existed = run_on_paths([where], restore, PrivateCheck.MARKER)
         shortfall = RestoreFailures(private=done.private)
         undo = _undo_lines(where, done) if existed else []
         target.apply(shortfall, undo)
@@ -56,7 +59,7 @@ def restore_version(
 
 
 async def _require_source(
-    client: AsyncClient, path: str, snapshot: str | None, version: str | None
+    client: BaseClient, path: str, snapshot: str | None, version: str | None
 ) -> None:
     """Raise `NotFoundError` if the path is not in the snapshot, or never had the version."""
     try:

@@ -11,10 +11,11 @@ from aeorsync.cli.file_client import ForkOption, SnapshotOption, resolve_path
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import Reply
 from aeorsync.cli.output.text import aligned_lines, name, size
+from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 
 if TYPE_CHECKING:
-    from aeorsync.client import AsyncClient
+    from aeorsync.client.base import BaseClient
 
 DU_EPILOG: Final = """\
 Examples:
@@ -43,7 +44,7 @@ def du(
     """
     where = resolve_path(path, caller)
 
-    async def add_up(client: "AsyncClient") -> Reply:
+    async def add_up(client: "BaseClient") -> Reply:
         top = where.path.rstrip("/") + "/"
         sums: dict[str, list[int]] = {}
         # By name, so that it takes no memory for each file.
@@ -59,7 +60,7 @@ def du(
         total = [sum(column) for column in zip(*sums.values(), strict=True)] or [0, 0]
         return {"path": where.path, "size": total[0], "files": total[1], "items": items}
 
-    caller.show(run_on_paths([where], add_up), _draw)
+    caller.show(run_on_paths([where], add_up, PrivateCheck.MARKER), _draw)
 
 
 def _draw(reply: Reply) -> list[RenderableType]:

@@ -21,9 +21,10 @@ from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import aligned_lines, count, say, say_json
 from aeorsync.cli.private import whole_folders
-from aeorsync.cli.private.opening import PrivateCheck, as_private, run_on_paths
+from aeorsync.cli.private.checks import PrivateCheck
+from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.undo_commands import path_command
-from aeorsync.client import AsyncClient
+from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Trashed, Undeleted
 from aeorsync.client.undeleting import deleted_together
 from aeorsync.core.paths import TreePath, ancestors
@@ -85,8 +86,8 @@ def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
     deleted = run_on_paths(
         [replace(where, is_folder=False)],
         lambda client: _deleted_at(client, path),
-        PrivateCheck.KEYS,
-    ) or run_on_paths([where], lambda client: _emptied(client, path))
+        PrivateCheck.WRITE,
+    ) or run_on_paths([where], lambda client: _emptied(client, path), PrivateCheck.MARKER)
     if as_json:
         say_json({"path": path, "dry_run": True, "paths": [one.path for one in deleted]})
         return
@@ -100,7 +101,7 @@ def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
         say(Text("It also downloads files that are missing on this disk."))
 
 
-async def _deleted_at(client: AsyncClient, path: str) -> list[Trashed]:
+async def _deleted_at(client: BaseClient, path: str) -> list[Trashed]:
     """Return what was deleted last at a path, and with it."""
     trash = await client.trash(path, None)
     try:
@@ -114,7 +115,7 @@ async def _deleted_at(client: AsyncClient, path: str) -> list[Trashed]:
     return deleted_together(path, trash, None if is_implied else there, recursive=True)
 
 
-async def _emptied(client: AsyncClient, path: str) -> list[Trashed]:
+async def _emptied(client: BaseClient, path: str) -> list[Trashed]:
     """Return what `_in_directory` brings back."""
     if not await is_folder(client, path):
         return []
@@ -134,22 +135,24 @@ async def _emptied(client: AsyncClient, path: str) -> list[Trashed]:
 
 
 def _on_server(where: ServerPath) -> Undeleted | _NotDeleted:
-    async def bring_back(client: AsyncClient) -> Undeleted | _NotDeleted:
+    async def bring_back(client: BaseClient) -> Undeleted | _NotDeleted:
         try:
             whole = await whole_folders.undelete(client, where.path)
             return whole or await client.undelete(where.path, recursive=True)
         except ConflictError as error:
             return _NotDeleted(error)
 
-    found = run_on_paths([replace(where, is_folder=False)], bring_back, PrivateCheck.KEYS)
+    found = run_on_paths([replace(where, is_folder=False)], bring_back, PrivateCheck.WRITE)
     if isinstance(found, Undeleted):
         return found
     error = found.error
-    return run_on_paths([where], lambda client: _in_directory(client, where.path, error))
+    return run_on_paths(
+        [where], lambda client: _in_directory(client, where.path, error), PrivateCheck.MARKER
+    )
 
 
 async def _in_directory(
-    client: AsyncClient, path: str, error: ConflictError
+    client: BaseClient, path: str, error: ConflictError
 ) -> Undeleted | _NotDeleted:
     """Bring back what was deleted last in a directory, if that has left it empty."""
     if not await is_folder(client, path):

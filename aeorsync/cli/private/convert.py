@@ -23,7 +23,7 @@ from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.cli.private.work import say_wrapped
 from aeorsync.cli.sync.private import show_recovery, store_key
 from aeorsync.cli.undo_commands import node_command
-from aeorsync.client import AsyncClient
+from aeorsync.client.base import BaseClient
 from aeorsync.client.private.conversion import STAGING, Conversion, Purge
 from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.config.settings import Exit
@@ -70,7 +70,7 @@ def convert_folder(local: Path, where: ServerPath, caller: Caller, *, is_agreed:
     purges: list[Reply] = []
     with progress_bar(is_quiet=caller.as_json, again="the same command continues") as shown:
 
-        async def work(client: AsyncClient) -> int:
+        async def work(client: BaseClient) -> int:
             conversion = Conversion(client, root, shown.told(root))
             await conversion.stage(key)
             # Before the purge, which an unencrypted sync would repeat in the local folder.
@@ -87,7 +87,7 @@ def convert_folder(local: Path, where: ServerPath, caller: Caller, *, is_agreed:
     _report(local, where, files, remaining, as_json=caller.as_json)
 
 
-def _conversion(client: AsyncClient, root: str) -> Conversion:
+def _conversion(client: BaseClient, root: str) -> Conversion:
     return Conversion(client, root, lambda *_: None)
 
 
@@ -220,7 +220,7 @@ def _remaining_plaintext(where: ServerPath, purges: list[Reply]) -> Iterator[str
             yield f"{path} has versions from before a move: {command}{warning}"
 
 
-async def _without_marker_files(client: AsyncClient, paths: Iterable[str]) -> list[str]:
+async def _without_marker_files(client: BaseClient, paths: Iterable[str]) -> list[str]:
     """Leave out other private folders: a repeated run purges a marker file, and all are equal."""
     roots = PrivateRootFinder(client)
     return [

@@ -9,42 +9,24 @@ A folder that this machine syncs privately is never taken for a plain one, whate
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from enum import Enum, auto
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, TypeVar
 
 from aeorsync.cli.file_client import ServerPath, explaining_unsynced, run_with_client
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.passphrases import ask_passphrase
+from aeorsync.cli.private.checks import PassphraseNeededError, PrivateCheck
 
 if TYPE_CHECKING:
-    from aeorsync.client import AsyncClient
+    from aeorsync.client.base import BaseClient
     from aeorsync.client.private.folder import AsyncPrivateFolder
 
 T = TypeVar("T")
 
 
-class PrivateCheck(Enum):
-    """How much to check about a path itself, in addition to its parent folders."""
-
-    ABOVE = auto()
-    """Check only the parents. The root of a private folder counts as a plain path."""
-    SIGN = auto()
-    """Also check whether the path is the marker file of a private folder."""
-    KEYS = auto()
-    """Also check for key files if the marker is missing, so no plaintext replaces it."""
-
-
-class PassphraseNeededError(Exception):
-    """Aborts the work so that a passphrase can be prompted for outside the event loop."""
-
-    def __init__(self, root: str) -> None:
-        self.root = root
-
-
 def run_on_paths(
     wanted: Sequence[ServerPath],
-    work: "Callable[[AsyncClient], Awaitable[T]]",
-    look: PrivateCheck = PrivateCheck.SIGN,
+    work: "Callable[[BaseClient], Awaitable[T]]",
+    check: PrivateCheck,
     *,
     goal: ServerPath | None = None,
     consistency: str | None = None,
@@ -58,10 +40,10 @@ def run_on_paths(
     """
     first = wanted[0]
 
-    async def routed(client: "AsyncClient") -> T:
+    async def routed(client: "BaseClient") -> T:
         from aeorsync.cli.private.routing import route  # noqa: PLC0415  # loads HTTP
 
-        return await work(await route(client, wanted, look, goal))
+        return await work(await route(client, wanted, check, goal))
 
     with explaining_unsynced(first):
         try:
@@ -73,15 +55,15 @@ def run_on_paths(
 
 
 def run_unless_private(
-    where: ServerPath, work: "Callable[[AsyncClient], Awaitable[T]]", why: str
+    where: ServerPath, work: "Callable[[BaseClient], Awaitable[T]]", why: str
 ) -> T:
     """Run work that cannot be done in a private folder; there, say ``why`` not."""
 
-    async def checked(client: "AsyncClient") -> T:
+    async def checked(client: "BaseClient") -> T:
         from aeorsync.cli.private.routing import root_of  # noqa: PLC0415  # loads HTTP
         from aeorsync.client.private.roots import PrivateRootFinder  # noqa: PLC0415
 
-        if root := await root_of(PrivateRootFinder(client), where, PrivateCheck.SIGN):
+        if root := await root_of(PrivateRootFinder(client), where, PrivateCheck.MARKER):
             raise CommandError(f"{root} is private: {why}")
         return await work(client)
 
@@ -91,12 +73,16 @@ def run_unless_private(
 def require_plain(where: ServerPath, why: str) -> None:
     """Raise `CommandError` if a path is a private folder, or in one."""
 
-    async def nothing(_client: "AsyncClient") -> None:
+    async def nothing(_client: "BaseClient") -> None:
         pass
 
     run_unless_private(where, nothing, why)
 
 
-def as_private(client: "AsyncClient") -> "AsyncPrivateFolder | None":
-    """Return what some work was given, if that is a private folder; loads no cipher to tell."""
-    return cast("AsyncPrivateFolder", client) if hasattr(client, "store") else None
+def as_private(client: "BaseClient") -> "AsyncPrivateFolder | None":
+    """Return the client if it is that of a private folder, or else None."""
+    if not client.is_private:
+        return None
+    from aeorsync.client.private.folder import AsyncPrivateFolder  # noqa: PLC0415  # the ciphers
+
+    return client if isinstance(client, AsyncPrivateFolder) else None

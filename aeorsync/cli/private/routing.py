@@ -9,9 +9,8 @@ from rich.text import Text
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
-from aeorsync.cli.private.opening import PassphraseNeededError, PrivateCheck
-from aeorsync.client import AsyncClient
-from aeorsync.client.call import Caller
+from aeorsync.cli.private.checks import PassphraseNeededError, PrivateCheck
+from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Entry
 from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.config.settings import Exit
@@ -35,11 +34,11 @@ if TYPE_CHECKING:
     from aeorsync.folder.ledger.registry import StatusRecord
 
 
-class _StatCachingClient(AsyncClient):
+class _StatCachingClient(BaseClient):
     """A client that reuses the stat results obtained while routing a path."""
 
     def __init__(self, connection: Connection, patience_s: float) -> None:
-        Caller.__init__(self, connection, patience_s)
+        super().__init__(connection, patience_s)
         self.known: dict[str, Entry | None] = {}
 
     async def stat(self, path: str, *, follow: bool = False, **state: Any) -> Entry:  # noqa: ANN401
@@ -51,17 +50,17 @@ class _StatCachingClient(AsyncClient):
 
 
 async def route(
-    client: AsyncClient, wanted: Sequence[ServerPath], look: PrivateCheck, goal: ServerPath | None
-) -> AsyncClient:
-    """Return what has the calls for some paths.
+    client: BaseClient, wanted: Sequence[ServerPath], check: PrivateCheck, goal: ServerPath | None
+) -> BaseClient:
+    """Return the client for some paths: the ordinary one, or that of their private folder.
 
     Raises:
-        LockedOutError: That takes a passphrase.
+        PassphraseNeededError: The private folder must be unlocked with a passphrase.
     """
     roots = PrivateRootFinder(client)
-    found = {await root_of(roots, one, look) for one in wanted}
+    found = {await root_of(roots, one, check) for one in wanted}
     if goal is not None:
-        found.add(await root_of(roots, goal, PrivateCheck.KEYS))
+        found.add(await root_of(roots, goal, PrivateCheck.WRITE))
     if len(found) > 1:
         raise _mixed_paths_error(min(filter(None, found)), has_goal=goal is not None)
     root = found.pop()
@@ -79,16 +78,16 @@ async def route(
     return folder
 
 
-async def root_of(roots: PrivateRootFinder, where: ServerPath, look: PrivateCheck) -> str | None:
-    """Return the root of the private folder that a path is in, or as ``look`` says, is."""
-    path, is_folder = where.path, where.is_folder and look is not PrivateCheck.ABOVE
+async def root_of(roots: PrivateRootFinder, where: ServerPath, check: PrivateCheck) -> str | None:
+    """Return the root of the private folder above a path or, depending on ``check``, at it."""
+    path, is_folder = where.path, where.is_folder and check is not PrivateCheck.PARENTS
     for note, kept in _synced_private_folders():
         if not note.is_at(where.node.url) or not f"{path}/".startswith(f"{kept.root}/"):
             continue
         if (
             path != kept.root
             or is_folder
-            or (look is not PrivateCheck.ABOVE and await roots.is_folder(path))
+            or (check is not PrivateCheck.PARENTS and await roots.is_folder(path))
         ):
             if await roots.has_keys(kept.root):
                 return kept.root
@@ -97,16 +96,16 @@ async def root_of(roots: PrivateRootFinder, where: ServerPath, look: PrivateChec
                 f"was sent. If it was permanently removed: {forget_command(note.local)}"
             )
     root = await roots.above(path, is_folder=is_folder)
-    if root is not None or look is PrivateCheck.ABOVE or path == "/":
+    if root is not None or check is PrivateCheck.PARENTS or path == "/":
         return root
     return (
         path
-        if await (roots.is_root if look is PrivateCheck.KEYS else roots.is_marker)(path)
+        if await (roots.is_root if check is PrivateCheck.WRITE else roots.is_marker)(path)
         else None
     )
 
 
-async def unshown_roots(client: AsyncClient, folder: str) -> set[str]:
+async def unshown_roots(client: BaseClient, folder: str) -> set[str]:
     """Return roots at or below a plain folder that its node may not show.
 
     These are the ones that this machine syncs, and deleted ones whose names nothing has taken.
@@ -127,7 +126,7 @@ async def unshown_roots(client: AsyncClient, folder: str) -> set[str]:
     return {root for root in found if f"{root}/".startswith(top)}
 
 
-async def _key(client: AsyncClient, root: str, where: ServerPath) -> "FolderKey":
+async def _key(client: BaseClient, root: str, where: ServerPath) -> "FolderKey":
     from aeorsync.client.private import vault  # noqa: PLC0415  # loads the ciphers
     from aeorsync.core.private.keys import FolderKey  # noqa: PLC0415
 

@@ -11,7 +11,7 @@ from itertools import groupby
 
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.private.opening import as_private
-from aeorsync.client import AsyncClient
+from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Copied, Undeleted
 from aeorsync.client.private.roots import PrivateRootFinder, has_rules, roots_in
 from aeorsync.config.settings import Exit
@@ -22,7 +22,7 @@ from aeorsync.core.undeleting import PAUSE_MS
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 
 
-async def is_private_root(client: AsyncClient, path: str) -> bool:
+async def is_private_root(client: BaseClient, path: str) -> bool:
     """Whether a path is the root of a private folder that has its keys."""
     if path == "/" or as_private(client):
         return False
@@ -30,13 +30,13 @@ async def is_private_root(client: AsyncClient, path: str) -> bool:
     return await roots.has_keys(path) and await roots.is_root(path)
 
 
-async def refuse_marker_overwrite(client: AsyncClient, path: str) -> None:
+async def refuse_marker_overwrite(client: BaseClient, path: str) -> None:
     """Raise `ConflictError` if writing to a path would replace a marker file."""
     if not as_private(client) and await PrivateRootFinder(client).is_marker(path):
         raise ConflictError(f"{path} is a private folder; nothing was changed")
 
 
-async def move(client: AsyncClient, root: str, goal: str) -> int:
+async def move(client: BaseClient, root: str, goal: str) -> int:
     """Give a private folder another path; return how many public links went along."""
     await _require_room(client, goal)
     # Opening the folder writes the marker file.
@@ -49,7 +49,7 @@ async def move(client: AsyncClient, root: str, goal: str) -> int:
     return links
 
 
-async def _require_all_of_it(client: AsyncClient, root: str, verb: str, *steps: list[str]) -> None:
+async def _require_all_of_it(client: BaseClient, root: str, verb: str, *steps: list[str]) -> None:
     """Refuse a key that may leave a part behind; ``steps`` are the commands that do it anyway."""
     if await has_rules(client, root):
         by_hand = " && ".join(shlex.join(["aeorsync", *step]) for step in steps)
@@ -61,7 +61,7 @@ async def _require_all_of_it(client: AsyncClient, root: str, verb: str, *steps: 
         )
 
 
-async def require_none_split(client: AsyncClient, folder: str, verb: str) -> None:
+async def require_none_split(client: BaseClient, folder: str, verb: str) -> None:
     """Refuse the same for a plain folder with a private one in it."""
     for root in [] if as_private(client) else await roots_in(client, folder):
         if is_inside(TreePath(root), TreePath(folder)) and await has_rules(client, root):
@@ -74,7 +74,7 @@ async def require_none_split(client: AsyncClient, folder: str, verb: str) -> Non
             )
 
 
-async def copy(client: AsyncClient, root: str, goal: str) -> Copied:
+async def copy(client: BaseClient, root: str, goal: str) -> Copied:
     """Make a second private folder with the same key, passphrases and files."""
     await _require_room(client, goal)
     await client.copy(root + SUFFIX, goal + SUFFIX, exact=True)
@@ -82,7 +82,7 @@ async def copy(client: AsyncClient, root: str, goal: str) -> Copied:
     return Copied([goal])
 
 
-async def delete(client: AsyncClient, root: str, *, recursive: bool) -> None:
+async def delete(client: BaseClient, root: str, *, recursive: bool) -> None:
     """Delete a private folder."""
     if not recursive:
         raise BadRequestError(f"{root} is a private folder; -r deletes it with all its contents")
@@ -102,7 +102,7 @@ async def delete(client: AsyncClient, root: str, *, recursive: bool) -> None:
     await client.delete(root + SUFFIX, recursive=True, confirmed=True)
 
 
-async def undelete(client: AsyncClient, root: str) -> Undeleted | None:
+async def undelete(client: BaseClient, root: str) -> Undeleted | None:
     """Bring back a private folder that was deleted; None if none was, at that path."""
     if root == "/" or as_private(client) or not await PrivateRootFinder(client).was_root(root):
         return None
@@ -134,7 +134,7 @@ async def undelete(client: AsyncClient, root: str) -> Undeleted | None:
     return done
 
 
-async def _steps_back(client: AsyncClient, store: str) -> dict[str, bool]:
+async def _steps_back(client: BaseClient, store: str) -> dict[str, bool]:
     """Return what to restore of a store, and whether with all that was deleted in it.
 
     With a folder a node also brings back what was deleted in it shortly before: here that would be
@@ -158,13 +158,13 @@ def _depth(path: str) -> int:
     return path.count("/")
 
 
-async def _require_room(client: AsyncClient, goal: str) -> None:
+async def _require_room(client: BaseClient, goal: str) -> None:
     for path in (goal, goal + SUFFIX):
         if await client.exists(path):
             raise ConflictError(f"{path} exists; a private folder cannot replace it")
 
 
-async def put_marker(client: AsyncClient, root: str) -> None:
+async def put_marker(client: BaseClient, root: str) -> None:
     """Write the marker file of a private folder, unless another client already has."""
     with suppress(PreconditionError):
         await client.put(root, SIGN, content_type=SIGN_TYPE, on_conflict="refuse")

@@ -14,10 +14,11 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import aligned_lines, count, join_printable, say, say_json, size
 from aeorsync.cli.passphrases import ask_new_passphrase, ask_passphrase
-from aeorsync.cli.private.opening import PrivateCheck, as_private, run_on_paths
+from aeorsync.cli.private.checks import PrivateCheck
+from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.private.routing import root_of
 from aeorsync.cli.undo_commands import node_command
-from aeorsync.client import AsyncClient
+from aeorsync.client.base import BaseClient
 from aeorsync.client.private import renewal, vault
 from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.client.private.store import EncryptedStore
@@ -226,18 +227,18 @@ def _run_on_store(
 ) -> T:
     """Do something with the private folder that a path is, or else is in."""
 
-    async def work(client: AsyncClient) -> T:
+    async def work(client: BaseClient) -> T:
         folder = as_private(client)
         if folder is None or (is_root and folder.root != where.path):
             raise _no_root(where, folder and folder.root)
         return await act(folder.store)
 
-    return run_on_paths([where], work, PrivateCheck.KEYS)
+    return run_on_paths([where], work, PrivateCheck.WRITE)
 
 
 def _require_root(where: ServerPath) -> None:
     root = run_with_client(
-        where.node, lambda client: root_of(PrivateRootFinder(client), where, PrivateCheck.KEYS)
+        where.node, lambda client: root_of(PrivateRootFinder(client), where, PrivateCheck.WRITE)
     )
     if root != where.path:
         raise _no_root(where, root)

@@ -24,7 +24,7 @@ from aeorsync.cli.output.text import console
 from aeorsync.cli.sync.keeper import prepare_dry_run
 from aeorsync.cli.sync.overlaps import refuse_others, refuse_overlaps
 from aeorsync.cli.sync.status_notes import StatusWriter
-from aeorsync.client import AsyncClient
+from aeorsync.client.base import BaseClient
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
@@ -185,7 +185,7 @@ class LocalFolder:
                 }
                 found.problems = self._relevant(ledger, outcome.problems)
 
-        async def dry_run(client: AsyncClient) -> None:
+        async def dry_run(client: BaseClient) -> None:
             with TemporaryDirectory(prefix="aeorsync-plan-") as scratch:
                 real = self.folder.local, self._record.ledger
                 _, ledger = await bridge.run(prepare_dry_run, *real, Path(scratch))
@@ -267,7 +267,7 @@ class LocalFolder:
         )
 
     def _run(self, step: RestoreStep, spared: Iterable[str] = ()) -> Outcome:
-        async def passes(client: AsyncClient) -> Outcome:
+        async def passes(client: BaseClient) -> Outcome:
             async with self._sync(client, step, self._record.ledger, spared) as sync:
                 return await sync.run_once()
 
@@ -276,7 +276,7 @@ class LocalFolder:
         self._problems |= {self._scope.absolute(one.path): one for one in outcome.problems}
         return outcome
 
-    async def _update_status(self, client: AsyncClient) -> None:
+    async def _update_status(self, client: BaseClient) -> None:
         """Record the last pass for ``sync status``, since it has left nothing undone."""
         writer = StatusWriter(self._record, self.folder, is_real=True)
         sync = self._sync(client, RestoreStep.APPLY, self._record.ledger)
@@ -285,7 +285,7 @@ class LocalFolder:
 
     def _sync(
         self,
-        client: AsyncClient,
+        client: BaseClient,
         step: RestoreStep,
         ledger: Path,
         spared: Iterable[str] = (),
