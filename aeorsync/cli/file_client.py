@@ -10,7 +10,7 @@ cannot be cancelled (standard input, a dead disk), the process exits after a mom
 
 import os
 import signal
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -21,11 +21,10 @@ import typer
 from aeorsync.cli.amounts import parse_moment
 from aeorsync.cli.commands import Server
 from aeorsync.cli.node_call import CommandError, error_text, to_command_error
-from aeorsync.cli.private.local import require_no_private_names
+from aeorsync.cli.private.name_guard import require_no_private_names
 from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config import values
 from aeorsync.config.settings import Exit, Target
-from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError, StartupError
 
@@ -120,42 +119,6 @@ def starts_with_dot(text: str) -> bool:
     return text.partition("/")[0] in {".", ".."}
 
 
-def resolve_path(text: str, server: Server) -> ServerPath:
-    """Return the server and path that an argument means, also for a path in a synced folder.
-
-    Raises as `parse_server_path` does.
-    """
-    if text.strip("/") and not text.startswith(("http://", "https://")) and _has_synced_folders():
-        from aeorsync.cli.local_paths import resolve_local  # noqa: PLC0415  # loads the registry
-
-        is_name = not values.NOT_IN_NAMES.search(text)
-        if is_name and (found := resolve_local(text, server)) is not None:
-            return found
-    if starts_with_dot(text):
-        named = "" if server.url is None and server.profile is None else " with that server"
-        raise CommandError(
-            f"{text} is not in a folder that this machine syncs{named}. Give a path on the server,"
-            " like /docs/plan.txt. To list the synced folders: aeorsync sync status",
-            Exit.USAGE,
-        )
-    return parse_server_path(text, server)
-
-
-def _has_synced_folders() -> bool:
-    try:
-        return os.path.isdir(app_directory("XDG_STATE_HOME") / "folders")  # noqa: PTH112  # does not raise
-    except StartupError:  # a service has no home directory
-        return False
-
-
-def say_pending(changed: Sequence[ServerPath]) -> None:
-    """Report when a change on the server will not reach the local paths right away."""
-    if local := [one.local for one in changed if one.local is not None]:
-        from aeorsync.cli.local_paths import say_unless_syncing  # noqa: PLC0415  # loaded by now
-
-        say_unless_syncing(local[0])
-
-
 @contextmanager
 def explaining_unsynced(where: ServerPath) -> Iterator[None]:
     """Add to a "not found" error that the local path exists, if only the server lacks it."""
@@ -207,20 +170,6 @@ def parse_at_option(at: str | None, **others: object) -> int | None:
         return None
     reject_incompatible_flags("--at", {f"--{name}": value for name, value in others.items()})
     return parse_moment(at, "--at", is_last=True)
-
-
-def resolve_paths(texts: Sequence[str], server: Server) -> list[ServerPath]:
-    """Return the server and paths that several arguments mean.
-
-    Raises:
-        CommandError: They are on several servers, or one cannot be a path.
-    """
-    found = [resolve_path(text, server) for text in texts]
-    if len({one.node for one in found}) > 1:
-        raise CommandError(
-            "these paths are on several servers; run one command per server", Exit.USAGE
-        )
-    return found
 
 
 async def is_folder(client: "BaseClient", path: str) -> bool:

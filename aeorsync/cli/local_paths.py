@@ -15,7 +15,6 @@ second form is taken as local.
 
 import os
 import shlex
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -25,76 +24,16 @@ from aeorsync.cli.commands import Server, usual
 from aeorsync.cli.file_client import ServerPath, run_with_client, starts_with_dot
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
-from aeorsync.cli.private.local import enclosing_private_folder
+from aeorsync.cli.synced_paths import SyncedPath, find_synced
 from aeorsync.config import target
 from aeorsync.config.settings import Exit, Target
-from aeorsync.config.values import RawValue, parse_path
-from aeorsync.config.xdg import app_directory
 from aeorsync.core import paths
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
+from aeorsync.folder.ledger.registry import StatusRecord
 from aeorsync.runtime.redact import printable
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
-
-
-@dataclass(frozen=True, slots=True)
-class SyncedPath:
-    """A path of this machine in a synced folder. It does not have to exist."""
-
-    record: FolderRecord
-    note: StatusRecord
-    inside: Path  # relative to the folder
-
-    @property
-    def local(self) -> Path:
-        """The path on this machine, spelled as the folder's record spells it."""
-        return Path(self.note.local, self.inside)
-
-    @property
-    def path(self) -> str:
-        """The path on the server."""
-        return "/".join((self.note.path.rstrip("/"), *self.inside.parts)) or "/"
-
-
-def find_synced(text: str) -> list[SyncedPath]:
-    """Return a local path in each folder that syncs it: innermost first, then by the last pass.
-
-    Raises:
-        StartupError: The text cannot be a path.
-    """
-    try:
-        local = Path(os.path.normpath(parse_path(RawValue(text, "PATH")).absolute()))
-    except FileNotFoundError:  # the working directory was deleted
-        return []
-    found = _in_folders(local)
-    # A symlink in a synced folder means the link, as it does for ``rm`` and ``mv`` on a disk.
-    if not found and os.path.islink(local):  # noqa: PTH114  # does not raise
-        return [one for one in _in_folders(Path(os.path.realpath(local))) if not one.inside.parts]
-    return found
-
-
-def _in_folders(local: Path) -> list[SyncedPath]:
-    # A sync that is not private skips a private folder, and its node must not receive the names.
-    is_link = os.path.islink(local)  # noqa: PTH114  # does not raise
-    is_private = enclosing_private_folder(local.parent if is_link else local) is not None
-    found = [
-        SyncedPath(record, note, inside)
-        for record, note in FolderRegistry(app_directory("XDG_STATE_HOME")).all()
-        if note.is_private or not is_private
-        if (inside := _relative(local, Path(note.local))) is not None
-    ]
-    return sorted(found, key=lambda one: (len(one.inside.parts), -one.note.last_pass))
-
-
-def _relative(local: Path, folder: Path) -> Path | None:
-    """Return a path relative to a folder, also if symlinks lead to them; None if it is outside."""
-    if local.is_relative_to(folder):
-        return local.relative_to(folder)
-    real_folder = Path(os.path.realpath(folder))
-    real = Path(os.path.realpath(local.parent), local.name)
-    return real.relative_to(real_folder) if real.is_relative_to(real_folder) else None
 
 
 def resolve_local(text: str, server: Server) -> ServerPath | None:

@@ -110,12 +110,12 @@ def test_what_cannot_be_meant_is_refused(aeorsync: Call, words: list[str], told:
     ("words", "named"),
     [
         ("sync status --watch", "--watch"),
-        ("sync status -nq", "--dry-run and no --quiet"),
+        ("sync status -nq", "--dry-run or --quiet"),
         ("sync forget /x --dry-run", "--dry-run"),
         ("sync release /x --config f.toml", "--config"),
         ("login --list http://localhost:1", "URL"),
         ("login --list --profile work", "--profile"),
-        ("ls --deleted --glob *.txt --sort size", "--glob and no --sort"),
+        ("ls --deleted --glob *.txt --sort size", "--glob or --sort"),
     ],
 )
 def test_what_would_be_said_in_vain_is_refused(aeorsync: Call, words: str, named: str) -> None:

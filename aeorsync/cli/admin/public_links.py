@@ -19,10 +19,11 @@ from rich.text import Text
 from aeorsync.cli.admin.api_keys import list_visible_keys
 from aeorsync.cli.amounts import parse_size
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import explaining_unsynced, resolve_path
+from aeorsync.cli.file_client import explaining_unsynced
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, Reply, send_request
 from aeorsync.cli.output.text import aligned_lines, count, say
+from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit
 from aeorsync.core.text import decode_text

@@ -8,32 +8,16 @@ is found by its content alone; a file that was changed since shows none.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from pathlib import Path
 
-from aeorsync.cli import file_client
 from aeorsync.cli.commands import Server
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.hashes import hash_of
-from aeorsync.cli.local_paths import find_synced, node_of
+from aeorsync.cli.local_paths import node_of
+from aeorsync.cli.path_arguments import resolve_path
+from aeorsync.cli.synced_paths import find_local_path
 from aeorsync.client.model import ConflictVersion
-from aeorsync.core.copy_names import looks_like_copy, may_show
 from aeorsync.core.paths import parse
-from aeorsync.folder.ledger.registry import StatusRecord
-
-
-@dataclass(frozen=True, slots=True)
-class LocalPath:
-    """A path of this machine in a synced folder.
-
-    Attributes:
-        path: The path on the server; for a conflict copy, that of the file it belongs to.
-    """
-
-    local: Path
-    note: StatusRecord
-    path: str
-    is_copy: bool
 
 
 def resolve_conflict_path(text: str, server: Server) -> ServerPath:
@@ -53,7 +37,7 @@ def resolve_conflict_path(text: str, server: Server) -> ServerPath:
         else find_local_path(text)
     )
     if found is None:
-        return file_client.resolve_path(text, server)
+        return resolve_path(text, server)
     node = node_of(found.note, server)
     return ServerPath(node, parse(found.path), text.endswith("/"), found.local, found.is_copy)
 
@@ -65,33 +49,6 @@ def version_shown(file: Path, versions: Iterable[ConflictVersion]) -> ConflictVe
         shown = version.target if version.kind == "symlink" else version.content_hash
         if not version.deleted and shown == content:
             return version
-    return None
-
-
-def find_local_path(text: str) -> LocalPath | None:
-    """Return the server path of a path of this machine; None if it is in no synced folder.
-
-    Raises:
-        StartupError: It cannot be a path.
-    """
-    found = find_synced(text)
-    if not found:
-        return None
-    local, note = found[0].local, found[0].note
-    original = _original(found[0].inside.as_posix(), note) if looks_like_copy(local.name) else None
-    path = found[0].path if original is None else f"{note.path.rstrip('/')}/{original}"
-    return LocalPath(local, note, path, is_copy=original is not None)
-
-
-def _original(inside: str, note: StatusRecord) -> str | None:
-    """Return the path that a conflict copy belongs to, by the status note or by its name."""
-    for conflict in note.conflicts:
-        if inside in conflict.copies:
-            return conflict.path
-    folder, slash, name = inside.rpartition("/")
-    for other in sorted(Path(note.local, folder).glob("*")):
-        if not looks_like_copy(other.name) and may_show(name, other.name):
-            return f"{folder}{slash}{other.name}"
     return None
 
 

@@ -12,7 +12,6 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.conflicts.local_paths import find_local_path
 from aeorsync.cli.devices.accept import NoServiceOption
 from aeorsync.cli.file_client import (
     ServerPath,
@@ -25,6 +24,7 @@ from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import say, say_json
 from aeorsync.cli.private.opening import require_plain
+from aeorsync.cli.synced_paths import find_local_path
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.folders import RemoteLocation, parse_local
 from aeorsync.config.settings import Exit, Target

@@ -8,20 +8,14 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from aeorsync.cli.commands import Caller, Commands, Server
-from aeorsync.cli.file_client import (
-    ForkOption,
-    ServerPath,
-    is_folder,
-    resolve_path,
-    resolve_paths,
-    say_pending,
-)
+from aeorsync.cli.file_client import ForkOption, ServerPath, is_folder
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
 from aeorsync.cli.node_call import CommandError, error_text
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import count, join_printable, say, say_json
 from aeorsync.cli.partial_results import report_progress_on_error
+from aeorsync.cli.path_arguments import resolve_path, resolve_paths, say_pending
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.config.settings import Exit

@@ -11,7 +11,7 @@ from typing import Final
 import typer
 
 from aeorsync.cli.commands import Server
-from aeorsync.cli.private.local import require_no_private_names
+from aeorsync.cli.private.name_guard import require_no_private_names
 from aeorsync.config.settings import Target
 from aeorsync.core.paths import parse
 from aeorsync.errors import AeorError

@@ -6,10 +6,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands, Server
-from aeorsync.cli.file_client import (
-    parse_at_option,
-    resolve_path,
-)
+from aeorsync.cli.file_client import parse_at_option
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import (
@@ -17,6 +14,7 @@ from aeorsync.cli.output.text import (
     say,
     size,
 )
+from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.config.settings import Exit

@@ -7,10 +7,11 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import resolve_path, run_with_client
+from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles
 from aeorsync.cli.output.text import format_time, join_printable, say, say_json
+from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit
 from aeorsync.core.suggestions import no_such

@@ -8,7 +8,7 @@ from rich.text import Text
 
 from aeorsync.cli.amounts import parse_moment, parse_size
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import ForkOption, ServerPath, SnapshotOption, resolve_path
+from aeorsync.cli.file_client import ForkOption, ServerPath, SnapshotOption
 from aeorsync.cli.files.listing import (
     FolderArgument,
     entry_name,
@@ -20,6 +20,7 @@ from aeorsync.cli.files.listing import (
 )
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import format_time, say, say_json
+from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths, run_unless_private
 from aeorsync.cli.useless_flags import reject_incompatible_flags

@@ -13,12 +13,7 @@ from rich.text import Text
 
 from aeorsync.cli.amounts import name_moment, parse_moment
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import (
-    ServerPath,
-    explaining_unsynced,
-    is_folder,
-    resolve_path,
-)
+from aeorsync.cli.file_client import ServerPath, explaining_unsynced, is_folder
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.files.timeline import timeline_lines
 from aeorsync.cli.node_call import CommandError, Reply, show
@@ -30,6 +25,7 @@ from aeorsync.cli.output.text import (
     say_json,
     size,
 )
+from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.undo_commands import path_command

@@ -18,7 +18,6 @@ from aeorsync.cli.file_client import (
     SnapshotOption,
     VersionOption,
     parse_at_option,
-    resolve_path,
 )
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError
@@ -32,6 +31,7 @@ from aeorsync.cli.output.text import (
     say_json,
     size,
 )
+from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.useless_flags import reject_incompatible_flags

@@ -10,16 +10,11 @@ from typing import Annotated, Final
 import typer
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import (
-    AtOption,
-    SnapshotOption,
-    VersionOption,
-    parse_at_option,
-    resolve_path,
-)
+from aeorsync.cli.file_client import AtOption, SnapshotOption, VersionOption, parse_at_option
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.confirm import YesOption
+from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.config.settings import Exit
 
 RESTORE_EPILOG: Final = """\

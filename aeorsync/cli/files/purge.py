@@ -10,7 +10,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import ServerPath, resolve_path, run_with_client
+from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, Reply, send_request, show
 from aeorsync.cli.output.confirm import YesOption, confirm
@@ -22,6 +22,7 @@ from aeorsync.cli.output.text import (
     join_printable,
     say,
 )
+from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.undo_commands import path_command

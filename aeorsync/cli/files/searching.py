@@ -6,9 +6,9 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import resolve_path
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.output.text import name, say, say_json
+from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import run_unless_private
 from aeorsync.runtime.redact import printable
 

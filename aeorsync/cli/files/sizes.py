@@ -7,10 +7,11 @@ import typer
 from rich.console import RenderableType
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import ForkOption, SnapshotOption, resolve_path
+from aeorsync.cli.file_client import ForkOption, SnapshotOption
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import Reply
 from aeorsync.cli.output.text import aligned_lines, name, size
+from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 

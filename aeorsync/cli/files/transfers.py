@@ -16,13 +16,11 @@ from aeorsync.cli.file_client import (
     SnapshotOption,
     VersionOption,
     parse_at_option,
-    resolve_path,
-    resolve_paths,
-    say_pending,
 )
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import CommandError
+from aeorsync.cli.path_arguments import resolve_path, resolve_paths, say_pending
 from aeorsync.config.settings import Exit
 
 CAT_EPILOG: Final = """\

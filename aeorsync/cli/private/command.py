@@ -6,11 +6,12 @@ from typing import Annotated, Final
 import typer
 
 from aeorsync.cli.commands import Caller, Commands
-from aeorsync.cli.file_client import parse_server_path, resolve_path
+from aeorsync.cli.file_client import parse_server_path
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import JsonOption
 from aeorsync.cli.output.confirm import YesOption
+from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.config.values import RawValue
 
 EPILOG: Final = """\

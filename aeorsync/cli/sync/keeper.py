@@ -37,14 +37,14 @@ from aeorsync.cli.sync.failures import (
 from aeorsync.cli.sync.marking import mark_private
 from aeorsync.cli.sync.overlaps import refuse_others, refuse_overlaps, write_sync_marker
 from aeorsync.cli.sync.record_lookup import look_up_cluster
-from aeorsync.cli.sync.screen import Screen, screen_for
+from aeorsync.cli.sync.screen import JsonScreen, LineScreen, Screen
 from aeorsync.cli.sync.status_notes import StatusWriter
 from aeorsync.cli.sync.watcher import Watcher, first_of
 from aeorsync.client.call import PATIENCE_S
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.client.private.roots import find_root
 from aeorsync.config.folders import SyncFolder
-from aeorsync.config.settings import Exit, Target, target
+from aeorsync.config.settings import Exit, Target, may_force_color, target
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import (
     AeorError,
@@ -89,7 +89,9 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions) -> int:
 
     Returns the exit code of the folder with the worst status.
     """
-    screen = screen_for(as_json=sync_options.as_json, quiet=sync_options.quiet, names=len(folders))
+    screen = _screen_for(
+        as_json=sync_options.as_json, quiet=sync_options.quiet, names=len(folders)
+    )
     places = FolderRegistry(app_directory("XDG_STATE_HOME"))
     if (
         sync_options.watch
@@ -113,6 +115,22 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions) -> int:
         keep_spare()
         search_seldom()
         return uvloop.run(_run(keepers, sync_options))
+
+
+def _screen_for(*, as_json: bool, quiet: bool, names: int) -> Screen:
+    """Return the screen for this process.
+
+    With a single folder (``names``), lines do not repeat its name.
+    """
+    is_named = names > 1
+    if as_json:
+        return JsonScreen()
+    if not sys.stdout.isatty() and not may_force_color():
+        return LineScreen(is_named=is_named, quiet=quiet)
+    # Imported here: loading it takes longer than a pass with nothing to do.
+    from aeorsync.cli.sync.live import terminal_screen  # noqa: PLC0415
+
+    return terminal_screen(is_named=is_named, quiet=quiet)
 
 
 def _is_watched(places: FolderRegistry, folder: SyncFolder) -> bool:

@@ -18,12 +18,12 @@ from urllib.parse import quote
 from msgspec.structs import replace
 
 from aeorsync.cli.file_client import ServerPath, run_with_client
-from aeorsync.cli.local_paths import find_synced
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import console
 from aeorsync.cli.sync.keeper import prepare_dry_run
 from aeorsync.cli.sync.overlaps import refuse_others, refuse_overlaps
 from aeorsync.cli.sync.status_notes import StatusWriter
+from aeorsync.cli.synced_paths import find_synced
 from aeorsync.client.base import BaseClient
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.settings import Exit

@@ -16,7 +16,6 @@ from aeorsync.cli.output.streams import discard_stdout
 from aeorsync.cli.sync import messages
 from aeorsync.cli.sync.held import with_command_lines
 from aeorsync.cli.sync.messages import StyledLine
-from aeorsync.config.settings import may_force_color
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Outcome
 from aeorsync.runtime.clock import SystemClock
@@ -63,22 +62,6 @@ class Screen:
         _trace: TracebackType | None,
     ) -> None:
         """Leave the terminal as it was."""
-
-
-def screen_for(*, as_json: bool, quiet: bool, names: int) -> Screen:
-    """Return the screen for this process.
-
-    With a single folder (``names``), lines do not repeat its name.
-    """
-    is_named = names > 1
-    if as_json:
-        return JsonScreen()
-    if not sys.stdout.isatty() and not may_force_color():
-        return LineScreen(is_named=is_named, quiet=quiet)
-    # Imported here: loading it takes longer than a pass with nothing to do.
-    from aeorsync.cli.sync.live import terminal_screen  # noqa: PLC0415
-
-    return terminal_screen(is_named=is_named, quiet=quiet)
 
 
 class _OutputGuard:

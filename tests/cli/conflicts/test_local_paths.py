@@ -6,11 +6,8 @@ import blake3
 import pytest
 
 from aeorsync.cli.commands import Server
-from aeorsync.cli.conflicts.local_paths import (
-    find_local_path,
-    resolve_conflict_path,
-    version_shown,
-)
+from aeorsync.cli.conflicts.local_paths import resolve_conflict_path, version_shown
+from aeorsync.cli.synced_paths import find_local_path
 from aeorsync.client.model import ConflictVersion
 from aeorsync.folder.ledger.registry import FolderRegistry, StatusRecord
 from aeorsync.folder.model.events import Conflicted

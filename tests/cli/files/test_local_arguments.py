@@ -9,7 +9,7 @@ import pytest
 from aeorsync import Client
 from aeorsync.cli import local_paths
 from aeorsync.cli.commands import Server
-from aeorsync.cli.file_client import resolve_path
+from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.config.settings import Exit
 from aeorsync.config.target import folder_target
 from aeorsync.runtime.clock import exact_time

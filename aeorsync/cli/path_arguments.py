@@ -1,0 +1,65 @@
+"""Resolves path arguments, which may be server paths or paths in a synced folder.
+
+`cli.local_paths` is loaded only on a machine that has synced folders.
+"""
+
+import os
+from collections.abc import Sequence
+
+from aeorsync.cli.commands import Server
+from aeorsync.cli.file_client import ServerPath, parse_server_path, starts_with_dot
+from aeorsync.cli.node_call import CommandError
+from aeorsync.config import values
+from aeorsync.config.settings import Exit
+from aeorsync.config.xdg import app_directory
+from aeorsync.errors import StartupError
+
+
+def resolve_path(text: str, server: Server) -> ServerPath:
+    """Return the server and path that an argument means, also for a path in a synced folder.
+
+    Raises as `parse_server_path` does.
+    """
+    if text.strip("/") and not text.startswith(("http://", "https://")) and _has_synced_folders():
+        from aeorsync.cli.local_paths import resolve_local  # noqa: PLC0415  # loads the registry
+
+        is_name = not values.NOT_IN_NAMES.search(text)
+        if is_name and (found := resolve_local(text, server)) is not None:
+            return found
+    if starts_with_dot(text):
+        named = "" if server.url is None and server.profile is None else " with that server"
+        raise CommandError(
+            f"{text} is not in a folder that this machine syncs{named}. Give a path on the server,"
+            " like /docs/plan.txt. To list the synced folders: aeorsync sync status",
+            Exit.USAGE,
+        )
+    return parse_server_path(text, server)
+
+
+def _has_synced_folders() -> bool:
+    try:
+        return os.path.isdir(app_directory("XDG_STATE_HOME") / "folders")  # noqa: PTH112  # does not raise
+    except StartupError:  # a service has no home directory
+        return False
+
+
+def say_pending(changed: Sequence[ServerPath]) -> None:
+    """Report when a change on the server will not reach the local paths right away."""
+    if local := [one.local for one in changed if one.local is not None]:
+        from aeorsync.cli.local_paths import say_unless_syncing  # noqa: PLC0415  # loaded by now
+
+        say_unless_syncing(local[0])
+
+
+def resolve_paths(texts: Sequence[str], server: Server) -> list[ServerPath]:
+    """Return the server and paths that several arguments mean.
+
+    Raises:
+        CommandError: They are on several servers, or one cannot be a path.
+    """
+    found = [resolve_path(text, server) for text in texts]
+    if len({one.node for one in found}) > 1:
+        raise CommandError(
+            "these paths are on several servers; run one command per server", Exit.USAGE
+        )
+    return found

@@ -1,0 +1,110 @@
+"""Finds the synced folder that contains a local path, without contacting a server."""
+
+import os
+from dataclasses import dataclass
+from pathlib import Path
+
+from aeorsync.cli.private.local import enclosing_private_folder
+from aeorsync.config.values import RawValue, parse_path
+from aeorsync.config.xdg import app_directory
+from aeorsync.core.copy_names import looks_like_copy, may_show
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
+
+
+@dataclass(frozen=True, slots=True)
+class SyncedPath:
+    """A path of this machine in a synced folder. It does not have to exist."""
+
+    record: FolderRecord
+    note: StatusRecord
+    inside: Path  # relative to the folder
+
+    @property
+    def local(self) -> Path:
+        """The path on this machine, spelled as the folder's record spells it."""
+        return Path(self.note.local, self.inside)
+
+    @property
+    def path(self) -> str:
+        """The path on the server."""
+        return "/".join((self.note.path.rstrip("/"), *self.inside.parts)) or "/"
+
+
+def find_synced(text: str) -> list[SyncedPath]:
+    """Return a local path in each folder that syncs it: innermost first, then by the last pass.
+
+    Raises:
+        StartupError: The text cannot be a path.
+    """
+    try:
+        local = Path(os.path.normpath(parse_path(RawValue(text, "PATH")).absolute()))
+    except FileNotFoundError:  # the working directory was deleted
+        return []
+    found = _in_folders(local)
+    # A symlink in a synced folder means the link, as it does for ``rm`` and ``mv`` on a disk.
+    if not found and os.path.islink(local):  # noqa: PTH114  # does not raise
+        return [one for one in _in_folders(Path(os.path.realpath(local))) if not one.inside.parts]
+    return found
+
+
+def _in_folders(local: Path) -> list[SyncedPath]:
+    # A sync that is not private skips a private folder, and its node must not receive the names.
+    is_link = os.path.islink(local)  # noqa: PTH114  # does not raise
+    is_private = enclosing_private_folder(local.parent if is_link else local) is not None
+    found = [
+        SyncedPath(record, note, inside)
+        for record, note in FolderRegistry(app_directory("XDG_STATE_HOME")).all()
+        if note.is_private or not is_private
+        if (inside := _relative(local, Path(note.local))) is not None
+    ]
+    return sorted(found, key=lambda one: (len(one.inside.parts), -one.note.last_pass))
+
+
+def _relative(local: Path, folder: Path) -> Path | None:
+    """Return a path relative to a folder, also if symlinks lead to them; None if it is outside."""
+    if local.is_relative_to(folder):
+        return local.relative_to(folder)
+    real_folder = Path(os.path.realpath(folder))
+    real = Path(os.path.realpath(local.parent), local.name)
+    return real.relative_to(real_folder) if real.is_relative_to(real_folder) else None
+
+
+@dataclass(frozen=True, slots=True)
+class LocalPath:
+    """A path of this machine in a synced folder.
+
+    Attributes:
+        path: The path on the server; for a conflict copy, that of the file it belongs to.
+    """
+
+    local: Path
+    note: StatusRecord
+    path: str
+    is_copy: bool
+
+
+def find_local_path(text: str) -> LocalPath | None:
+    """Return the server path of a path of this machine; None if it is in no synced folder.
+
+    Raises:
+        StartupError: It cannot be a path.
+    """
+    found = find_synced(text)
+    if not found:
+        return None
+    local, note = found[0].local, found[0].note
+    original = _original(found[0].inside.as_posix(), note) if looks_like_copy(local.name) else None
+    path = found[0].path if original is None else f"{note.path.rstrip('/')}/{original}"
+    return LocalPath(local, note, path, is_copy=original is not None)
+
+
+def _original(inside: str, note: StatusRecord) -> str | None:
+    """Return the path that a conflict copy belongs to, by the status note or by its name."""
+    for conflict in note.conflicts:
+        if inside in conflict.copies:
+            return conflict.path
+    folder, slash, name = inside.rpartition("/")
+    for other in sorted(Path(note.local, folder).glob("*")):
+        if not looks_like_copy(other.name) and may_show(name, other.name):
+            return f"{folder}{slash}{other.name}"
+    return None
