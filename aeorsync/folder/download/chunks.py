@@ -40,7 +40,7 @@ class ChunkLocation(NamedTuple):
     """A possible location of a chunk on the local disk."""
 
     path: str
-    place: ChunkRange
+    chunk_range: ChunkRange
 
 
 ChunkLocations = dict[bytes, ChunkLocation]
@@ -119,7 +119,7 @@ class ChunkSources:
                     os.close(self._open.popitem()[1])
                 handle = self._held.folder_of(where.path).open(name(where.path))
                 self._open[where.path] = handle
-            return read_range(handle, where.place, self._chunking)[0]
+            return read_range(handle, where.chunk_range, self._chunking)[0]
         except (AeorError, OSError):
             return None
 
