@@ -105,7 +105,7 @@ class _Download:
     """
 
     def __init__(self, context: PassContext, step: Download) -> None:
-        self.take = step
+        self.step = step
         self.done = 0
         self.context = context
         self._folders = OpenDirectories(context.root)
@@ -121,12 +121,12 @@ class _Download:
     @property
     def path(self) -> str:
         """Path that the file will have."""
-        return self.take.path
+        return self.step.path
 
     @property
     def size(self) -> int:
         """Its size in bytes."""
-        return self.take.remote.size
+        return self.step.remote.size
 
     async def piece(self) -> bool:
         """Fetch and write the next piece; return False when none is left."""
@@ -209,8 +209,8 @@ class _Download:
     # Methods that run in worker threads
 
     def _begin(self) -> _PartialFile:
-        self._on_disk = find_sources(self.context.ledger, self.take)
-        self._bases = find_delta_bases(self.take, self._on_disk)
+        self._on_disk = find_sources(self.context.ledger, self.step)
+        self._bases = find_delta_bases(self.step, self._on_disk)
         with disk_errors(self.path):
             # Store it here, so that `close` finds the file even if the caller is cancelled.
             self._writing = writing = self._open(self._folders.parent_of(self.path))
@@ -232,7 +232,7 @@ class _Download:
         if self._writing is None:
             return
         file = self._writing.file
-        if self._writing.whole.digest() != self.take.remote.content:
+        if self._writing.whole.digest() != self.step.remote.content:
             # All chunks were correct but the file hash is not, so resuming would not help.
             file.close()
             raise CorruptError("the content that the server sent does not match its hash")
@@ -253,7 +253,7 @@ class LargeDownload(_Download):
     """A resumable background download. See `transfers.Transfer`."""
 
     def _open(self, folder: Directory) -> _PartialFile:
-        ledger, content = self.context.ledger, self.take.remote.content
+        ledger, content = self.context.ledger, self.step.remote.content
         part = next((part for part in ledger.parts() if part.path == self.path), None)
         file = folder.restage(part.temp) if part else None
         writing = super()._open(folder) if file is None else _PartialFile(file)
@@ -284,7 +284,7 @@ class LargeDownload(_Download):
     def _is_still_needed(self) -> bool:
         """Whether the server still has this content, so another download can resume it."""
         shown = decode(self.context.ledger.pending_at(self.path) or b"")
-        return shown is not None and shown.content == self.take.remote.content
+        return shown is not None and shown.content == self.step.remote.content
 
 
 async def fetch_file(

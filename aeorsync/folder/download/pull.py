@@ -224,13 +224,13 @@ class _Pull:
             return
         if done is not None:
             context.stats.bytes_received += done.context.stats.bytes_received
-            if done.take.remote.content == step.remote.content:
+            if done.step.remote.content == step.remote.content:
                 await self._place_large(done, step)
                 return
             await done.close()
         queue.start(
             step.path,
-            lambda running: running.take.remote.content == step.remote.content,
+            lambda running: running.step.remote.content == step.remote.content,
             lambda: LargeDownload(context.for_background_transfer(), step),
         )
 
