@@ -426,13 +426,13 @@ class Move(NamedTuple):
     """A file that is deleted at one path and appears at another, with its packed chunk list."""
 
     source: DeleteLocal
-    take: Download
+    download: Download
     chunks: bytes
 
     @property
     def path(self) -> str:
         """The new path."""
-        return self.take.path
+        return self.download.path
 
 
 class DownloadBatch:

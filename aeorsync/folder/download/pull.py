@@ -143,7 +143,7 @@ class _Pull:
                 stats.deleted_local += 1
                 self._context.report(Moved(step.source.path, step.path, Side.LOCAL))
             if here:
-                self._progress.add(2 * len(here), sum(step.take.remote.size for step in here))
+                self._progress.add(2 * len(here), sum(step.download.remote.size for step in here))
         moved = {step.path for step in moves if step.source.path not in self._deletes}
         return [step for step in downloads if step.path not in moved]
 
