@@ -108,7 +108,7 @@ class LargeUpload:
 
     def __init__(self, context: PassContext, step: Upload, *, durable: bool = False) -> None:
         """Prepare the upload without reading anything. For ``durable`` see `send_file`."""
-        self.give = step
+        self.step = step
         self.done = 0
         self.context = context
         self._durable = durable
@@ -120,12 +120,12 @@ class LargeUpload:
     @property
     def path(self) -> str:
         """Path of the file."""
-        return self.give.path
+        return self.step.path
 
     @property
     def size(self) -> int:
         """Its size in bytes."""
-        return self.give.fingerprint.size
+        return self.step.fingerprint.size
 
     async def piece(self) -> bool:
         """Send the next piece of what the server lacks; return False when none is left."""
@@ -135,8 +135,8 @@ class LargeUpload:
             some = self._next(self._missing)
         if not some:
             return False
-        chunks = await bridge.run(read_chunks, self.context.root, self.give, some)
-        chunks = await self._recipes.send([self.give], chunks)
+        chunks = await bridge.run(read_chunks, self.context.root, self.step, some)
+        chunks = await self._recipes.send([self.step], chunks)
         await self._send(chunks, self.size - self.done)
         self.done += sum(chunk_range.size for chunk_range in some)
         return True
@@ -164,14 +164,14 @@ class LargeUpload:
 
     async def _find_missing_chunks(self) -> deque[ChunkRange]:
         """Read the file if that was not done, and return the chunks that the server lacks."""
-        if self.give.is_unread:
+        if self.step.is_unread:
             may_grow = self.context.keeps_changing(self.path)
             content = await bridge.run(
-                read_edited, self.context.root, self.give, may_grow=may_grow
+                read_edited, self.context.root, self.step, may_grow=may_grow
             )
-            self.give = self.give.with_content(content)
-        first = {chunk_range.id: chunk_range for chunk_range in _chunk_ranges_of(self.give)}
-        needed = await find_missing_chunks(self.context, [self.give])
+            self.step = self.step.with_content(content)
+        first = {chunk_range.id: chunk_range for chunk_range in _chunk_ranges_of(self.step)}
+        needed = await find_missing_chunks(self.context, [self.step])
         missing = deque(chunk_range for one, chunk_range in first.items() if one in needed)
         self.done = self.size - sum(chunk_range.size for chunk_range in missing)
         return missing
@@ -220,11 +220,11 @@ class NewUpload(LargeUpload):
         if self._cutting is not None:
             content = Content(self._cutting.hash, self._cutting.size, b"".join(self._cut))
             with disk_errors(self.path):
-                fingerprint, may_grow = self.give.fingerprint, self._may_grow
+                fingerprint, may_grow = self.step.fingerprint, self._may_grow
                 await bridge.run(
                     require_content, self._handle, fingerprint, content, may_grow=may_grow
                 )
-            self.give = self.give.with_content(content)
+            self.step = self.step.with_content(content)
         await self.close()
 
     async def close(self) -> None:
@@ -288,7 +288,7 @@ class LargeUploads:
         if done is None:
             return None
         self._context.stats.bytes_sent += done.context.stats.bytes_sent
-        fingerprint, content, was = done.give.fingerprint, done.give.content, step.synced
+        fingerprint, content, was = done.step.fingerprint, done.step.content, step.synced
         is_same = was and content and content.hash == was.content and not step.has_new_mode
         if was and is_same and is_untouched(was, fingerprint):
             # Only the fingerprint changed, as after the disk was remounted.
@@ -323,7 +323,7 @@ class LargeUploads:
             kind = NewUpload if step.is_unread and step.synced is None else LargeUpload
             queue.start(
                 step.path,
-                lambda running: _can_continue(running.give, step),
+                lambda running: _can_continue(running.step, step),
                 lambda: kind(context.for_background_transfer(), step),
             )
             self._progress.leave_out(step.fingerprint.size)
