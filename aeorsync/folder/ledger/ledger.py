@@ -14,7 +14,7 @@ a crash leaves the state from before or after it, and a pass can be repeated.
     recent_*     file added or deleted in the last day `recent`
     notes        named value: cursor, folder ID, ...   `journal`
 
-The column ``seen`` speeds up scans. It is the digest of a directory's listing at a time when all
+The column ``listing_digest`` speeds up scans. It is the digest of a directory's listing at a time when all
 its entries were in sync. While the listing has that digest, the scan reads none of the directory's
 rows. Any change to one of those rows clears the digest.
 
@@ -190,7 +190,7 @@ class Ledger(LedgerFile):
 
     # For the scan.
 
-    def seen(self, folder: str) -> bytes | None:
+    def listing_digest(self, folder: str) -> bytes | None:
         """Return the digest of a directory's listing from when all its entries were in sync."""
         rows = self.select("SELECT seen FROM folders WHERE path = ?", (folder,))
         return rows[0][0] if rows else None
@@ -327,7 +327,7 @@ class Ledger(LedgerFile):
     def _folder(self, path: str, *, make: bool = False) -> int:
         """Return the number of a folder; -1 when it has none.
 
-        With ``make``, give it a number if it has none, and remove its ``seen`` digest.
+        With ``make``, give it a number if it has none, and remove its ``listing_digest`` digest.
         """
         with self.lock:
             self._refresh()

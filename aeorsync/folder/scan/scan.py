@@ -288,7 +288,7 @@ class Scan:
             return
         below = found.folders
         self.temps += [local.join(folder.path, name) for name in found.temps]
-        if digest != self.ledger.seen(folder.path):
+        if digest != self.ledger.listing_digest(folder.path):
             comparison = DirectoryComparison(self, folder, rules, since)
             yield from comparison.run(found)
             below = [name for name in below if name not in comparison.closed]

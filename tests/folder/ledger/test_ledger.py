@@ -85,9 +85,9 @@ def test_whatever_changes_a_row_has_its_folder_looked_at_again(ledger: Ledger) -
         partial(ledger.drop_copy, "a/copy"),
     ):
         ledger.store_digests([("a", b"digest")])
-        assert ledger.seen("a") == b"digest"
+        assert ledger.listing_digest("a") == b"digest"
         change()
-        assert ledger.seen("a") is None
+        assert ledger.listing_digest("a") is None
 
 
 def test_a_damaged_ledger_says_so_and_what_to_do(ledger: Ledger) -> None:

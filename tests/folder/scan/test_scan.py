@@ -78,7 +78,7 @@ def test_what_is_too_young_to_be_sure_of_is_read_again(world: World) -> None:
     world.clock.now_ns = lambda: made + 100_000_000
     assert world.scan() == world.scan() == {}
     assert not world.ledger.synced_state("file").is_racy
-    assert world.ledger.seen("") is not None
+    assert world.ledger.listing_digest("") is not None
 
 
 def test_an_edit_in_the_very_same_tick_is_found(
@@ -110,7 +110,7 @@ def test_times_from_another_century_are_nothing_special(world: World, year: int)
     second = (year - 1970) * 31_557_600
     os.utime(world.path / "file", (second, second))
     assert is_still(world)
-    assert world.ledger.seen("") is not None
+    assert world.ledger.listing_digest("") is not None
     os.utime(world.path / "file", (second + 1, second + 1))
     assert list(world.scan()) == (["file"] if year < 2262 else [])
 
@@ -124,7 +124,7 @@ def test_a_folder_of_very_many_entries_is_compared_in_slices(
         (world.path / name).mkdir()
     assert len(world.scan()) == 22
     assert is_still(world)
-    assert world.ledger.seen("") is not None
+    assert world.ledger.listing_digest("") is not None
     gone = {f"{kind}{number}" for kind in ("file", "folder") for number in (0, 2, 3, 9)}
     for name in gone:
         remove(world.path, world.path / name, "")
