@@ -38,7 +38,7 @@ _RUN_BY_HAND: Final = "aeorsync sync --all --watch"
 def record_of(folder: SyncFolder) -> FolderRecord:
     """Return the record of a listed folder."""
     registry = FolderRegistry(app_directory("XDG_STATE_HOME"))
-    return registry.place(folder.local, folder.remote.url, folder.remote.path)
+    return registry.find_or_new(folder.local, folder.remote.url, folder.remote.path)
 
 
 class ServiceCheck:

@@ -134,7 +134,7 @@ def _screen_for(*, as_json: bool, quiet: bool, names: int) -> Screen:
 
 
 def _is_watched(places: FolderRegistry, folder: SyncFolder) -> bool:
-    record = places.place(folder.local, folder.remote.url, folder.remote.path)
+    record = places.find_or_new(folder.local, folder.remote.url, folder.remote.path)
     return heartbeat.read(record.folder) is not heartbeat.Liveness.ABSENT
 
 
@@ -191,7 +191,7 @@ class FolderRunner:
         self._done = 0
         self._pass_ended = asyncio.Event()
         self._reported_problems: dict[str, events.Problem] = {}
-        record = places.place(folder.local, folder.remote.url, folder.remote.path)
+        record = places.find_or_new(folder.local, folder.remote.url, folder.remote.path)
         self._status = StatusWriter(record, folder, is_real=not sync_options.dry_run)
         self._node: Target | None = None
         self._watcher: Watcher | None = None

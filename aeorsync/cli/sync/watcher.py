@@ -132,7 +132,7 @@ class Watcher:
     def _select_record(self) -> None:
         """Read the record again: another command may have changed or deleted it. Blocking."""
         remote = self._folder.remote
-        self._status.use(self._registry.place(self._folder.local, remote.url, remote.path))
+        self._status.use(self._registry.find_or_new(self._folder.local, remote.url, remote.path))
         self._pair.learn(self._status.record, self._status.note)
 
     def _current_node(self) -> Target:
@@ -173,7 +173,7 @@ class Watcher:
     def _take_new_record(self) -> bool:
         """Return whether the folder was synced again with this client's options. Blocking."""
         folder, pair = self._folder, KnownPair(self._folder)
-        record = self._registry.place(folder.local, folder.remote.url, folder.remote.path)
+        record = self._registry.find_or_new(folder.local, folder.remote.url, folder.remote.path)
         options = SyncedWith.of(folder.options(folder.max_delete))
         note = record.read()
         if note is None or (note.direction, note.options) != (folder.direction.value, options):

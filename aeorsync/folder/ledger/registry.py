@@ -267,7 +267,7 @@ class FolderRegistry:
     def __init__(self, home: Path) -> None:
         self._home = home / "folders"
 
-    def place(self, local: Path, url: str, path: str) -> FolderRecord:
+    def find_or_new(self, local: Path, url: str, path: str) -> FolderRecord:
         """Return the record of a folder for a server address, or a new record."""
         found = (record for record, note in self.records_for(local, path) if note.is_at(url))
         return next(found, self.new(local, url, path))

@@ -28,7 +28,7 @@ def docs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (docs / "sub").mkdir(parents=True)
     (docs / "sub/a.txt").write_bytes(b"shown")
     (docs / f"sub/{COPY}").write_bytes(b"beside")
-    place = FolderRegistry(tmp_path / "state/aeorsync").place(docs, "http://h:1", "/team")
+    place = FolderRegistry(tmp_path / "state/aeorsync").find_or_new(docs, "http://h:1", "/team")
     place.make()
     note = StatusRecord(
         local=str(docs),

@@ -90,7 +90,7 @@ async def meet(
     places: FolderRegistry, folder: SyncFolder, *_: object, **__: object
 ) -> tuple[FolderRecord, str]:
     """Stands in for asking a server who it is."""
-    return places.place(folder.local, folder.remote.url, folder.remote.path), ""
+    return places.find_or_new(folder.local, folder.remote.url, folder.remote.path), ""
 
 
 async def no_root(*_: object) -> None:
