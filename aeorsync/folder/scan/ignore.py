@@ -143,7 +143,7 @@ class Ignore(msgspec.Struct, frozen=True):
     levels: tuple[_Level, ...]
     is_included: bool
     only: str | None
-    tell: Callable[[Problem], None]
+    on_problem: Callable[[Problem], None]
     files: dict[str, str]
     copies: tuple[str, ...] = ()
     exclusions: ExclusionTree = _NOTHING
@@ -167,7 +167,7 @@ class Ignore(msgspec.Struct, frozen=True):
             levels=(),
             is_included=not include,
             only=None,
-            tell=on_problem,
+            on_problem=on_problem,
             files={},
         )
 
@@ -294,7 +294,7 @@ class Ignore(msgspec.Struct, frozen=True):
     def _report(self, folder: str, why: ProblemReason, what: str) -> None:
         """Report a problem with a directory's ignore file as a problem of the directory."""
         shown = local.printable(local.join(folder, FILE_NAME))
-        self.tell(Problem(local.printable(folder), why, shown + what))
+        self.on_problem(Problem(local.printable(folder), why, shown + what))
 
     def _patterns(self, folder: str, data: bytes) -> Patterns:
         def pass_over(number: int, line: str) -> None:
