@@ -54,12 +54,12 @@ class Listing(msgspec.Struct):
     others: list[str] = []
     temps: list[str] = []
     broken: list[str] = []
-    looks: list[StatFields] | None = None
+    stats: list[StatFields] | None = None
 
     def slices(self, handle: int) -> Iterator[tuple[list[str], list[StatFields]]]:
         """Yield the names of ``others`` with their stats, in slices; `GONE` for a missing one."""
-        if self.looks is not None:
-            yield self.others, self.looks
+        if self.stats is not None:
+            yield self.others, self.stats
             return
         for start in range(0, len(self.others), SLICE):
             some = self.others[start : start + SLICE]
@@ -97,7 +97,7 @@ def read_named(handle: int, names: Iterable[str]) -> Listing:
         elif fields != GONE and not temp_names.is_temp(name):
             found.others.append(name)
             seen.append(fields)
-    found.looks = seen
+    found.stats = seen
     return found
 
 
@@ -108,7 +108,7 @@ def digest(listing: Listing, handle: int, salt: bytes = b"") -> bytes:
     """
     state = hasher().update(_joined(listing.folders))
     if len(listing.others) <= SLICE:
-        listing.looks = stat_entries(handle, listing.others)
+        listing.stats = stat_entries(handle, listing.others)
     for some, seen in listing.slices(handle):
         state.update(_joined(some)).update(marshal.dumps(seen, _FORM))
     found = state.digest()[:_SIZE]

@@ -391,7 +391,7 @@ class DirectoryComparison:
     def run_some(self, found: Listing, names: AbstractSet[str]) -> Iterator[LocalChange]:
         """Yield the changes among some entries. ``found`` lists those that exist."""
         known = {row[0]: row[1:] for row in self._ledger.rows_of(self._folder.path, names)}
-        yield from self._others(found.others, found.looks or [], known)
+        yield from self._others(found.others, found.stats or [], known)
         yield from self._folders(found.folders, known)
         yield from self._gone(known)
         yield from self._copies_gone(found, names)
