@@ -149,7 +149,7 @@ class Scan:
         permissions = synced.permissions if synced else None
         return permissions is not None and permissions.is_changed(mode) and self._root.has_modes
 
-    def leave(self, path: str, why: ProblemReason, what: str) -> None:
+    def report_skipped(self, path: str, why: ProblemReason, what: str) -> None:
         """Report a path that is left out."""
         shown = local.printable(path)
         if why in {ProblemReason.UNREADABLE, ProblemReason.DISK, ProblemReason.CHANGING}:
@@ -159,14 +159,14 @@ class Scan:
     def report_os_error(self, path: str, error: OSError) -> None:
         """Report a path for which the system returned an error."""
         if isinstance(error, PermissionError):
-            self.leave(path, ProblemReason.UNREADABLE, "may not be read; change its permissions")
+            self.report_skipped(path, ProblemReason.UNREADABLE, "may not be read; change its permissions")
         elif isinstance(error, FileNotFoundError | NotADirectoryError):
-            self.leave(
+            self.report_skipped(
                 path, ProblemReason.CHANGING, "changed during the scan; it will be checked again"
             )
         else:
             reason = error.strerror or str(error)
-            self.leave(
+            self.report_skipped(
                 path, ProblemReason.DISK, f"cannot be read ({reason}); it was left as it is"
             )
 
@@ -304,7 +304,7 @@ class Scan:
         if not encryption.is_locked(frame.folder.handle):
             return False
         what = "is encrypted and locked; until you unlock it, nothing there is sent or deleted"
-        self.leave(frame.folder.path, ProblemReason.UNREADABLE, what)
+        self.report_skipped(frame.folder.path, ProblemReason.UNREADABLE, what)
         return True
 
     def _is_own(self, frame: _Frame, found: listing.Listing | None = None) -> bool:
@@ -636,7 +636,7 @@ class DirectoryComparison:
 
     def _skip(self, name: str, why: ProblemReason, what: str) -> None:
         self.is_clean = False
-        self._scan.leave(local.join(self._folder.path, name), why, what)
+        self._scan.report_skipped(local.join(self._folder.path, name), why, what)
 
 
 def _matches_row(row: Row, fields: StatFields) -> bool:
