@@ -114,7 +114,7 @@ class LocalMetadata(NamedTuple):
         attributes = tuple(_read_user_attributes(handle))
         return cls(found.st_mode & 0o777, found.st_uid, found.st_gid, acl, attributes)
 
-    def give(self, handle: int) -> None:
+    def apply_to(self, handle: int) -> None:
         """Apply the owner, group, ACL and attributes to an open file, as far as possible.
 
         Only root may change the owner. Other users may choose among their own groups.
@@ -181,7 +181,7 @@ class StagedFile(msgspec.Struct):
         which users may not read it (`core.modes`), ``opened`` which ones may from now on.
         """
         if like is not None:
-            like.give(self.handle)
+            like.apply_to(self.handle)
         bits = (_PLAIN & self.mode) if like is None else widen(like.mode, opened & self.mode)
         bits = narrow(bits, closed)
         with suppress(PermissionError):  # we own the file, so this disk has no modes
