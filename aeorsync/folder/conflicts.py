@@ -252,7 +252,7 @@ class _CopyUpdater:
         with suppress(AeorError), self._context.root.at(self._path) as (folder, original):
             taken = _written(ledger.copies_in(self._folder))
             for name in _entries(folder.handle, original):
-                path, fingerprint = local.join(self._folder, name), folder.look(name)
+                path, fingerprint = local.join(self._folder, name), folder.fingerprint(name)
                 if path in taken or fingerprint is None or not _may_match(fingerprint, loser):
                     continue
                 if ledger.synced_state(path) is not None and ledger.pending_at(path) != b"":
@@ -329,7 +329,7 @@ class _CopyUpdater:
         for path, copy in obsolete.items():
             try:
                 with self._context.root.at(path) as (folder, name):
-                    if (fingerprint := folder.look(name)) is not None:
+                    if (fingerprint := folder.fingerprint(name)) is not None:
                         self._require_as_written(folder, path, copy, fingerprint)
                         folder.remove(name, fingerprint)
                         folder.sync()

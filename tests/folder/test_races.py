@@ -64,13 +64,13 @@ def every_change(root: SafeRoot, number: int) -> None:
         with closing(folder.stage()) as staged:
             staged.write(b"theirs")
             staged.finish(number, executable=True)
-            placed = folder.place(staged, name, folder.look(name))
+            placed = folder.place(staged, name, folder.fingerprint(name))
         folder.touch(name, placed, number + 1, executable=False)
         folder.make_folder("inner")
         with closing(folder.stage_link("/nowhere", number)) as link:
-            folder.place(link, "link", folder.look("link"))
+            folder.place(link, "link", folder.fingerprint("link"))
         os.close(folder.open(name))
-        if number % 3 == 0 and (seen := folder.look(name)):
+        if number % 3 == 0 and (seen := folder.fingerprint(name)):
             folder.remove(name, seen)
         folder.remove_folder("inner")
 
@@ -146,7 +146,7 @@ def test_no_save_of_an_editor_is_ever_lost(root: SafeRoot) -> None:
 
     with meanwhile(edit), root.folder() as folder:
         for number in range(5 * ROUNDS):
-            seen, text = folder.look("file"), None
+            seen, text = folder.fingerprint("file"), None
             with suppress(OSError, ChangedError), open(folder.open("file")) as file:  # noqa: PTH123
                 read = file.read()
                 text = read if Fingerprint.of(os.fstat(file.fileno())) == seen else None
@@ -183,7 +183,7 @@ def test_what_is_saved_at_the_worst_moment_is_kept(
     for name in ("rename_new", "exchange"):
         monkeypatch.setattr(rename, name, around(getattr(rename, name)))
     with root.folder() as folder, suppress(ChangedError):
-        change(folder, verb, "file", folder.look("file"))
+        change(folder, verb, "file", folder.fingerprint("file"))
     assert sorted(texts(root.path).values()) == sorted(moments)
     assert texts(root.path)["file"] == moments[-1]
 

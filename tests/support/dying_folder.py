@@ -45,7 +45,7 @@ def main(path: Path, verb: str, last: int, *, saves: bool, swaps: bool) -> None:
         rename._renameat2 = None
     steps = Steps(last, path if saves else None)
     with SafeRoot(path, "0123abcd").folder() as folder:
-        seen = folder.look("file")
+        seen = folder.fingerprint("file")
         assert seen is not None
         for name in ("rename_new", "exchange", "replace"):
             setattr(rename, name, steps.dying(getattr(rename, name)))

@@ -220,7 +220,7 @@ class Directory:
         except FileNotFoundError:
             return None
 
-    def look(self, name: str) -> Fingerprint | None:
+    def fingerprint(self, name: str) -> Fingerprint | None:
         """Return the fingerprint of an entry, or None if it is missing or a special file."""
         found = self.stat(name)
         return found and Fingerprint.of(found)
@@ -277,7 +277,7 @@ class Directory:
             os.mkdir(name, narrow(0o777, closed), dir_fd=self.handle)
         except FileExistsError:
             self.require_exact(name)
-            if self.look(name) != local.FOLDER:
+            if self.fingerprint(name) != local.FOLDER:
                 self._raise_changed(name)
         except FileNotFoundError:
             # Some disks say so when they cannot hold a name.
@@ -362,7 +362,7 @@ class Directory:
             self._put_new(staged, name)
         else:
             self._put_over(staged, name, expected)
-        placed = self.look(name)
+        placed = self.fingerprint(name)
         if placed is None or placed.inode != staged.inode:
             self._raise_changed(name, ReplacedError)
         return placed
@@ -383,7 +383,7 @@ class Directory:
         except FileExistsError:
             folder.require_exact(to_name)
             folder._raise_changed(to_name)  # noqa: SLF001 - a folder like this one
-        found = folder.look(to_name)
+        found = folder.fingerprint(to_name)
         if found is not None and not found.equals_ignoring_ctime(expected.with_inode(inode)):
             with suppress(OSError):
                 rename.rename_new(folder.handle, to_name, self.handle, name)
@@ -534,7 +534,7 @@ class Directory:
 
     def _is_unchanged(self, name: str, expected: Fingerprint) -> bool:
         """Whether a replaced entry is as expected, and no program can be writing to it."""
-        found = self.look(name)
+        found = self.fingerprint(name)
         if found is None or not found.equals_ignoring_ctime(expected):
             return False
         if found.kind is not Kind.FILE:
@@ -572,7 +572,7 @@ class Directory:
             )
 
     def _require_unchanged(self, name: str, expected: Fingerprint) -> None:
-        if self.look(name) != expected:
+        if self.fingerprint(name) != expected:
             self._raise_changed(name)
 
     @contextmanager

@@ -77,7 +77,7 @@ def delete_obsolete_partials(
 
 
 def _clean_up(folder: Directory, ledger: Ledger, name: str, temp: TempName) -> Problem | None:
-    seen = folder.look(name)
+    seen = folder.fingerprint(name)
     if seen is None:
         return None
     if temp.role == "s" or (temp.role == "x" and temp.inode == seen.inode):
@@ -100,7 +100,7 @@ def _clean_up(folder: Directory, ledger: Ledger, name: str, temp: TempName) -> P
 
 def _is_redundant(folder: Directory, ledger: Ledger, wanted: str, seen: Fingerprint) -> bool:
     """Whether a displaced file is a hard link of its old name, or equals the synced state."""
-    there = folder.look(wanted)
+    there = folder.fingerprint(wanted)
     if there is None:
         return False
     synced = ledger.synced_state(local.join(folder.path, wanted))

@@ -133,7 +133,7 @@ class SafeRoot:
     def has_modes(self) -> bool:
         """Whether the disk keeps permissions; others show every file as executable."""
         with self.folder() as top:
-            found = top.look(identity.FILE)
+            found = top.fingerprint(identity.FILE)
             if found and found.kind is Kind.FILE and (found.executable or _supports_chmod(top)):
                 return not found.executable  # this file was created without that bit
         return not mounts.is_plain(mounts.kind(self._handle))
@@ -291,7 +291,7 @@ class SafeRoot:
     def look(self, path: str) -> local.Fingerprint | None:
         """Return the fingerprint of an entry, or None if it is missing or a special file."""
         with suppress(ParentGoneError), self.folder(local.parent(path)) as folder:
-            return folder.look(local.name(path)) if path else local.FOLDER
+            return folder.fingerprint(local.name(path)) if path else local.FOLDER
         return None
 
 

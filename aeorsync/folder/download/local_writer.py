@@ -265,7 +265,7 @@ class LocalWriter:
             content = Content(remote_state.content, source.fingerprint.size, b"")
             self._require_content(old, source.path, source.fingerprint, content)
             old.move(local.name(source.path), new, name, source.fingerprint)
-            fingerprint = new.look(name)
+            fingerprint = new.fingerprint(name)
             if fingerprint is None:
                 raise StaleError("it is not there any more")
             is_touched = (fingerprint.mtime_ns, fingerprint.executable) != (
@@ -296,7 +296,7 @@ class LocalWriter:
                     text = "it was deleted on the server, but is kept here because it is not empty"
                     self._context.report_problem(step.path, ProblemReason.NOT_EMPTY, text)
                     return {}
-            elif folder.look(name) is not None:
+            elif folder.fingerprint(name) is not None:
                 synced = self._context.ledger.synced_state(step.path)
                 self._require_content(
                     folder, step.path, step.fingerprint, synced.file_content if synced else None

@@ -115,7 +115,7 @@ def _holds_no_key(root: SafeRoot, path: str) -> bool:
     size = root.size(path)
     with root.at(path) as (folder, name):
         if size is None:
-            return folder.stat(name) is None or folder.look(name) == local.FOLDER
+            return folder.stat(name) is None or folder.fingerprint(name) == local.FOLDER
         data = folder.head(name, own_files.MAX_OUTPUT)
     if size and not data:  # it cannot be read
         return False

@@ -156,7 +156,7 @@ def _downloaded_fingerprint(root: SafeRoot, path: str, state: RemoteState) -> Fi
     if names.path_error(path) is not None:
         return None
     with suppress(AeorError), root.at(path) as (folder, name):
-        fingerprint = folder.look(name)
+        fingerprint = folder.fingerprint(name)
         if (
             fingerprint is not None
             and fingerprint.kind == state.kind

@@ -471,7 +471,7 @@ class DirectoryComparison:
         now = self._scan.clock.now_ns()
         if is_link:
             target = self._folder.read_link(name)
-            if self._folder.look(name) != fingerprint:
+            if self._folder.fingerprint(name) != fingerprint:
                 raise StaleError("it was replaced")
             if (name_error := names.link_target_error(target)) is not None:
                 self._skip(name, ProblemReason.NAME, f"is left out: {name_error}")

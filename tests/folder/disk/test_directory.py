@@ -38,17 +38,17 @@ def test_a_file_takes_its_place_whole_and_never_that_of_what_was_not_expected(
     with pytest.raises(ChangedError):
         put(folder, "file", None)
     assert texts(root.path) == {"file": "one"}
-    put(folder, "file", folder.look("file"), "two")
+    put(folder, "file", folder.fingerprint("file"), "two")
     assert texts(root.path) == {"file": "two"}
-    seen = folder.look("file")
+    seen = folder.fingerprint("file")
     assert seen.mtime_ns == 1_000_000_007
     (root.path / "file").write_text("mine")
     for verb in ("place", "remove"):
         with pytest.raises(ChangedError):
             change(folder, verb, "file", seen)
-    folder.move("file", folder, "moved", folder.look("file"))
+    folder.move("file", folder, "moved", folder.fingerprint("file"))
     assert texts(root.path) == {"moved": "mine"}
-    folder.remove("moved", folder.look("moved"))
+    folder.remove("moved", folder.fingerprint("moved"))
     assert texts(root.path) == {}
 
 
@@ -59,7 +59,7 @@ def test_what_another_program_is_writing_to_stays(
     (root.path / "log").write_text("one\n")
     with (root.path / "log").open("a") as log:
         with pytest.raises(ChangedError):
-            change(folder, verb, "log", folder.look("log"))
+            change(folder, verb, "log", folder.fingerprint("log"))
         log.write("two\n")
     assert texts(root.path) == {"log": "one\ntwo\n"}
 
@@ -72,7 +72,7 @@ def test_a_file_that_cannot_be_checked_once_it_has_made_way_gets_its_name_back(
     # As while a file server, such as Samba, holds a lease for one of its clients.
     monkeypatch.setattr(directory, "open_to_read", Mock(side_effect=BlockingIOError))
     with pytest.raises(ChangedError):
-        change(folder, verb, "log", folder.look("log"))
+        change(folder, verb, "log", folder.fingerprint("log"))
     assert texts(root.path) == {"log": "mine"}
 
 
@@ -97,9 +97,9 @@ def test_permissions_of_a_file_that_is_replaced_are_kept(
     with closing(folder.stage()) as staged:
         assert (root.path / staged.name).stat().st_mode & 0o777 == 0o600
         staged.finish(5, executable=True, like=folder.access("secret"))
-        folder.place(staged, "secret", folder.look("secret"))
+        folder.place(staged, "secret", folder.fingerprint("secret"))
     assert secret.stat().st_mode & 0o7777 == 0o750
-    folder.touch("secret", folder.look("secret"), 7, executable=False)
+    folder.touch("secret", folder.fingerprint("secret"), 7, executable=False)
     assert (secret.stat().st_mode & 0o7777, secret.stat().st_mtime_ns) == (0o640, 7)
 
 
@@ -116,7 +116,7 @@ def test_what_replaces_a_file_is_for_the_same_people(root: SafeRoot, folder: Dir
     before = owners(plan.stat())
     with closing(folder.stage()) as staged:
         staged.finish(5, executable=False, like=folder.access("plan"))
-        folder.place(staged, "plan", folder.look("plan"))
+        folder.place(staged, "plan", folder.fingerprint("plan"))
     assert (plan.read_bytes(), owners(plan.stat())) == (b"", before)
     assert os.getxattr(plan, "system.posix_acl_access") == people
 
@@ -132,7 +132,7 @@ def test_links_are_put_and_moved_as_they_are_and_only_an_empty_folder_goes(
         folder.move("link", below, "moved", placed)
         assert not folder.remove_folder("a")
         assert below.read_link("moved") == "/nowhere"
-        below.remove("moved", below.look("moved"))
+        below.remove("moved", below.fingerprint("moved"))
     assert folder.remove_folder("a")
     assert texts(root.path) == {}
 
@@ -141,7 +141,7 @@ def test_a_move_takes_no_name_that_is_taken(root: SafeRoot, folder: Directory) -
     for name in ("one", "two"):
         (root.path / name).write_text(name)
     with pytest.raises(ChangedError):
-        folder.move("one", folder, "two", folder.look("one"))
+        folder.move("one", folder, "two", folder.fingerprint("one"))
     assert texts(root.path) == {"one": "one", "two": "two"}
 
 
@@ -164,12 +164,12 @@ def test_two_names_that_the_disk_takes_for_one_are_told(
     (root.path / "Docs").mkdir()
     fold_case(monkeypatch)
     with root.folder() as folder:
-        for expected in (None, folder.look("readme")):
+        for expected in (None, folder.fingerprint("readme")):
             with pytest.raises(NameTakenError, match="readme"):
                 put(folder, "readme", expected)
         with pytest.raises(NameTakenError, match="docs"):
             folder.make_folder("docs")
-        put(folder, "README", folder.look("README"), "newer")
+        put(folder, "README", folder.fingerprint("README"), "newer")
         folder.make_folder("Docs")
     monkeypatch.undo()
     (root.path / "Docs").rmdir()
@@ -233,8 +233,8 @@ def test_a_file_stays_as_it_is_under_its_other_names(
     photo.write_bytes(bytes(range(256)) * 5000)
     backup.hardlink_to(photo)
     before = backup.stat()
-    now = folder.touch("photo", folder.look("photo"), 5_000_000_000, executable=True)
-    assert now == folder.look("photo")
+    now = folder.touch("photo", folder.fingerprint("photo"), 5_000_000_000, executable=True)
+    assert now == folder.fingerprint("photo")
     assert (photo.stat().st_mtime_ns, photo.stat().st_mode & 0o777) == (5_000_000_000, 0o755)
     assert (backup.stat().st_mtime_ns, backup.stat().st_mode) == (
         before.st_mtime_ns,
@@ -257,7 +257,7 @@ def test_a_replaced_file_keeps_its_extended_attributes(
     with closing(folder.stage()) as staged:
         staged.write(b"new")
         staged.finish(5, executable=False, like=folder.access("tagged"))
-        folder.place(staged, "tagged", folder.look("tagged"))
+        folder.place(staged, "tagged", folder.fingerprint("tagged"))
     assert tagged.read_text() == "new"
     assert {name: os.getxattr(tagged, name) for name in os.listxattr(tagged)} == attributes
 
