@@ -660,7 +660,7 @@ class SyncPass:
         for at, copy in copies.items():
             shown = remote.decode(rows.get(copy.path, b""))
             is_shown = shown is not None and copy.version == shown.version
-            if is_shown and not copy.is_provisional and self._context.root.look(at) is None:
+            if is_shown and not copy.is_provisional and self._context.root.fingerprint(at) is None:
                 planner.add_copy(LocalChange(at, None, copy=copy), copy)
 
     def _postpone_recognised(self, local_changes: dict[str, LocalChange]) -> frozenset[str]:

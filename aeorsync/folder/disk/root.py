@@ -288,7 +288,7 @@ class SafeRoot:
         top = os.path.realpath(self.path)
         return not Path(os.path.realpath(f"{top}/{path}")).is_relative_to(top)
 
-    def look(self, path: str) -> local.Fingerprint | None:
+    def fingerprint(self, path: str) -> local.Fingerprint | None:
         """Return the fingerprint of an entry, or None if it is missing or a special file."""
         with suppress(ParentGoneError), self.folder(local.parent(path)) as folder:
             return folder.fingerprint(local.name(path)) if path else local.FOLDER

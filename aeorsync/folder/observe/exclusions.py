@@ -106,7 +106,7 @@ def _has_ended(root: SafeRoot, path: str, kind: str, is_private: Callable[[int],
                 return not is_private(folder.handle)
         if kind in _KEY_FILES:
             return _holds_no_key(root, path)
-        return kind == LINK and root.look(path) == local.FOLDER
+        return kind == LINK and root.fingerprint(path) == local.FOLDER
     except AeorError as error:
         return isinstance(error, ParentGoneError)
 
@@ -235,7 +235,7 @@ def local_problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -
             forget = forget_command(root.path)
             text = _MOUNTED if is_there else _UNMOUNTED_MESSAGE.format(local.printable(forget))
             problems.append(_problem(path, ProblemReason.SPECIAL, text))
-        elif root.look(path) is not None:
+        elif root.fingerprint(path) is not None:
             problems.append(_own_data_problem(path, kind))
     return problems
 

@@ -99,7 +99,7 @@ def _exempt_paths(
         state, ended = remote_states.get(path), response.resurrected.get(path)
         # Where the user has deleted another version, the one that is shown would be fetched.
         is_deleted_again = state is None or (ended is not None and ended.version == state.version)
-        return is_deleted_again or context.root.look(path) is not None
+        return is_deleted_again or context.root.fingerprint(path) is not None
 
     unseen = (
         () if context.ledger.journal.server_in_doubt else filter(is_sent_again, response.unseen)

@@ -111,7 +111,7 @@ def filter_local_changes(
             lost.add(path)
     for path in away | lost:
         del local_changes[path]
-    back = {path for path in noted - away - lost if root.look(path) is not None}
+    back = {path for path in noted - away - lost if root.fingerprint(path) is not None}
     if away - noted or lost or back:
         with ledger.transaction():
             ledger.journal.placeholders.remove(lost | back)

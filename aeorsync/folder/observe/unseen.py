@@ -270,7 +270,7 @@ def _restore_hidden(context: PassContext, seen: Mapping[str, SyncedState]) -> No
     """Restore the synced state of paths that still exist, and force a full listing."""
     there = []
     for path, was in seen.items():
-        fingerprint = context.root.look(path)
+        fingerprint = context.root.fingerprint(path)
         # A partial pass may have recorded a newer state in the meantime.
         if (
             fingerprint is not None

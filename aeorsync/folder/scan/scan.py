@@ -187,7 +187,7 @@ class Scan:
             way.append(folder)
             folder = local.parent(folder)
         for one in reversed(way):
-            is_there = known[folder] or self._root.look(one) == local.FOLDER
+            is_there = known[folder] or self._root.fingerprint(one) == local.FOLDER
             known[one] = known[folder] or ("" if is_there else one)
             folder = one
         return known[folder]
