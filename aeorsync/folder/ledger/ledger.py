@@ -14,9 +14,9 @@ a crash leaves the state from before or after it, and a pass can be repeated.
     recent_*     file added or deleted in the last day `recent`
     notes        named value: cursor, folder ID, ...   `journal`
 
-The column ``listing_digest`` speeds up scans. It is the digest of a directory's listing at a time when all
-its entries were in sync. While the listing has that digest, the scan reads none of the directory's
-rows. Any change to one of those rows clears the digest.
+The column ``listing_digest`` speeds up scans. It is the digest of a directory's listing at a time
+when all its entries were in sync. While the listing has that digest, the scan reads none of the
+directory's rows. Any change to one of those rows clears the digest.
 
 If the ledger is missing, everything is compared by content and nothing is lost. A damaged ledger
 must be moved away. Two processes never use the same ledger (`lock.PairLock`).

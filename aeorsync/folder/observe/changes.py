@@ -250,7 +250,9 @@ class RemoteChangeReader:
         """
         if state.version and state.version == synced.version:
             return False
-        return self._ledger.pending_at(path) == b"" and self._context.root.fingerprint(path) is None
+        return (
+            self._ledger.pending_at(path) == b"" and self._context.root.fingerprint(path) is None
+        )
 
     def _is_unchanged(
         self, path: str, synced: SyncedState | None, state: RemoteState | None

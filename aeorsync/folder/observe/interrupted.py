@@ -80,7 +80,11 @@ def match_sent_change(context: PassContext, path: str, remote_state: RemoteState
         return
     synced = context.ledger.synced_state(path)
     is_other = remote_state is None or synced is None or remote_state.version != synced.version
-    if is_other and any(row.look is None for row in rows) and context.root.fingerprint(path) is not None:
+    if (
+        is_other
+        and any(row.look is None for row in rows)
+        and context.root.fingerprint(path) is not None
+    ):
         context.ledger.forget([path])
         context.recognised.add(path)
     if remote_state is None:
@@ -189,7 +193,9 @@ def forget_replaced(ledger: Ledger, root: SafeRoot) -> bool:
         known = {
             path: synced for path in paths if (synced := ledger.synced_state(path)) is not None
         }
-        unknown = [path for path, synced in known.items() if root.fingerprint(path) != synced.fingerprint]
+        unknown = [
+            path for path, synced in known.items() if root.fingerprint(path) != synced.fingerprint
+        ]
         ledger.forget(unknown)
         ledger.journal.replacing.remove(paths)
     return bool(unknown)

@@ -157,7 +157,9 @@ def _system_file_deletion(folder: Directory, path: str) -> DeleteLocal | None:
     """Return the step that deletes a system file; None if the path is something else."""
     name = local.name(path)
     is_in_store = path.endswith(f"{layout.SUFFIX}/{layout.IGNORE_FILE}")
-    fingerprint = folder.fingerprint(name) if is_in_store or program_files.is_system_file(name) else None
+    fingerprint = (
+        folder.fingerprint(name) if is_in_store or program_files.is_system_file(name) else None
+    )
     if fingerprint is None or fingerprint.kind is not Kind.FILE:
         return None
     head = folder.head(name, _USUAL_SIZE)

@@ -159,7 +159,9 @@ class Scan:
     def report_os_error(self, path: str, error: OSError) -> None:
         """Report a path for which the system returned an error."""
         if isinstance(error, PermissionError):
-            self.report_skipped(path, ProblemReason.UNREADABLE, "may not be read; change its permissions")
+            self.report_skipped(
+                path, ProblemReason.UNREADABLE, "may not be read; change its permissions"
+            )
         elif isinstance(error, FileNotFoundError | NotADirectoryError):
             self.report_skipped(
                 path, ProblemReason.CHANGING, "changed during the scan; it will be checked again"

@@ -125,7 +125,7 @@ class PassTriggers:
             self.urgency.register_changes(some)
         self.wakeup.set()
 
-    def remote(self, paths: Iterable[str] | None = None, root_hash: str = "") -> None:
+    def add_remote(self, paths: Iterable[str] | None = None, root_hash: str = "") -> None:
         """Register a remote change, with its paths and resulting root hash if known."""
         if root_hash:
             self._event_root_hash = root_hash
@@ -256,11 +256,13 @@ async def listen_to_server(server: Server, scope: RemoteScope, triggers: PassTri
         try:
             async with aclosing(server.events(KINDS, prefix=prefix)) as events:
                 async for event in events:
-                    triggers.remote(_paths_of(event, scope), event.payload.get("root_hash", ""))
+                    triggers.add_remote(
+                        _paths_of(event, scope), event.payload.get("root_hash", "")
+                    )
         except AeorError as error:
             # The pass reports the error; this only has to listen when the server is back.
             if error.retry:
-                triggers.remote(())
+                triggers.add_remote(())
             await asyncio.sleep(_RETRY_S)
 
 

@@ -173,7 +173,9 @@ def test_a_conflict_copy_is_told_when_it_changes_or_goes_and_never_as_a_file(wor
     world.agree(world.scan())
     shown = world.path / "file (conflict x)"
     shown.write_text("theirs")
-    copy = ConflictCopy("file", "v", '"e"', content_hash(b"theirs"), world.root.fingerprint(shown.name))
+    copy = ConflictCopy(
+        "file", "v", '"e"', content_hash(b"theirs"), world.root.fingerprint(shown.name)
+    )
     world.ledger.add_copy(shown.name, copy)
     assert world.scan() == world.scan() == {}
     world.ignore(exclude=["*conflict*"])

@@ -31,10 +31,10 @@ def test_the_report_of_our_own_commit_is_no_reason() -> None:
     reasons = PassTriggers()
     reasons.add_local(["x"])
     reasons.next(0)
-    reasons.remote(["x"], "ours")  # before the answer was recorded
+    reasons.add_remote(["x"], "ours")  # before the answer was recorded
     reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
     assert reasons.next(0) is None
-    reasons.remote(["x"], "ours")  # or after that
+    reasons.add_remote(["x"], "ours")  # or after that
     assert reasons.next(0) is None
 
 
@@ -44,29 +44,29 @@ def test_what_others_committed_before_or_after_ours_is_a_reason(*, is_late: bool
     reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
     told = ["ours", "theirs"] if is_late else ["theirs"]
     for root in told:
-        reasons.remote(["x"], root)
+        reasons.add_remote(["x"], root)
     assert reasons.next(0) == ScanScope("remote", frozenset())
     # The same state as before is news to who has read another one since.
     reasons.pass_ended(RemainingWork(root_hash="theirs"), {}, 0, is_much=False)
-    reasons.remote(["x"], "ours")
+    reasons.add_remote(["x"], "ours")
     assert reasons.next(0) == ScanScope("remote", frozenset())
 
 
 def test_a_server_that_does_not_say_what_its_changes_led_to_is_always_asked() -> None:
     reasons = PassTriggers()
     reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
-    reasons.remote(["x"])
-    reasons.remote(["x"], "ours")
+    reasons.add_remote(["x"])
+    reasons.add_remote(["x"], "ours")
     assert reasons.next(0) == ScanScope("remote", frozenset())
 
 
 def test_news_wait_for_an_edit_only_after_much_was_sent() -> None:
     reasons = PassTriggers()
-    reasons.remote()
+    reasons.add_remote()
     reasons.add_local(["x"])
     assert reasons.next(0) == ScanScope("local", SOME)
     reasons.pass_ended(RemainingWork(has_remote_changes=True), {}, 0, is_much=True)
-    reasons.remote()
+    reasons.add_remote()
     assert reasons.next(0) is None
     reasons.add_local(["x"])
     assert reasons.next(0) == ScanScope("local", SOME, remote=False)
