@@ -119,7 +119,7 @@ class CommitBatch(msgspec.Struct):
 
     def delete_at(self, path: str) -> DeleteRemote | None:
         """Return the deletion of a path, if it has one."""
-        return next((step_ for step_ in self.deletes if step_.path == path), None)
+        return next((delete for delete in self.deletes if delete.path == path), None)
 
     def add(self, other: "CommitBatch") -> None:
         """Add the changes of another one."""
@@ -132,15 +132,15 @@ class CommitBatch(msgspec.Struct):
         """Return the batch without some paths; a file that moves to one stays where it was."""
         gone = {*paths, *(self.moves[path] for path in paths if path in self.moves)}
         return CommitBatch(
-            [step_ for step_ in self.deletes if step_.path not in gone],
-            [step for step in self.uploads if step.path not in gone],
+            [delete for delete in self.deletes if delete.path not in gone],
+            [upload for upload in self.uploads if upload.path not in gone],
             self.size,
             {path: was for path, was in self.moves.items() if was not in paths},
         )
 
     def with_contents(self, contents: Mapping[str, Content]) -> "CommitBatch":
         """Return the batch with the contents of files that were read meanwhile."""
-        uploads = [step.with_content(contents.get(step.path)) for step in self.uploads]
+        uploads = [upload.with_content(contents.get(upload.path)) for upload in self.uploads]
         return CommitBatch(self.deletes, uploads, self.size, self.moves)
 
 
@@ -164,8 +164,8 @@ class _Push:
         self._denied: set[str] = set()  # paths this client may not delete
         self._needed: set[str] = set()
         total = len(plan.uploads) + len(plan.remote_deletes)
-        self._paths = {step.path for step in plan.uploads} | {
-            step_.path for step_ in plan.remote_deletes
+        self._paths = {upload.path for upload in plan.uploads} | {
+            delete.path for delete in plan.remote_deletes
         }
         self._moves = plan.moves()
         self._sources = plan.move_sources(self._moves)
@@ -245,11 +245,11 @@ class _Push:
         """Leave the rest to later passes; a moved file is left together with its old path."""
         left = self._context.remaining.deferred
         for batch in (*self._begun, *waiting):
-            for step in batch.uploads:
-                left.append(step.path)
-                if step.path in batch.moves:
-                    left.append(batch.moves[step.path])
-            left += [step_.path for step_ in batch.deletes]
+            for upload in batch.uploads:
+                left.append(upload.path)
+                if upload.path in batch.moves:
+                    left.append(batch.moves[upload.path])
+            left += [delete.path for delete in batch.deletes]
         self._large.put_back(left)
 
     def _read_ledger(self) -> None:
@@ -267,7 +267,9 @@ class _Push:
     # Reading
 
     async def _prepare(self, batch: CommitBatch) -> _Ready:
-        unread = [step for step in batch.uploads if step.is_unread or _may_be_key(step, batch)]
+        unread = [
+            upload for upload in batch.uploads if upload.is_unread or _may_be_key(upload, batch)
+        ]
         fresh = ReadResults()
         # Threads that read small files only wait for each other, and pay for each turn.
         turn = self._reads if batch.size < len(unread) * _SMALL else nullcontext()
@@ -278,28 +280,33 @@ class _Push:
             self._context.report_problems(keys)
             batch = batch.without(*(key.path for key in keys))
             batch = self._without(batch, fresh.failed).with_contents(fresh.contents)
-        files = [step for step in batch.uploads if step.content is not None]
+        files = [upload for upload in batch.uploads if upload.content is not None]
         if not files:
             return batch, []
         there = self._large.completed.keys() | batch.moves.keys()
-        new = [step for step in files if step.path not in there]
+        new = [upload for upload in files if upload.path not in there]
         if batch.size > MAX_UNCHECKED_BYTES:
             wanted = await find_missing_chunks(self._context, new)
         else:
             wanted = {
-                name for step in new if step.content for name in chunk_ids(step.content.chunks)
+                name
+                for upload in new
+                if upload.content
+                for name in chunk_ids(upload.content.chunks)
             }
         async with turn:
             chunks, failed = await bridge.run(
                 read_wanted_chunks, self._context.root, files, wanted, fresh
             )
-        if batch.size > MAX_UNCHECKED_BYTES and any(step.synced for step in files):
+        if batch.size > MAX_UNCHECKED_BYTES and any(upload.synced for upload in files):
             chunks = await RecipeSender(self._context).send(files, chunks)
         return self._without(batch, failed), chunks
 
     def _read(self, unread: list[Upload]) -> tuple[ReadResults, list[Problem]]:
         """Read files, and find the key files among them that must not be uploaded."""
-        fresh = read_files(self._context.root, {step.path: step.fingerprint for step in unread})
+        fresh = read_files(
+            self._context.root, {upload.path: upload.fingerprint for upload in unread}
+        )
         return fresh, exclusions.exclude_key_files(self._context.ledger, fresh.data)
 
     def _without(self, batch: CommitBatch, failed: Mapping[str, AeorError]) -> CommitBatch:
@@ -318,7 +325,7 @@ class _Push:
             rows = _sent(batch)
             self._context.urgency.touched.update(row.path for row in rows)
             op = await bridge.run(interrupted.log_commit, self._context, rows)
-            whole = [step for step in batch.uploads if step.path in self._whole]
+            whole = [upload for upload in batch.uploads if upload.path in self._whole]
             stated = self._origins.paths_for_commit(
                 [row.path for row in rows], (g.path for g in batch.uploads)
             )
@@ -360,7 +367,9 @@ class _Push:
             raise error
         if self._resend_all_chunks(batch, path, error):
             return batch
-        is_restated = any(step.path == path and step.visible_version for step in batch.uploads)
+        is_restated = any(
+            upload.path == path and upload.visible_version for upload in batch.uploads
+        )
         if is_restated and isinstance(error, BadRequestError):
             # The node may lack the other version's content, which is placed on another node.
             # Both versions are kept without restating that one; only the winner differs.
@@ -383,12 +392,12 @@ class _Push:
 
         Without its folder, a later scan would not find out that it is missing here.
         """
-        needed = self._needed.intersection(step_.path for step_ in batch.deletes)
+        needed = self._needed.intersection(delete.path for delete in batch.deletes)
         return batch.without(*needed) if needed else batch
 
     def _without_files(self, batch: CommitBatch, error: FullError) -> CommitBatch:
         """Report the files that the server has no room for; return the rest, which needs none."""
-        files = (step.path for step in batch.uploads if step.content is not None)
+        files = (upload.path for upload in batch.uploads if upload.content is not None)
         paths = [path for path in files if path not in batch.moves]
         if not paths:
             raise error
@@ -403,7 +412,7 @@ class _Push:
 
         Without them the commit cannot say who may read or run a file that may be created again.
         """
-        known, paths = self._modes, [step.path for step in batch.uploads]
+        known, paths = self._modes, [upload.path for upload in batch.uploads]
         read = {path: known.pop(path) for path in paths if path in known}
         paths = [path for path in paths if path not in read]
         modes = await bridge.run(modes_of, self._context.root, paths)
@@ -411,7 +420,7 @@ class _Push:
             return batch, None
         gone = dict.fromkeys(set(paths) - modes.keys(), StaleError("it is gone"))
         modes |= read
-        closed = [step for step in batch.uploads if step.was_restricted]
+        closed = [upload for upload in batch.uploads if upload.was_restricted]
         replaced = await bridge.run(self._replaced, closed) if closed else set()
         uploads = [
             one.with_mode(
@@ -424,11 +433,11 @@ class _Push:
     def _replaced(self, uploads: list[Upload]) -> set[str]:
         """Return the paths where another file has replaced the synced one. Blocking."""
         return {
-            step.path
-            for step in uploads
-            if step.synced
+            upload.path
+            for upload in uploads
+            if upload.synced
             and self._context.root.is_replaced(
-                step.path, step.synced.fingerprint, step.fingerprint
+                upload.path, upload.synced.fingerprint, upload.fingerprint
             )
         }
 
@@ -456,8 +465,8 @@ class _Push:
         The server may have lost chunks that it had, or may not let this key refer to them. Behind
         a load balancer, the next commit may reach a node that never had them.
         """
-        step = next((step for step in batch.uploads if step.path == path), None)
-        if not isinstance(error, BadRequestError) or step is None or step.content is None:
+        upload = next((upload for upload in batch.uploads if upload.path == path), None)
+        if not isinstance(error, BadRequestError) or upload is None or upload.content is None:
             return False
         is_new = path not in self._whole
         self._whole.add(path)
@@ -483,23 +492,23 @@ class _Push:
     def _report_committed(self, batch: CommitBatch) -> None:
         context, stats = self._context, self._context.stats
         moved: set[str] = set()
-        for step in batch.uploads:
-            source = batch.moves.get(step.path)
+        for upload in batch.uploads:
+            source = batch.moves.get(upload.path)
             stats.uploaded += 1
             if source is None:
-                size = step.fingerprint.size if step.fingerprint.kind is Kind.FILE else 0
-                context.report(Uploaded(step.path, size, step.synced is None))
+                size = upload.fingerprint.size if upload.fingerprint.kind is Kind.FILE else 0
+                context.report(Uploaded(upload.path, size, upload.synced is None))
             else:
                 stats.moved += 1
                 moved.add(source)
-                context.report(Moved(source, step.path, Side.REMOTE))
-            if abs(step.fingerprint.mtime_ns) == MAX_TIME:
-                context.report(Noted(step.path, _FAR_DATE))
-        given = {step.path for step in batch.uploads}
-        for step_ in batch.deletes:
-            stats.deleted_remote += step_.path not in given
-            if step_.path not in moved and step_.path not in given:
-                context.report(Deleted(step_.path, Side.REMOTE))
+                context.report(Moved(source, upload.path, Side.REMOTE))
+            if abs(upload.fingerprint.mtime_ns) == MAX_TIME:
+                context.report(Noted(upload.path, _FAR_DATE))
+        given = {upload.path for upload in batch.uploads}
+        for delete in batch.deletes:
+            stats.deleted_remote += delete.path not in given
+            if delete.path not in moved and delete.path not in given:
+                context.report(Deleted(delete.path, Side.REMOTE))
         self._progress.add(batch.count, batch.size)
 
     def _undo_local_deletions(self, paths: Iterable[str]) -> None:
@@ -514,16 +523,16 @@ class _Push:
 
     def _refuse(self, batch: CommitBatch, path: str, error: AeorError) -> None:
         self._refused += 1
-        step_ = batch.delete_at(path)
+        delete = batch.delete_at(path)
         self._context.remaining.has_remote_changes = True
-        if step_ and step_.kind is Kind.DIRECTORY and isinstance(error, BadRequestError):
+        if delete and delete.kind is Kind.DIRECTORY and isinstance(error, BadRequestError):
             # The remote directory is not empty. If a retry changes nothing, it stays.
             self._context.remaining.retry_paths.add(path)
             if path in self._context.tries:
                 self._denied.add(path)
                 self._context.report(Noted(path, _NOT_EMPTY_REMOTELY))
             return
-        if step_ and isinstance(error, NotFoundError | DeniedError):
+        if delete and isinstance(error, NotFoundError | DeniedError):
             self._denied.add(path)
             self._context.report(Noted(path, _DELETE_DENIED))
         stats = self._context.stats
@@ -540,8 +549,8 @@ class _Push:
     def _report_unsent(self, batch: CommitBatch) -> None:
         text = f"it was not sent: the server refused {MAX_REFUSED} others before it"
         for path in (
-            *(step.path for step in batch.uploads),
-            *(step_.path for step_ in batch.deletes),
+            *(upload.path for upload in batch.uploads),
+            *(delete.path for delete in batch.deletes),
         ):
             self._context.report_problem(path, ProblemReason.REFUSED, text)
 
@@ -551,39 +560,39 @@ def _changes(
 ) -> Iterator[CommitBatch]:
     """Yield what belongs into the same commit: a deletion, an upload, or both for a moved file."""
     blocking, drops = _ordered_deletes(plan)
-    yield from (CommitBatch([step_]) for step_ in blocking)
-    gone = {step_.path for step_ in blocking}
-    for step in plan.uploads:
-        was = moves.get(step.path)
+    yield from (CommitBatch([delete]) for delete in blocking)
+    gone = {delete.path for delete in blocking}
+    for upload in plan.uploads:
+        was = moves.get(upload.path)
         if was is not None:
             yield CommitBatch(
-                [] if was.path in gone else [was], [step], moves={step.path: was.path}
+                [] if was.path in gone else [was], [upload], moves={upload.path: was.path}
             )
             continue
         # If only times or the executable bit changed, there are no bytes to send.
-        is_sent = step.is_unread or step.content is not None
-        size = step.fingerprint.size if step.fingerprint.kind is Kind.FILE and is_sent else 0
-        if not (size and large.is_large(step.path, size)):
-            yield CommitBatch(uploads=[step], size=size)
-        elif (there := large.collect_or_start(step)) is not None:
+        is_sent = upload.is_unread or upload.content is not None
+        size = upload.fingerprint.size if upload.fingerprint.kind is Kind.FILE and is_sent else 0
+        if not (size and large.is_large(upload.path, size)):
+            yield CommitBatch(uploads=[upload], size=size)
+        elif (there := large.collect_or_start(upload)) is not None:
             yield CommitBatch(uploads=[there])
     gone.update(was.path for was in moves.values())
-    yield from (CommitBatch([step_]) for step_ in drops if step_.path not in gone)
+    yield from (CommitBatch([delete]) for delete in drops if delete.path not in gone)
 
 
 def _ordered_deletes(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]]:
     """Return the deletions, deepest first: those that are in the way, and all of them."""
     drops, turned = list(plan.remote_deletes), set[str]()
-    for step in plan.uploads:
-        was = step.synced
-        if was and (was.kind is Kind.DIRECTORY) != (step.fingerprint.kind is Kind.DIRECTORY):
-            drops.append(DeleteRemote(step.path, was, was.base))
-            turned.add(step.path)
-    drops.sort(key=lambda step_: step_.path.split("/"), reverse=True)
+    for upload in plan.uploads:
+        was = upload.synced
+        if was and (was.kind is Kind.DIRECTORY) != (upload.fingerprint.kind is Kind.DIRECTORY):
+            drops.append(DeleteRemote(upload.path, was, was.base))
+            turned.add(upload.path)
+    drops.sort(key=lambda delete: delete.path.split("/"), reverse=True)
     blocking = [
-        step_
-        for step_ in drops
-        if turned and not turned.isdisjoint(path_and_ancestors(step_.path))
+        delete
+        for delete in drops
+        if turned and not turned.isdisjoint(path_and_ancestors(delete.path))
     ]
     return blocking, drops
 
@@ -603,52 +612,58 @@ def _request(
     absolute = scope.absolute
     bits = modes or {}
     files, links, folders = [], [], []
-    for step in batch.uploads:
-        path, fingerprint, visible = absolute(step.path), step.fingerprint, step.visible_version
+    for upload in batch.uploads:
+        path, fingerprint, visible = (
+            absolute(upload.path),
+            upload.fingerprint,
+            upload.visible_version,
+        )
         match fingerprint.kind:
             case Kind.DIRECTORY:
                 mode = print_mode(
-                    is_executable=True, closed=step.restricted_bits(bits.get(step.path, RUN))
+                    is_executable=True, closed=upload.restricted_bits(bits.get(upload.path, RUN))
                 )
                 folders.append(CommitFolder(path=path, mode=mode))
             case Kind.SYMLINK:
-                links.append(_link(path, step.target, step.base, fingerprint.mtime_ns))
+                links.append(_link(path, upload.target, upload.base, fingerprint.mtime_ns))
             case Kind.FILE:
-                files.append(commit_file(path, step, bits.get(step.path)))
+                files.append(commit_file(path, upload, bits.get(upload.path)))
         # Written last, so that it stays the visible version.
         if visible is not None and visible.kind == Kind.FILE:
             files.append(_resubmit_file(path, visible))
         elif visible is not None:
             links.append(_link(path, visible.content.decode(), visible.base, visible.mtime_ns))
-    deletes = [_delete(absolute(step_.path), step_) for step_ in batch.deletes]
+    deletes = [_delete(absolute(delete.path), delete) for delete in batch.deletes]
     return CommitRequest(
         deletes=deletes,
         folders=folders,
         files=files,
         links=links,
-        on_conflict="refuse" if any(step.fails_on_conflict for step in batch.uploads) else "keep",
+        on_conflict="refuse"
+        if any(upload.fails_on_conflict for upload in batch.uploads)
+        else "keep",
         op=op,
         since_root_hash=since,
     )
 
 
-def commit_file(path: str, step: Upload, mode: int | None) -> CommitFile:
+def commit_file(path: str, upload: Upload, mode: int | None) -> CommitFile:
     """Return a file's part of the request; without permission bits where the disk has none."""
     # No content means that only the times or the executable bit changed.
-    content = step.content or (step.synced.file_content if step.synced else None)
+    content = upload.content or (upload.synced.file_content if upload.synced else None)
     if content is None:
         raise StaleError(f"{path} has not been read")
     return CommitFile(
         path=path,
         chunks=[name.hex() for name in chunk_ids(content.chunks)],
-        content_type=step.media_type,
+        content_type=upload.media_type,
         content_hash=content.hash.hex(),
         size=content.size,
-        base=step.base,
-        mtime_ns=step.fingerprint.mtime_ns,
-        executable=None if mode is None else step.fingerprint.executable,
-        mode=_print_closed(step.restricted_bits(PLAIN if mode is None else mode)),
-        exact_mode=step.widens_access,
+        base=upload.base,
+        mtime_ns=upload.fingerprint.mtime_ns,
+        executable=None if mode is None else upload.fingerprint.executable,
+        mode=_print_closed(upload.restricted_bits(PLAIN if mode is None else mode)),
+        exact_mode=upload.widens_access,
     )
 
 
@@ -675,12 +690,12 @@ def _print_closed(closed: int) -> str:
     return print_mode(is_executable=False, closed=closed)
 
 
-def _may_be_key(step: Upload, batch: CommitBatch) -> bool:
+def _may_be_key(upload: Upload, batch: CommitBatch) -> bool:
     """Whether an already hashed file must be checked for keys before it is uploaded."""
     return (
-        step.content is not None
-        and step.fingerprint.size <= _SMALL
-        and step.path not in batch.moves
+        upload.content is not None
+        and upload.fingerprint.size <= _SMALL
+        and upload.path not in batch.moves
     )
 
 
@@ -696,34 +711,34 @@ def _is_refusal(error: AeorError) -> bool:
 def _sent(batch: CommitBatch) -> list[SentChange]:
     """Return the state to record for each path of a batch if its commit succeeds."""
     return [
-        *(SentChange(step_.path, None) for step_ in batch.deletes),
+        *(SentChange(delete.path, None) for delete in batch.deletes),
         *(
             SentChange(
-                step.path,
-                step.fingerprint,
-                step.fingerprint.mtime_ns,
-                *_uploaded_content(step),
-                step.synced is None,
-                step.permissions,
+                upload.path,
+                upload.fingerprint,
+                upload.fingerprint.mtime_ns,
+                *_uploaded_content(upload),
+                upload.synced is None,
+                upload.permissions,
             )
-            for step in batch.uploads
+            for upload in batch.uploads
         ),
     ]
 
 
-def _uploaded_content(step: Upload) -> tuple[bytes, bytes]:
+def _uploaded_content(upload: Upload) -> tuple[bytes, bytes]:
     """Return the content hash and chunk list to record after an upload."""
-    if step.content is not None:
-        return step.content.hash, step.content.chunks
-    if step.fingerprint.kind is Kind.SYMLINK:
-        return step.target.encode(), b""
-    if step.synced is not None and step.fingerprint.kind is Kind.FILE:
-        return step.synced.content, step.synced.chunks
+    if upload.content is not None:
+        return upload.content.hash, upload.content.chunks
+    if upload.fingerprint.kind is Kind.SYMLINK:
+        return upload.target.encode(), b""
+    if upload.synced is not None and upload.fingerprint.kind is Kind.FILE:
+        return upload.synced.content, upload.synced.chunks
     return b"", b""
 
 
-def _delete(path: str, step_: DeleteRemote) -> CommitDelete:
-    if step_.kind is Kind.DIRECTORY:
+def _delete(path: str, delete: DeleteRemote) -> CommitDelete:
+    if delete.kind is Kind.DIRECTORY:
         # Folders have no version to name: the server deletes one if it is still an empty folder.
         return CommitDelete(path=path, folder=True)
-    return CommitDelete(path=path, base=step_.base, confirmed=step_.is_confirmed)
+    return CommitDelete(path=path, base=delete.base, confirmed=delete.is_confirmed)
