@@ -129,7 +129,7 @@ def test_what_is_exchanged_is_said_in_words_before_it_is_saved(
     assert saved["sync_paths"] == ["/Photos", "/Photos/**", "/notes", "/notes/**"]
     assert saved["excludes"] == ["**/*.tmp"]
     assert (saved["bandwidth_limit"], saved["compression"]) == (2000, "none")
-    says(cluster, "Only /Photos and /notes, but not")
+    says(cluster, "Only /Photos and /notes, except")
     press(cluster, "Sync settings for Workshop")
     expect(only).to_have_value("/Photos\n/notes")
 
@@ -416,7 +416,7 @@ def test_it_is_shown_how_much_each_node_keeps_and_what_is_on_its_way(
     expect(page.get_by_role("region", name="Data placement")).to_be_hidden()
     client.put("/sync/policies", json={"path": films, "copies": 1}).raise_for_status()
     shares = page.get_by_role("region", name="Data placement")
-    expect(shares.get_by_text(f"50 % of {films}")).to_have_count(2)
+    expect(shares.get_by_text(f"50% of {films}")).to_have_count(2)
     expect(shares.get_by_text("Up to date")).to_have_count(2)
     expect(page.get_by_role("region", name="Folder policies")).to_contain_text("One node")
 

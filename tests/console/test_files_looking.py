@@ -76,7 +76,9 @@ def test_nothing_in_a_hostile_file_runs(
     put(client, f"{folder}/{name}", content)
     look_at(page, folder, name)
     panel = page.get_by_role("complementary", name="Preview")
-    expect(panel.get_by_role("region", name="Text").or_(panel.get_by_role("img"))).to_be_visible()
+    expect(
+        panel.get_by_role("region", name="File contents").or_(panel.get_by_role("img"))
+    ).to_be_visible()
     assert page.evaluate("window.hacked") is None
 
 
@@ -213,7 +215,7 @@ def test_arrows_and_swipes_lead_through_the_pictures_and_escape_to_the_last_one(
     expect(album.get_by_role("dialog")).to_contain_text("cannot display this file type")
     album.keyboard.press("ArrowLeft")
     session = album.context.new_cdp_session(album)
-    for step, places in (("Start", [300]), ("Move", [400]), ("Move", [500]), ("Revoke", [])):
+    for step, places in (("Start", [300]), ("Move", [400]), ("Move", [500]), ("End", [])):
         points = [{"x": x, "y": 300} for x in places]
         session.send("Input.dispatchTouchEvent", {"type": f"touch{step}", "touchPoints": points})
     session.detach()

@@ -70,7 +70,7 @@ def uploads(page: Page) -> Locator:
 
 
 def stored(page: Page, count: int) -> Locator:
-    name = "1 file stored" if count == 1 else f"{count} files stored"
+    name = "1 file uploaded" if count == 1 else f"{count} files uploaded"
     return uploads(page).get_by_role("heading", name=name, exact=True)
 
 

@@ -72,7 +72,7 @@ def test_they_change_files_only_where_they_may_and_find_no_others(
     expect(page.get_by_role("link", name="c.txt")).to_be_hidden()
     press(page, "Undo")
     expect(page.get_by_role("link", name="c.txt")).to_be_visible()
-    page.get_by_label("Search by name").fill("readme")
+    page.get_by_label("Search names").fill("readme")
     expect(page.get_by_role("heading", name="No results for “readme”")).to_be_visible()
 
 

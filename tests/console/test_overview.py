@@ -29,7 +29,7 @@ def test_a_conflict_is_counted_and_leads_to_its_versions(
     expect(page.get_by_role("link", name="Compare the versions of first.txt")).to_be_visible()
     disagree(client, f"{folder}/second.txt")
     badge = page.get_by_role("link", name=re.compile("Conflicts"))
-    expect(badge).to_contain_text("2 waiting")
+    expect(badge).to_contain_text("2 unresolved")
     says(page, "2 files have conflicts to resolve")
     page.get_by_role("link", name="Compare the versions of second.txt").click()
     expect(page).to_have_url(re.compile(f"#/conflicts{folder}/second.txt"))

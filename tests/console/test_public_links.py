@@ -71,7 +71,7 @@ def test_the_first_names_of_a_long_folder_are_shown_while_the_others_come(
     with stranger.expect_request(re.compile(r"after=\d")):
         stranger.goto(share(folder))
     expect(stranger.get_by_role("link", name="0.txt", exact=True)).to_be_visible()
-    says(stranger, "1,000 names so far")
+    says(stranger, "1,000 items so far")
     stranger.get_by_label("Search by name").fill("999")
     held[0].continue_()
     says(stranger, "1,010 files")

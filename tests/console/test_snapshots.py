@@ -49,7 +49,7 @@ def test_what_changed_since_is_brought_back_file_by_file_and_away_again(
     put(client, "/trip/new.txt", b"new")
     go(page, "snapshots")
     page.get_by_role("link", name="Changes since Monday").click()
-    says(page, "1 changed, 1 deleted and 1 new")
+    says(page, "1 modified, 1 deleted and 1 new")
     audit(page, "snapshots-since")
     press(page, "Restore: plan.txt")
     says(page, "Restored plan.txt.")
@@ -105,7 +105,9 @@ def test_taking_a_restore_back_takes_nothing_unseen_that_others_wrote_since(
     says(page, "Restored trip.")
     put(client, "/trip/theirs.txt", b"of somebody else")
     press(page, "Undo")
-    expect(page.get_by_text(re.compile("as it was before|here since"))).to_be_visible()
+    expect(
+        page.get_by_text(re.compile("Reverted|restore was undone|have changed since"))
+    ).to_be_visible()
     assert client.get("/files/trip/theirs.txt").content == b"of somebody else"
     expect(page.get_by_role("heading", name="Changes since “Before a restore”")).to_be_visible()
     expect(page.get_by_role("link", name="theirs.txt")).to_be_visible()

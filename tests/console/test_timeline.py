@@ -24,7 +24,7 @@ def test_damage_is_marked_previewed_and_undone(
     act(page, "docs", "History")
     expect(entries(page)).to_have_count(2)
     burst, upload = entries(page).all()
-    expect(burst).to_contain_text("12 changed, 12 renamed Possible damage")
+    expect(burst).to_contain_text("12 modified, 12 renamed Possible damage")
     expect(burst).to_contain_text("Ada")
     expect(upload).to_contain_text("12 added")
     expect(upload.get_by_role("link")).to_have_count(0)

@@ -1,4 +1,4 @@
-/** What only a person can decide: which version of a file stays, and what becomes of files that others deleted. */
+/** Items that need a decision: conflicts, and files deleted while this node was offline. */
 import { encoded } from "./parts/api.js";
 import { section } from "./parts/bits.js";
 import { h } from "./parts/dom.js";
@@ -37,7 +37,11 @@ const returned = (absence) =>
     h("button", { "data-key": "absence", onclick: () => askAboutAbsence(absence) }, t`Review`),
   );
 
-/** Who is at odds with whom; often it is one person at two machines. @param {import("./shapes.js").Version[]} versions */
+/**
+ * Describes who wrote the conflicting versions. Often it is one person on two machines.
+ *
+ * @param {import("./shapes.js").Version[]} versions
+ */
 function writers(versions) {
   const people = new Set(versions.map((version) => personOf(version) ?? nodeOf(version)));
   const nodes = new Set(versions.map(nodeOf));

@@ -1,7 +1,6 @@
 /**
- * The pages by name, in the order in which they are offered.
- *
- * A page is a module with `show`. It draws into `main`, and stops everything when `signal` says so.
+ * The pages by name, in navigation order. A page is a module with a `show` function, which renders into `main` and
+ * stops all work when `signal` aborts.
  *
  * @typedef {{path: string, query: URLSearchParams}} Place
  * @typedef {{title: string, show: (main: HTMLElement, place: Place, signal: AbortSignal) => unknown}} PageModule
@@ -25,5 +24,5 @@ export const PAGES = {
   upkeep: { name: t`Maintenance`, icon: "upkeep", onlyRoot: true, load: () => import("./upkeep/page.js") },
 };
 
-/** What somebody may see of that. @param {boolean} isRoot */
+/** Returns the pages available to a user. @param {boolean} isRoot */
 export const pagesFor = (isRoot) => Object.entries(PAGES).filter(([, page]) => isRoot || !page.onlyRoot);

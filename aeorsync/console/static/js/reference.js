@@ -1,5 +1,5 @@
 /**
- * The page `api.html`: shows the OpenAPI document of this node to people. It needs no key, as the document needs none.
+ * Renders the node's OpenAPI document on `api.html`. Neither requires a key.
  *
  * @typedef {import("./parts/dom.js").Child} Child
  * @typedef {Record<string, any>} Json a part of the document
@@ -9,13 +9,13 @@ import { t } from "./parts/texts.js";
 
 const DOCUMENT = "/openapi.json";
 
-/** Shows what stands between backticks as code. @param {string} [text] @returns {Child[]} */
+/** Renders text between backticks as code. @param {string} [text] @returns {Child[]} */
 const prose = (text = "") => text.split(/`+/).map((part, at) => (at % 2 ? h("code", null, part) : part));
 
 /** @param {Child[][]} choices @returns {Child[]} */
 const either = (choices) => choices.flatMap((choice, at) => (at ? [" | ", ...choice] : choice));
 
-/** Names the type of a value; a body is a link to its fields. @param {Json} schema @returns {Child[]} */
+/** Renders a value's type, linking to its schema if it has one. @param {Json} schema @returns {Child[]} */
 function typeOf(schema) {
   const body = schema.$ref?.split("/").at(-1);
   if (body) return [h("a", { href: `#${body}` }, body)];
@@ -26,7 +26,7 @@ function typeOf(schema) {
   return [schema.type ?? "any", "minimum" in schema && ` ≥ ${schema.minimum}`, Number.isSafeInteger(schema.maximum) && ` ≤ ${schema.maximum}`];
 }
 
-/** Names what a request or an answer holds. @param {Json} [content] by media type @returns {Child[]} */
+/** Describes the content of a request or response. @param {Json} [content] by media type @returns {Child[]} */
 const contentOf = (content = {}) =>
   either(Object.entries(content).map(([media, { schema }]) => (media === "application/json" ? typeOf(schema) : [media])));
 
@@ -93,7 +93,7 @@ function reference(api) {
 const answer = await fetch(DOCUMENT).catch(() => null);
 if (answer?.ok) {
   find("main").append(...reference(await answer.json()));
-  // The browser looked for the place of the address before it was there.
+  // The browser tried to scroll to the URL fragment before its target existed.
   if (location.hash) location.replace(location.hash);
 } else {
   find("main").append(h("p", { role: "alert" }, t`The node is not responding. Reload this page in a moment.`));

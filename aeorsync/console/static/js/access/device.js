@@ -1,4 +1,4 @@
-/** Adds a computer or a phone by a short code, which becomes a key for one folder. */
+/** Adds a computer or phone with an invitation code, which is exchanged for a key to one folder. */
 import { get } from "../parts/api.js";
 import { field, open } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";

@@ -1,4 +1,4 @@
-/** Shows a new key, once, with what its owner needs for a browser, a folder or a program, and what it opens. */
+/** Shows a new key once, with its visible files and setup instructions for a browser, folder or program. */
 import { call, encoded } from "../parts/api.js";
 import { copyable, open } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";
@@ -17,7 +17,7 @@ import { sight } from "./sight.js";
 export function showKey(key, label, rules) {
   const url = who().node_url || location.origin;
   const path = grantsOf(rules)?.find(({ may }) => !["none", "drop"].includes(may))?.path ?? "/";
-  /** The key's own token, which is kept nowhere. @type {Promise<{Authorization: string}>} */
+  /** The new key's token, which is never stored. @type {Promise<{Authorization: string}>} */
   const signedIn = call("POST", "/auth/token", { json: { api_key: key } }).then(({ token }) => ({
     Authorization: `Bearer ${token}`,
   }));

@@ -1,4 +1,4 @@
-/** Makes a key, and changes one. */
+/** Dialogs for creating and editing API keys. */
 import { call, get } from "../parts/api.js";
 import { field, form } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
@@ -35,7 +35,7 @@ const labelInput = (value) =>
 
 export const NAMES = t`Letters, digits and . - _ + @`;
 
-/** A name for a person. */
+/** Creates the username input. */
 export const nameInput = () =>
   h("input", {
     name: "username",
@@ -108,10 +108,10 @@ export async function newKey(made, userId) {
   );
 }
 
-/** Only root changes more than the name. @param {Key} key @param {() => unknown} changed */
+/** Opens the edit dialog. Only root can change anything but the name. @param {Key} key @param {() => unknown} changed */
 export function changeKey({ key_id: id, label, expires_at: end, rules, public_link: link }, changed) {
   const isRoot = who().is_root;
-  const limit = isRoot && !link ? ruleChanger(rules) : null; // what a public link may do follows from its path
+  const limit = isRoot && !link ? ruleChanger(rules) : null; // a public link's permissions derive from its path
   const life = h("select", null, h("option", { value: "" }, t`Until ${date(end)} (unchanged)`), lives());
   form(
     t`Edit key`,

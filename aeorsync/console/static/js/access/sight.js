@@ -1,4 +1,4 @@
-/** The files as a key sees them: the node is asked with that key, so there is nothing to guess. */
+/** Shows the files visible to a key, by querying the node with that key. */
 import { at, call } from "../parts/api.js";
 import { h, refill } from "../parts/dom.js";
 import { icon, iconOf } from "../parts/icons.js";

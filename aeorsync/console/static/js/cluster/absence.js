@@ -1,4 +1,4 @@
-/** A node that was away for long has files that the others deleted and forgot: somebody says what becomes of them. */
+/** Lets the user keep or delete files that other nodes deleted and forgot while this node was offline. */
 import { call } from "../parts/api.js";
 import { open } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
@@ -9,7 +9,7 @@ import { date, some } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Absence} Absence */
 
-/** How many files it is about. @param {Absence} absence */
+/** Describes how many files are affected. @param {Absence} absence */
 export const missed = ({ since, files }) =>
   files === null
     ? t`Offline since ${date(since)}. Another node must respond before the deleted files can be identified.`

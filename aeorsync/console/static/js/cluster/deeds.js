@@ -1,4 +1,4 @@
-/** What can be done with a node, now and at once. */
+/** Actions on a peer: sync, compare, stop, disconnect and remove. */
 import { call } from "../parts/api.js";
 import { ask } from "../parts/dialogs.js";
 import { CHANGED, peerName } from "../parts/nodes.js";
@@ -37,7 +37,7 @@ export async function compareAll(peer) {
   else note(t`Nothing had to be fetched from ${peerName(peer)}, but the two nodes still differ.`);
 }
 
-/** Stops what runs now; what has arrived stays. @param {Peer} peer */
+/** Stops the current sync run. Data already received is kept. @param {Peer} peer */
 export async function stop(peer) {
   await call("POST", `/sync/stop?peer=${peer.node_id}`);
   changed();

@@ -1,4 +1,4 @@
-/** What a link exchanges: patterns as a person types them, as the node wants them, and in words. */
+/** Converts sync filters between user input, the node's glob patterns and descriptions. */
 import { t } from "../parts/texts.js";
 import { date, list } from "../parts/words.js";
 
@@ -8,7 +8,7 @@ const WILD = /[*?[\]{}]/;
 const AT_MOST = 100;
 
 /**
- * Reads one line: "Photos" is the folder at the top, "*.tmp" are files of that kind anywhere.
+ * Parses one line: "Photos" is a top-level folder, and "*.tmp" matches files anywhere.
  *
  * @param {string} line
  * @returns {string} a pattern for the node
@@ -19,14 +19,18 @@ export function pattern(line) {
   return WILD.test(text) && !text.includes("/") ? `**/${text}` : `/${text}`;
 }
 
-/** The patterns in a field, one a line. @param {string} text */
+/** Parses a field with one pattern per line. @param {string} text */
 export const patterns = (text) => text.split("\n").filter((line) => line.trim()).map(pattern);
 
-/** The node keeps a folder as two patterns: itself, and all in it. People see one. @param {string[] | null} globs */
+/**
+ * The node stores a folder as two patterns (the folder and its contents). The user sees one.
+ *
+ * @param {string[] | null} globs
+ */
 export const brief = (globs) =>
   (globs ?? []).filter((glob, _, all) => !glob.endsWith("/**") || !all.includes(glob.slice(0, -3)));
 
-/** What a pattern means. @param {string} glob */
+/** Describes a pattern. @param {string} glob */
 export function worded(glob) {
   const [, folder] = /^(\/.+)\/\*\*$/.exec(glob) ?? [];
   if (folder && !WILD.test(folder)) return t`files in ${folder}`;
@@ -37,7 +41,7 @@ export function worded(glob) {
   return WILD.test(glob) || glob.startsWith("!") ? t`paths matching ${glob}` : glob;
 }
 
-/** Why the node would refuse some patterns; empty if it takes them. @param {string[]} globs */
+/** Returns the reason the node would reject the patterns, or "" if they are valid. @param {string[]} globs */
 export function mistake(globs) {
   if (globs.length > AT_MOST) return t`Enter at most ${AT_MOST} lines.`;
   const wrong = globs.find((glob) => /\*\*\*|\/\/|\/\.\.?(\/|$)/.test(glob) || !isClosed(glob));
@@ -48,13 +52,17 @@ export function mistake(globs) {
 const isClosed = (glob) =>
   [/[[\]]/g, /[{}]/g].every((pair) => (glob.replace(/\\./g, "").match(pair) ?? []).length % 2 === 0);
 
-/** What goes over a link, in one sentence. @param {string[]} only @param {string[]} excludes */
+/** Describes include and exclude patterns in one sentence. @param {string[]} only @param {string[]} excludes */
 export function exchanged(only, excludes) {
   const what = only.length ? t`Only ${list(only.map(worded))}` : EVERYTHING;
   return `${what}${excludes.length ? t`, except ${list(excludes.map(worded))}` : ""}.`;
 }
 
-/** What goes over a link as it is set here and there, without a full stop. @param {import("../shapes.js").Peer} peer */
+/**
+ * Describes a connection's sync scope as configured on both nodes, without a final period.
+ *
+ * @param {import("../shapes.js").Peer} peer
+ */
 export const terms = (peer) =>
   [
     exchanged(brief(peer.sync_paths), brief(peer.excludes)).slice(0, -1),

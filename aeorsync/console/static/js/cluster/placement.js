@@ -1,4 +1,4 @@
-/** Where folders limit their copies: how much each node keeps, and what is still on its way. */
+/** Shows how much each node stores and has left to transfer, when policies limit the number of copies. */
 import { get } from "../parts/api.js";
 import { section, state, table } from "../parts/bits.js";
 import { h, refill, repeat } from "../parts/dom.js";
@@ -12,7 +12,7 @@ import { list, long, size, some } from "../parts/words.js";
 
 const LOOK_EVERY = 3000;
 
-/** A part of the page that is there only while there is something to say. @param {AbortSignal} signal */
+/** Creates a section that is hidden while it has no content. @param {AbortSignal} signal */
 export function placement(signal) {
   const place = h("div", { hidden: true });
   const look = async () => {

@@ -1,4 +1,4 @@
-/** What holds in which folder, on all nodes, and what each node is there for. */
+/** Cluster-wide folder policies and node roles. */
 import { call, get } from "../parts/api.js";
 import { section, table } from "../parts/bits.js";
 import { ask, field, form } from "../parts/dialogs.js";
@@ -137,9 +137,9 @@ export function policies(signal) {
       { wide: true },
     );
   };
-  // Somebody else has said how many copies a folder has.
+  // Refresh when the number of copies is changed elsewhere.
   listen(signal, ({ type }) => type === "placement_changed" && look().catch(problem));
-  // Which nodes there are to choose from is known a moment later.
+  // The button stays hidden until the list of nodes has loaded.
   const add = h("button", { class: "quiet", hidden: true, onclick: () => edit() }, icon("plus"), t`Add policy`);
   const purpose = h("button", { class: "quiet", onclick: roles }, icon("upkeep"), t`Node roles`);
   const foot = h("footer", { class: "row foot", hidden: true }, purpose);
@@ -161,14 +161,14 @@ const shown = (path) => path.replace(/\/\*\*$/, "") || "/";
 /** @param {[string, string][]} words @param {string | null} value */
 const worded = (words, value) => (value === null ? "–" : (words.find(([one]) => one === value)?.[1] ?? t`${value} other nodes`));
 
-/** Who keeps the content of files, and where. @param {Policy} policy */
+/** Describes how many nodes store file contents, and in which zones. @param {Policy} policy */
 const kept = ({ copies, zones }) => {
   const where = zones && t`in ${zones.join(", ") || t`all zones`}`;
   return [copies && (COPIES.find(([one]) => one === String(copies))?.[1] ?? t`${copies} nodes`), where].filter(Boolean).join(" ") || "–";
 };
 
 /**
- * A choice between what the folder above says, all, and some of what there is.
+ * Builds a choice between inheriting from the parent folder, all options and selected options.
  *
  * @param {string} name
  * @param {[string, string][]} words

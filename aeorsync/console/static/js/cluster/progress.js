@@ -1,4 +1,4 @@
-/** How far an exchange is that runs now. */
+/** Shows the progress of a running sync. */
 import { bar } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
@@ -6,7 +6,7 @@ import { count, long, nameOf, size, some } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Progress} Progress */
 
-/** Sooner nobody can say how fast it is. */
+/** Before this many milliseconds, a speed estimate is unreliable. */
 const FIRST_GUESS = 2000;
 
 /** @param {Progress} progress @param {import("../parts/dom.js").Child} [action] */

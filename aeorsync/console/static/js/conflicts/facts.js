@@ -1,4 +1,4 @@
-/** Versions that no page can show: what is known of them. */
+/** Shows metadata for versions that cannot be previewed. */
 import { h } from "../parts/dom.js";
 import { icon, iconOf } from "../parts/icons.js";
 import { t } from "../parts/texts.js";
@@ -35,7 +35,7 @@ async function view(path, { name, version }, signal) {
   return preview({ url: href, name: `${nameOf(path)}, ${name}`, type: type ?? "", size: bytes ?? 0 }, signal);
 }
 
-/** What a person should know who cannot see the difference. @param {Version[]} sides */
+/** Summarizes how two versions differ. @param {Version[]} sides */
 function difference([left, right]) {
   if (left.deleted || right.deleted) return t`One version is a deletion. Download the other version to review it.`;
   if (left.kind !== right.kind) return t`One version is a file and the other is a symbolic link.`;

@@ -1,4 +1,4 @@
-/** A file and a folder that were given one name. Both stay, once the file has another. */
+/** A conflict between a file and a folder with the same name. Renaming the file keeps both. */
 import { at, encoded, get } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";

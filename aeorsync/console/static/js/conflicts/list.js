@@ -1,4 +1,4 @@
-/** The list of conflicts: by folder, many at once, and what was decided lately. */
+/** The conflict list: folder filter, bulk actions and recently resolved conflicts. */
 import { moment } from "../parts/bits.js";
 import { h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
@@ -14,7 +14,7 @@ import { decisions, resolveMany, undo } from "./resolving.js";
 
 const MOST_LATELY = 5;
 const MOST_PEOPLE = 4;
-/** How far somebody scrolled, for when the next conflict is opened. */
+/** The scroll position, restored when the next conflict is opened. */
 let scrolled = 0;
 
 const authorOf = (/** @type {Version} */ version) => personOf(version) ?? nodeOf(version);
@@ -130,7 +130,11 @@ export function conflictList(folder, link, changed, isPrivate) {
 /** @param {string} path @param {string} folder */
 const isIn = (path, folder) => !folder || folder === "/" || path.startsWith(`${folder}/`);
 
-/** Folders with conflicts, and those above that hold several of them. @param {Conflict[]} items @param {string} chosen @returns {[string, number][]} */
+/**
+ * Lists folders with conflicts, and ancestors that contain several such folders.
+ *
+ * @param {Conflict[]} items @param {string} chosen @returns {[string, number][]}
+ */
 function foldersOf(items, chosen) {
   /** @type {Map<string, number>} */
   const sizes = new Map(chosen ? [[chosen, 0]] : []);

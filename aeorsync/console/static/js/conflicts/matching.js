@@ -1,11 +1,11 @@
-/** Finds what two lists have in common, in order: lines of two texts, words of two lines. */
+/** Finds a common subsequence of two lists, such as lines of two texts or words of two lines. */
 
 /** @typedef {[number, number]} Pair places of the same thing in both lists */
 
 const MOST_STEPS = 1000;
 
 /**
- * Things that both lists have once hold the lists together; between them, the shortest way from one to the other tells.
+ * Anchors on items that are unique in both lists, then uses the shortest edit script between anchors.
  *
  * @param {string[]} a @param {string[]} b
  * @returns {Pair[]}
@@ -40,7 +40,11 @@ function inner(a, b) {
   return found;
 }
 
-/** What both have exactly once, as far as it comes in the same order. @param {string[]} a @param {string[]} b @returns {Pair[]} */
+/**
+ * Finds items that occur exactly once in each list and in the same order.
+ *
+ * @param {string[]} a @param {string[]} b @returns {Pair[]}
+ */
 function unique(a, b) {
   const inB = once(b);
   const pairs = [...once(a)].flatMap(([thing, x]) => {
@@ -65,7 +69,7 @@ function unique(a, b) {
   return found.reverse();
 }
 
-/** Where each thing is; -1 for what is there more than once. @param {string[]} things */
+/** Maps each item to its index, or to -1 if it occurs more than once. @param {string[]} things */
 function once(things) {
   /** @type {Map<string, number>} */
   const places = new Map();
@@ -73,7 +77,11 @@ function once(things) {
   return places;
 }
 
-/** Myers' greedy walk; nothing where the lists differ too much. @param {string[]} a @param {string[]} b @returns {Pair[]} */
+/**
+ * Runs Myers' greedy diff algorithm. Finds no matches if the lists differ too much.
+ *
+ * @param {string[]} a @param {string[]} b @returns {Pair[]}
+ */
 function shortest(a, b) {
   const most = Math.min(a.length + b.length, MOST_STEPS);
   const reach = new Int32Array(2 * most + 3);

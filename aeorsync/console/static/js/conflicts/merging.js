@@ -1,5 +1,5 @@
 /**
- * Puts two versions of a text together, line by line, by what both were made from.
+ * Line-based three-way merge.
  *
  * @typedef {import("./texts.js").Text} Text
  * @typedef {{kind: "same" | "left" | "right" | "both" | "clash", base: string[], left: string[], right: string[]}} Part
@@ -37,7 +37,11 @@ export function merged(parts, picks, left, right, base) {
   };
 }
 
-/** All versions in one text; null where two of them changed one place. @param {Text[]} texts @param {Text | null} base @returns {Text | null} */
+/**
+ * Merges all versions into one text. Returns null if any changes overlap.
+ *
+ * @param {Text[]} texts @param {Text | null} base @returns {Text | null}
+ */
 export function mergedAll([text, ...others], base) {
   for (const other of others) {
     const parts = compare(text, other, base);
@@ -47,14 +51,22 @@ export function mergedAll([text, ...others], base) {
   return text;
 }
 
-/** Whether the letters of both can stand in one file: of a text without a name for its letters nobody can tell. @param {Text} left @param {Text} right */
+/**
+ * Whether two texts have compatible encodings. This cannot be determined for an unknown encoding.
+ *
+ * @param {Text} left @param {Text} right
+ */
 export const fit = (left, right) =>
   left.charset === right.charset || [left, right].every(({ charset }) => charset !== "8-bit") || isAscii(left, right);
 
 /** @param {Text} left @param {Text} right */
 const isAscii = (left, right) => [left, right].some(({ charset }) => charset === "ascii");
 
-/** What one side changed wins over what the other left alone. @template T @param {T} left @param {T} right @param {T | null} base @returns {T} */
+/**
+ * Prefers the side that differs from the base.
+ *
+ * @template T @param {T} left @param {T} right @param {T | null} base @returns {T}
+ */
 function chosen(left, right, base) {
   return base !== null && JSON.stringify(left) === JSON.stringify(base) ? right : left;
 }
@@ -100,8 +112,11 @@ function changesOf(version, side, base) {
   return changes;
 }
 
-/** Whether two changes are about one place. Neighbouring lines are two places; but what was added between them might
- * belong to either. @param {Change} next @param {Change} last @param {number} end */
+/**
+ * Whether two changes overlap. Changes to adjacent lines do not, but an insertion between them could belong to either.
+ *
+ * @param {Change} next @param {Change} last @param {number} end
+ */
 const meets = (next, last, end) =>
   next.from < end || (next.from === end && (next.from === next.to || last.from === last.to));
 
@@ -135,7 +150,11 @@ function judged(base, left, right) {
   return { kind, base, left, right };
 }
 
-/** Lines that both wrote alike at the ends of a clash are no matter of choice. @param {Part} clash @returns {Part[]} */
+/**
+ * Trims the lines that both sides have in common from the ends of an overlapping change.
+ *
+ * @param {Part} clash @returns {Part[]}
+ */
 function narrowed({ base, left, right }) {
   const most = Math.min(left.length, right.length);
   let start = 0;

@@ -1,19 +1,23 @@
-/** What versions are called: by who made them, where that tells them apart, else by where or when. */
+/** Names versions by author if that distinguishes them, otherwise by node or time. */
 import { capital } from "../parts/nodes.js";
 import { t } from "../parts/texts.js";
 import { date } from "../parts/words.js";
 
 /** @typedef {import("../shapes.js").Version} Version */
 
-/** The names of people and nodes that were seen. @type {Set<string>} */
+/** User and node names seen so far. @type {Set<string>} */
 const proper = new Set();
 /** @param {string | null | undefined} name */
 const seen = (name) => (name ? (proper.add(name), name) : null);
 
-/** Whether a text begins with the name of somebody or of a node, and not with a description. @param {string} text */
+/** Whether a text starts with a user or node name rather than a description. @param {string} text */
 export const isProper = (text) => [...proper].some((name) => text === name || text.startsWith(`${name} `) || text.startsWith(`${name},`));
 
-/** Keys that are for nobody in particular go by what they are for. @param {Pick<Version, "author">} version */
+/**
+ * Returns a version's author. A key without a specific user is identified by its label.
+ *
+ * @param {Pick<Version, "author">} version
+ */
 export function personOf({ author }) {
   if (!author) return null;
   return seen(author.username && author.username !== "root" ? author.username : author.label || author.username);
@@ -25,12 +29,12 @@ export const nodeOf = (version) => seen(version.node_name) ?? t`node ${String(ve
 /** @param {Version} version */
 export const timeOf = (version) => (version.deleted ? version.updated_at : version.mtime || version.updated_at);
 
-/** A name at the beginning: people and nodes are written as they write themselves. @param {string} name */
+/** Capitalizes a description, but preserves the case of user and node names. @param {string} name */
 export const begun = (name) => (isProper(name) ? name : capital(name));
 
 /** @param {Version[]} versions @returns {string[]} a name for each */
 export function namesOf(versions) {
-  // Everybody who has the root key is "root".
+  // "root" does not identify a person, since anyone may hold the root key.
   const person = (/** @type {Version} */ version) => (personOf(version) === "root" ? null : personOf(version));
   const on = (/** @type {Version} */ version, /** @type {string | null | undefined} */ place) =>
     person(version) && place && place !== person(version) ? t`${person(version)} on ${place}` : (person(version) ?? place);

@@ -1,4 +1,4 @@
-/** Two pictures beside each other, or one over the other behind a line that moves. */
+/** Compares two images side by side, or overlaid with a slider. */
 import { withPixelLimit } from "../files/pixel-limit.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";
@@ -7,7 +7,7 @@ import { begun } from "./names.js";
 
 /** @typedef {{name: string, version: import("../shapes.js").Version}} Side */
 
-/** How somebody likes it, for as long as the page is open. */
+/** The selected comparison mode, kept while the page is open. */
 let isOver = false;
 
 /** @param {string} path @param {Side[]} sides */

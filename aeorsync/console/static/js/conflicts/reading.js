@@ -1,4 +1,4 @@
-/** Fetches what versions have, where that is text. */
+/** Fetches the contents of text versions. */
 import { send } from "../parts/api.js";
 import { readText } from "./texts.js";
 
@@ -7,7 +7,11 @@ import { readText } from "./texts.js";
 const MOST_TEXT = 1_000_000;
 const NO_TEXT = /^(image|audio|video|font)\/(?!svg)|pdf|zip|officedocument|opendocument/;
 
-/** The text of a version; null where it is none, or too long to be compared. @param {Version} version @param {AbortSignal} signal */
+/**
+ * Returns a version's text, or null if it is binary or too large to compare.
+ *
+ * @param {Version} version @param {AbortSignal} signal
+ */
 export async function textOf({ kind, deleted, size, content_type: type, href }, signal) {
   const isShort = kind === "file" && !deleted && (size ?? 0) <= MOST_TEXT && !NO_TEXT.test(type ?? "");
   return isShort && href ? fetchText(href, signal) : null;

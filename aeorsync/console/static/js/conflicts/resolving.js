@@ -1,4 +1,4 @@
-/** The ways to resolve a conflict. Each can be taken back, also later, as long as nobody wrote there since. */
+/** Resolves conflicts. A resolution can be undone as long as the file has not been modified since. */
 import { each } from "../files/each.js";
 import { Refusal, at, call, encoded, send } from "../parts/api.js";
 import { note } from "../parts/notices.js";
@@ -11,10 +11,10 @@ import { isProper, namesOf, nodeOf } from "./names.js";
 /** @typedef {import("../shapes.js").Conflict} Conflict @typedef {import("../shapes.js").Version} Version */
 /** @typedef {{text: string, at: number, versions: Record<string, string>}} Decision paths, and the version that resolved each */
 
-/** What was decided in this window, the last first. @type {Decision[]} */
+/** Resolutions made in this window, newest first. @type {Decision[]} */
 export const decisions = recall("decisions") ?? [];
 
-/** What this page has begun to decide: the news of it may come before the answer. @type {Set<string>} */
+/** Resolutions started by this page. Their events may arrive before the response. @type {Set<string>} */
 export const ours = new Set();
 
 const MOST = 1000;
@@ -56,7 +56,11 @@ function resolve({ path, etag }, json) {
   return call("POST", url, { json, fields: { "If-Match": etag } }).catch((error) => overtaken(error, path));
 }
 
-/** Says what a refusal means to who decided about something that is no more. @param {unknown} error @param {string} path @returns {never} */
+/**
+ * Explains an error caused by resolving a conflict that has since changed.
+ *
+ * @param {unknown} error @param {string} path @returns {never}
+ */
 function overtaken(error, path) {
   ours.delete(path);
   const isOver = error instanceof Refusal && (error.status === 404 || error.status === 412);
@@ -78,14 +82,18 @@ export async function keep(conflict, version) {
   );
 }
 
-/** What is shown keeps the name, each other version becomes a file beside it. @param {Conflict} conflict */
+/**
+ * Keeps the current version under the original name and saves each other version as a conflict copy.
+ *
+ * @param {Conflict} conflict
+ */
 export async function keepBoth(conflict) {
   const { version, copies } = await resolve(conflict, { keep_both: "" });
   const names = copies.map((/** @type {{path: string}} */ copy) => `“${visible(nameOf(copy.path))}”`);
   tell(t`Kept ${visible(nameOf(conflict.path))} and saved ${list(names)} next to it.`, { [conflict.path]: version });
 }
 
-/** Stores a text that somebody put together from all versions. @param {Conflict} conflict @param {Uint8Array<ArrayBuffer>} bytes */
+/** Saves the merged text as the resolution. @param {Conflict} conflict @param {Uint8Array<ArrayBuffer>} bytes */
 export async function combine({ path, etag, versions }, bytes) {
   const fields = { "If-Match": etag, "Content-Type": versions[0].content_type || "text/plain" };
   ours.add(path);
@@ -100,7 +108,7 @@ export async function combine({ path, etag, versions }, bytes) {
 export async function resolveMany(conflicts, choose) {
   /** @type {Record<string, string>} */
   const versions = {};
-  // A request for many names no ETags, and would give up versions that came since somebody looked.
+  // A bulk request carries no ETags, so it would discard versions that the user has not seen.
   const done = await each(conflicts, async (conflict) => {
     const choice = choose(conflict);
     const { version } = await resolve(conflict, choice === "both" ? { keep_both: "" } : { pick: choice.id });

@@ -1,6 +1,6 @@
 /**
- * Reads bytes as lines, and writes lines as bytes. What is the same for a whole text stands beside its lines, so that
- * a text saved on Windows can be compared with one saved elsewhere, and each is written as it was.
+ * Decodes bytes to lines and back. Properties of the whole text, such as line endings, are stored separately, so a text
+ * saved on Windows can be compared with any other and still be written back unchanged.
  *
  * @typedef {"ascii" | "utf-8" | "utf-16le" | "utf-16be" | "8-bit"} Charset
  *   `ascii` is also all the others but UTF-16; of `8-bit` nobody knows which letters are meant
@@ -21,7 +21,11 @@ const LETTERS = new TextDecoder("windows-1252").decode(Uint8Array.from({ length:
 const BYTES = new Map([...LETTERS].map((letter, byte) => [letter, byte]));
 const ENDS = ["\n", "\r\n", "\r"];
 
-/** Null for what is no text, or could not be written again byte by byte. @param {Uint8Array} bytes @returns {Text | null} */
+/**
+ * Returns null if the bytes are not text or cannot be re-encoded exactly.
+ *
+ * @param {Uint8Array} bytes @returns {Text | null}
+ */
 export function readText(bytes) {
   const mark = MARKS.find(([, first]) => first.every((byte, at) => bytes[at] === byte));
   const body = mark ? bytes.subarray(mark[1].length) : bytes;
@@ -45,7 +49,7 @@ export function writeText({ lines, charset, isMarked, end, isClosed }) {
   return bytes;
 }
 
-/** Whether a line brings an end of its own. @param {string} line */
+/** Whether a line includes its own line ending. @param {string} line */
 export const hasEnd = (line) => /[\r\n]$/.test(line);
 
 /** @param {Uint8Array} bytes @returns {Charset} */

@@ -1,4 +1,4 @@
-/** One folder, or what was found: its rows, what is chosen of them, and what a person does there. */
+/** Shows a folder or search results, and handles selection and actions. */
 import { empty } from "../parts/bits.js";
 import { h, refill, repeat } from "../parts/dom.js";
 import { listen } from "../parts/live.js";
@@ -31,14 +31,18 @@ import { showPictures } from "./viewer.js";
  * @property {(to: string, more?: Record<string, string | null>) => string} link
  */
 
-/** The order that somebody chose last in this browser. */
+/** The sort order last selected in this browser. */
 const [sort, way] = (localStorage.getItem("order") ?? "").split(" ");
 /** @type {import("./listing.js").Order} */
 const order = { sort: sort === "mtime" || sort === "size" ? sort : "name", order: way === "desc" ? way : "asc" };
-/** Where somebody was, so that it is there again when they come back. @type {Map<string, {listing: Listing, spot: import("./rows.js").Spot}>} */
+/**
+ * Saved list positions, restored when the user navigates back.
+ *
+ * @type {Map<string, {listing: Listing, spot: import("./rows.js").Spot}>}
+ */
 const visited = new Map();
 const MOST_VISITED = 10;
-/** Whether the row where somebody was gets the focus: they walk with the keyboard, or closed a preview. */
+/** Whether to refocus the previous row, after keyboard navigation or closing a preview. */
 let isBack = false;
 
 /** @param {HTMLElement} bar @param {HTMLElement} place @param {Here} here @param {AbortSignal} signal */
@@ -52,11 +56,11 @@ export function browse(bar, place, here, signal) {
   const chosen = new Chosen(listing, () => update());
   const { clear } = chosen;
 
-  /** Whoever renamed a file is still at it, wherever it stands now. @param {string} path */
+  /** Keep the focus on a renamed file at its new position. @param {string} path */
   const stay = (path) => listing.load().then(() => rows.to(path), problem);
 
   const choices = (/** @type {Entry} */ entry) => {
-    // The row also tells what a limited key may do with it.
+    // The listed row also carries the permissions of a limited key.
     const known = listing.known().find(({ path: other }) => other === entry.path) ?? entry;
     return choicesOf(known, snapshot, () => open(known), link);
   };
@@ -65,7 +69,7 @@ export function browse(bar, place, here, signal) {
     chosen.has(entry) && chosen.size > 1 && !chosen.isBusy ? choicesOfMany(chosen, snapshot) : choices(entry);
   const drag = (/** @type {Entry} */ entry, /** @type {DragEvent} */ event) =>
     !snapshot && !chosen.isBusy && along(entry).every((one) => may(one, "u") && !isSign(one)) && carry(event, along(entry));
-  /** Whoever has walked through the pictures is at the last one afterwards. @param {Entry} entry */
+  /** When the viewer closes, focus the image that was viewed last. @param {Entry} entry */
   const enlarge = (entry) =>
     showPictures(entry, listing, (last) => {
       if (signal.aborted) return;
@@ -93,7 +97,7 @@ export function browse(bar, place, here, signal) {
         " ": () => chosen.pick(entry, event.shiftKey),
         Backspace: () => ((isBack = true), (location.hash = link(folderOf(path)))),
         F2: () => !snapshot && may(entry, "u") && !isSign(entry) && rename(entry, stay),
-        // A key that is held down would go on with the rows that move up.
+        // Ignore key repeat, which would also delete the rows that move up.
         Delete: () => !event.repeat && mayDelete() && (remove(some()).catch(problem), clear()),
       });
       const act = acts[event.key];
@@ -117,7 +121,7 @@ export function browse(bar, place, here, signal) {
     if (listing.isWhole) chosen.drop(chosen.entries.map((entry) => entry.path).filter((one) => !known.has(one)));
     refill(nothing, listing.total === 0 && (listing.isGone && !found ? notHere(here) : nothingIn(here, listing)));
     update();
-    // Who knows a private folder from its command takes its sign for a folder.
+    // Users of the command line know a private folder by its marker file's path, and open that as a folder.
     const toSign = () => !signal.aborted && location.replace(link(folderOf(path), { show: nameOf(path) }));
     if (listing.isGone && !found) isSignAt(path, snapshot).then((is) => is && toSign(), problem);
   };
@@ -153,7 +157,7 @@ export function browse(bar, place, here, signal) {
 
   const load = () => listing.load().then(goBack, problem);
   load();
-  // The first search makes the node read all texts.
+  // The first search makes the node index all file contents.
   repeat(3000, signal, () => found && listing.indexed < 1 && load());
   let [timer, last] = [0, -Infinity];
   listen(signal, (news) => {
@@ -164,7 +168,7 @@ export function browse(bar, place, here, signal) {
       listing.drop(new Set(gone));
     }
     if (timer) return;
-    // A long folder takes the node a moment to sort, so while much changes in it, it is read less often.
+    // The node is slow to sort a large folder, so reload it less often during frequent changes.
     const rest = last + 4 * listing.took - performance.now();
     timer = setTimeout(
       () => {
@@ -178,7 +182,11 @@ export function browse(bar, place, here, signal) {
   return { choices, enlarge };
 }
 
-/** In place of the rows of a store. @param {HTMLElement} bar @param {HTMLElement} place @param {Here} here @param {string} root @param {AbortSignal} signal */
+/**
+ * Shows a placeholder instead of the contents of a private folder's store.
+ *
+ * @param {HTMLElement} bar @param {HTMLElement} place @param {Here} here @param {string} root @param {AbortSignal} signal
+ */
 export function showStore(bar, place, here, root, signal) {
   refill(bar, h("nav", { class: "crumbs", "aria-label": t`Folders` }, crumbs({ ...here, path: storeOf(root) })));
   refill(place, privateFolder(root, here.snapshot, signal));
@@ -201,7 +209,7 @@ function visit({ path, snapshot, found }, arrived, signal) {
   return now;
 }
 
-/** Whether something happened in a folder. @param {import("../parts/live.js").News} news @param {string} folder */
+/** Whether an event affects a folder. @param {import("../parts/live.js").News} news @param {string} folder */
 function concerns({ type, payload }, folder) {
   if (/^(versions_restored|reset)$/.test(type)) return true;
   if (!/^(entries_|conflicts_)/.test(type)) return false;
@@ -209,7 +217,7 @@ function concerns({ type, payload }, folder) {
   return payload.entries.some((/** @type {Entry} */ { path }) => path.startsWith(inside) || inside.startsWith(`${path}/`));
 }
 
-/** A limited key is told of forbidden places what it is told of missing ones. @param {Here} here */
+/** For a limited key, the node reports forbidden paths as missing. @param {Here} here */
 const notHere = ({ path, snapshot, link }) =>
   empty(
     "files",

@@ -1,4 +1,4 @@
-/** What is chosen in a list: by names, whichever rows are loaded. */
+/** Tracks the selection by name, regardless of which rows are loaded. */
 import { problem } from "../parts/notices.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry */
@@ -6,9 +6,13 @@ import { problem } from "../parts/notices.js";
 export class Chosen {
   /** @type {Map<string, Entry>} */
   #entries = new Map();
-  /** Where a range begins. @type {{path: string, place: number} | null} */
+  /** The anchor of a range selection. @type {{path: string, place: number} | null} */
   #before = null;
-  /** The names that are on their way. Until they are here, nothing is done with a part of them. @type {Set<Promise<Entry[]>>} */
+  /**
+   * Pending requests for names. Actions wait for them, so they never apply to a partial selection.
+   *
+   * @type {Set<Promise<Entry[]>>}
+   */
   #coming = new Set();
 
   /** @param {import("./listing.js").Listing} listing @param {() => void} changed */
@@ -32,7 +36,7 @@ export class Chosen {
   /** @param {Entry} entry */
   has = ({ path }) => this.#entries.has(path);
 
-  /** Chooses one, or no longer; or all from the one before up to it. @param {Entry} entry @param {boolean} isRange */
+  /** Toggles one entry, or selects the range from the anchor to that entry. @param {Entry} entry @param {boolean} isRange */
   pick = (entry, isRange) => {
     const here = { path: entry.path, place: this.listing.placeOf(entry.path) };
     if (isRange && this.#before) this.#add(this.listing.between(this.#before, here));
@@ -50,7 +54,7 @@ export class Chosen {
     this.changed();
   };
 
-  /** What is gone is not chosen. @param {string[]} paths */
+  /** Deselects entries that no longer exist. @param {string[]} paths */
   drop(paths) {
     for (const path of paths) this.#entries.delete(path);
   }
@@ -62,7 +66,7 @@ export class Chosen {
       const entries = await coming;
       if (this.#coming.has(coming)) for (const entry of entries) this.#entries.set(entry.path, entry);
     } catch (error) {
-      // The rest would be taken for all of it.
+      // A partial selection could be mistaken for the complete one.
       this.#entries.clear();
       problem(error);
     }

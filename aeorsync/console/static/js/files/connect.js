@@ -1,4 +1,4 @@
-/** Says how programs and systems that know nothing of this node reach a folder: by WebDAV, in two lines each. */
+/** Shows short instructions for connecting other programs and systems to a folder over WebDAV. */
 import { encoded } from "../parts/api.js";
 import { copyable, open } from "../parts/dialogs.js";
 import { h, refill } from "../parts/dom.js";

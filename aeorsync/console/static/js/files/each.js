@@ -1,30 +1,34 @@
-/** Does the same with many things. Nothing is left out in silence. */
+/** Runs an operation on many items and reports any that were not processed. */
 import { Refusal, call, sentence } from "../parts/api.js";
 import { problem, working } from "../parts/notices.js";
 import { t } from "../parts/texts.js";
 import { count } from "../parts/words.js";
 
-/** Requests that travel together share a commit; browsers keep six connections, and one brings news. */
+/** Concurrent requests share a commit. Browsers allow six connections, and the event stream uses one. */
 const AT_ONCE = 4;
-/** Changes in one batch: few enough that Stop is felt within a second. */
+/** Maximum changes per batch, small enough for Stop to take effect within a second. */
 export const BATCH = 500;
-/** Characters of paths in one batch, so that its body is never too large. */
+/** Maximum total path length per batch, which bounds the request size. */
 const BATCH_TEXT = 150_000;
 
 /** @typedef {{op: "delete" | "move" | "restore", path: string, to?: string, recursive?: boolean}} Change */
 /** @typedef {{status: number, error?: string, code?: string, kept?: unknown[]}} Result */
 
-/** The batch that has not left yet. @type {{changes: Change[], text: number, reply: Promise<{results: Result[]}>} | null} */
+/**
+ * The batch that has not been sent yet.
+ *
+ * @type {{changes: Change[], text: number, reply: Promise<{results: Result[]}>} | null}
+ */
 let open = null;
 
-/** Makes a change, in one request with those that are asked for at the same moment. @param {Change} wanted */
+/** Applies a change, batched with others requested at the same time. @param {Change} wanted */
 export async function change(wanted) {
   if (!open || open.text > BATCH_TEXT) {
     /** @type {Change[]} */
     const changes = [];
     const send = () => {
       if (open?.changes === changes) open = null;
-      // A person has asked for each deletion, so synced folders need not ask again.
+      // The user requested each deletion, so synced folders need not ask for confirmation.
       return call("POST", "/files/batch", { json: { changes }, fields: { "X-AeorSync-Confirmed": "true" } });
     };
     open = { changes, text: 0, reply: Promise.resolve().then(send) };
@@ -37,7 +41,7 @@ export async function change(wanted) {
 }
 
 /**
- * What fails keeps nobody from doing the rest, unless the node is away or the key has ended.
+ * Continues after a failure, unless the node is unreachable or the key is no longer valid.
  *
  * @template T
  * @param {T[]} things @param {(thing: T) => Promise<unknown>} work

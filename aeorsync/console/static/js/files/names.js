@@ -1,7 +1,7 @@
-/** Names as they are, also where they try to look like something else. */
+/** Displays file names and types, exposing characters that could disguise a name. */
 import { t } from "../parts/texts.js";
 
-/** Signs that turn the direction of what follows: "a[turned]txt.exe" would look like "aexe.txt". */
+/** Bidirectional control characters: "a[override]txt.exe" would look like "aexe.txt". */
 const TURNS = /[\u202a-\u202e\u2066-\u2069]/g;
 
 /** @param {string} name */
@@ -24,5 +24,5 @@ const KINDS = /** @type {[RegExp, string][]} */ ([
   [/^text\//, t`Text`],
 ]);
 
-/** What people call a media type. @param {string} type */
+/** Returns a readable name for a media type. @param {string} type */
 export const kindOf = (type) => KINDS.find(([pattern]) => pattern.test(type))?.[1] ?? t`File`;

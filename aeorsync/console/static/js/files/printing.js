@@ -1,4 +1,4 @@
-/** On paper a list has all its rows, not only those in sight. */
+/** Prints all rows of a list, not only the visible ones. */
 import { table } from "../parts/bits.js";
 import { h } from "../parts/dom.js";
 import { t } from "../parts/texts.js";

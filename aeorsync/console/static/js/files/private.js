@@ -1,6 +1,7 @@
 /**
- * Private folders: a sign, `/diary`, and a store of ciphertext, `/diary.private`. The console says what they are, and changes
- * nothing in them. It never asks for a passphrase: its code comes from the node, which is not to learn that.
+ * A private folder consists of a marker file, `/diary`, and an encrypted store, `/diary.private`. The console
+ * identifies private folders but never modifies their contents. It never asks for a passphrase, because its code is
+ * served by the node, which must not learn the passphrase.
  */
 import { Refusal, at, encoded, get, send } from "../parts/api.js";
 import { empty } from "../parts/bits.js";
@@ -17,11 +18,11 @@ export const isSign = ({ content_type: type }) => type?.split(";")[0] === "appli
 /** @param {string} root the path of the sign */
 export const storeOf = (root) => `${root}.private`;
 
-/** The file by which a store is known. @param {string} root */
+/** Returns the path of the file that identifies a store. @param {string} root */
 export const keysOf = (root) => `${storeOf(root)}/.aeorsync-private/keys/kdf.json`;
 
 /**
- * For each path that is a store or lies in one, the path of its sign. The node is asked only where a name suggests it.
+ * Maps each path in or at a store to its marker file. Queries the node only for names that suggest a store.
  *
  * @param {string[]} paths @param {string | null} [snapshot] @returns {Promise<Map<string, string>>}
  */
@@ -48,7 +49,7 @@ async function hasKeys(root, snapshot) {
   }
 }
 
-/** Refuses to put something at these paths, or to take it from there, if one is in a store. @param {string[]} paths */
+/** Throws if any of these paths is inside a store. @param {string[]} paths */
 export async function refuseStores(paths) {
   const [root] = (await rootsOf(paths)).values();
   if (root) throw refusal(root);
@@ -58,7 +59,7 @@ export async function refuseStores(paths) {
 export const refusal = (root) => new Error(t`${root} is private and can be modified only with the aeorsync client. Nothing was changed.`);
 
 /**
- * Entries, with the other half of each private folder among them, signs first. What is inside a store is refused.
+ * Adds the missing marker file or store of each private folder, marker files first. Rejects entries inside a store.
  *
  * @template {{path: string, name: string, entry_type: number, content_type?: string}} T
  * @param {T[]} entries @param {string | null} [snapshot] @returns {Promise<T[][]>} what belongs together
@@ -85,25 +86,33 @@ export const isSignAt = (path, snapshot) =>
     (error) => (error instanceof Refusal && error.status === 404 ? false : Promise.reject(error)),
   );
 
-/** What to add to the news of a restore. @param {string[]} [roots] */
+/** Returns the note about skipped private folders for a restore message. @param {string[]} [roots] */
 export const stayed = (roots = []) => (roots.length ? ` ${t`Private folders left unchanged: ${list(roots)}.`}` : "");
 
 /** @param {string} root */
 export const unsearched = (root) => t`${root} is private, so nodes cannot search it.`;
 
-/** What stands in place of its contents. @param {string} root @param {string | null} snapshot @param {AbortSignal} signal */
+/**
+ * Builds the placeholder shown instead of a private folder's contents.
+ *
+ * @param {string} root @param {string | null} snapshot @param {AbortSignal} signal
+ */
 export function privateFolder(root, snapshot, signal) {
   const command = `aeorsync sync ${quoted(`./${nameOf(root)}`)} ${quoted(location.origin + encoded(root))} --private`;
   const text = `${t`Open this folder with the aeorsync client. The console never asks for its passphrase.`} ${unsearched(root)}`;
   const card = empty("lock", t`Private folder`, text, copyable(command, t`Command to run`));
   const tell = (/** @type {{files: number, bytes: number}} */ { files, bytes }) =>
     card.querySelector("h2")?.replaceChildren(t`Private folder: ${some(files, "file")}, ${size(bytes)}`);
-  // A key may see the sign, and not the store.
+  // A key may have access to the marker file but not to the store.
   measure(storeOf(root), snapshot, signal).then(tell, (error) => error.status === 404 || problem(error));
   return card;
 }
 
-/** The encrypted files of a store, without its records. @param {string} store @param {string | null} snapshot @param {AbortSignal} signal */
+/**
+ * Measures the encrypted files in a store, excluding its metadata.
+ *
+ * @param {string} store @param {string | null} snapshot @param {AbortSignal} signal
+ */
 async function measure(store, snapshot, signal) {
   const sum = { files: 0, bytes: 0 };
   /** @type {string | null} */
@@ -112,7 +121,7 @@ async function measure(store, snapshot, signal) {
     /** @type {{items: import("../shapes.js").Entry[], next: string | null}} */
     const page = await get(`${at(store, { snapshot, depth: -1, limit: PAGE })}&after=${encodeURIComponent(after)}`, signal);
     for (const { path, size: bytes } of page.items) {
-      if (path.startsWith(`${store}/.`)) continue; // no encrypted name has a dot
+      if (path.startsWith(`${store}/.`)) continue; // encrypted names never contain a dot
       sum.files += 1;
       sum.bytes += bytes;
     }
@@ -121,7 +130,7 @@ async function measure(store, snapshot, signal) {
   return sum;
 }
 
-/** What stands in place of the versions of a file in a store. @param {string} root */
+/** Builds the placeholder shown instead of the conflicting versions of a file in a store. @param {string} root */
 export const privateConflict = (root) =>
   empty(
     "lock",

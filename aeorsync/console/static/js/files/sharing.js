@@ -1,4 +1,4 @@
-/** Shares a file or a folder with people who have no key: makes a public link, shows and ends those there are. */
+/** Creates, lists and revokes public links, which share a file or folder with people who have no key. */
 import { call, get } from "../parts/api.js";
 import { copy } from "../parts/clipboard.js";
 import { ask, copyable, field, form, open } from "../parts/dialogs.js";
@@ -86,11 +86,11 @@ const choice = (value, label, hint, onchange, checked) =>
   h("label", null, h("input", { type: "radio", name: "purpose", value, checked, onchange }), h("strong", null, label), h("small", null, hint));
 
 /** @param {number} ahead in days */
-const day = (ahead) => new Date(Date.now() + ahead * A_DAY).toLocaleDateString("sv"); // as the field wants it
+const day = (ahead) => new Date(Date.now() + ahead * A_DAY).toLocaleDateString("sv"); // in the date input's format
 
 /** @param {string} url @param {number} end @param {boolean} handsIn @param {boolean} isFolder @param {string} path @param {string[]} warnings */
 async function ready(url, end, handsIn, isFolder, path, warnings) {
-  // Some browsers copy only while a button is pressed; the address can be copied by its own.
+  // Some browsers allow copying only during a click, so the URL also has its own Copy button.
   const isCopied = await copy(url).then(() => true, () => false);
   const until = dayOf(end);
   const what = handsIn ? t`upload files to this folder` : isFolder ? t`view and download everything in the folder` : t`view and download the file`;
@@ -109,13 +109,13 @@ async function ready(url, end, handsIn, isFolder, path, warnings) {
   ]);
 }
 
-/** From where alone an address can be reached. @param {string} url */
+/** Describes where a URL is reachable from, if it is local or private. @param {string} url */
 function reach(url) {
   const { hostname } = new URL(url);
   return ONLY_HERE.test(hostname) ? t`on this machine` : IN_NETWORK.test(hostname) ? t`on your network` : "";
 }
 
-/** The links to a path that have not ended. @param {string} path @returns {Promise<Key[]>} */
+/** Lists the active links to a path. @param {string} path @returns {Promise<Key[]>} */
 async function linksTo(path) {
   /** @type {Key[]} */
   const keys = who().is_root ? (await get("/auth/keys/admin")).items : await get("/auth/keys");
@@ -146,7 +146,11 @@ function drawLinks(place, keys, isFolder) {
   refill(place, h("h3", null, isFolder ? t`Links to this folder` : t`Links to this file`), h("ul", { class: "lines" }, keys.map(row)));
 }
 
-/** "password, until 3 Mar, 4 downloads, last yesterday". @param {Key} key @param {PublicLink} link */
+/**
+ * Summarizes a link: "password, expires 3 Mar, 4 downloads, last used yesterday".
+ *
+ * @param {Key} key @param {PublicLink} link
+ */
 export function used(key, link) {
   const times = link.hand_in ? link.handed_in && t`${some(link.handed_in, "file")} uploaded` : link.downloads && some(link.downloads, "download");
   return [

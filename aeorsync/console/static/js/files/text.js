@@ -1,10 +1,10 @@
-/** Reads the text of a file, as people and their programs saved it: in UTF-8, UTF-16 or an old code page. */
+/** Decodes text files in UTF-8, UTF-16 or a legacy code page. */
 import { send } from "../parts/api.js";
 import { t } from "../parts/texts.js";
 
 export const MOST_TEXT = 200_000;
 
-/** Code pages that no byte tells from one another, so somebody who reads the text has to choose. */
+/** These code pages cannot be detected from the bytes, so the user must select one. */
 export const CODE_PAGES = /** @type {const} */ ({
   "windows-1252": t`Western European`,
   "windows-1250": t`Central European`,
@@ -19,7 +19,7 @@ export const CODE_PAGES = /** @type {const} */ ({
   "euc-kr": t`Korean`,
 });
 
-/** The beginning of a file. @param {string} url @param {AbortSignal} signal @returns {Promise<Uint8Array>} */
+/** Fetches the beginning of a file. @param {string} url @param {AbortSignal} signal @returns {Promise<Uint8Array>} */
 export async function beginning(url, signal) {
   const answer = await send("GET", url, { signal, fields: { Range: `bytes=0-${MOST_TEXT - 1}` } });
   return new Uint8Array(await answer.arrayBuffer());
@@ -32,7 +32,7 @@ export function decode(bytes) {
   if (first === 0xfe && second === 0xff) return { text: read(bytes, "utf-16be"), isGuess: false };
   const wide = unmarked(bytes);
   if (wide) return { text: read(bytes, wide), isGuess: false };
-  // A few wrong bytes, or a letter that is cut off at the end, do not make it another encoding.
+  // A few invalid bytes or a truncated final character do not imply another encoding.
   const text = read(bytes, "utf-8");
   const wrong = text.match(/\ufffd/g)?.length ?? 0;
   const right = text.match(/[^\0-\x7f\ufffd]/g)?.length ?? 0;
@@ -43,7 +43,7 @@ export function decode(bytes) {
 /** @param {Uint8Array} bytes @param {string} encoding */
 export const read = (bytes, encoding) => new TextDecoder(encoding).decode(bytes);
 
-/** UTF-16 without a mark has a zero in every other byte, as far as it is Latin. @param {Uint8Array} bytes */
+/** Detects UTF-16 without a byte-order mark: in Latin text, every other byte is zero. @param {Uint8Array} bytes */
 function unmarked(bytes) {
   const zeros = [0, 0];
   const head = bytes.subarray(0, 1000);

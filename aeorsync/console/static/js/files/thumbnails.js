@@ -1,6 +1,6 @@
 /**
- * Small pictures of pictures. The browser makes one when its row is in sight, and keeps it by the hash of the content
- * until somebody signs out. So the node never decodes what others wrote, and stores nothing more.
+ * Thumbnails. The browser generates one when its row becomes visible and caches it by content hash until sign-out. The
+ * node therefore never decodes untrusted images and stores no extra data.
  */
 import { at, send } from "../parts/api.js";
 import { h } from "../parts/dom.js";
@@ -13,12 +13,12 @@ import { MAX_PIXELS, countPixels } from "./pixel-limit.js";
 const [WIDTH, HEIGHT] = [168, 120];
 const LARGEST = 30_000_000;
 const AT_ONCE = 2;
-/** Rows that were only flown over get none. */
+/** Delay before generating, so that rows the user scrolls past are skipped. */
 const REST = 120;
 const MOST = { atHand: 600, kept: 20_000 };
 const KINDS = /^image\/(jpeg|png|gif|webp|avif|bmp|heic|heif)\b/;
 
-/** Addresses by hash; empty where the browser cannot read the picture. @type {Map<string, string>} */
+/** Thumbnail URLs by hash. The URL is empty if the browser cannot decode the image. @type {Map<string, string>} */
 const atHand = new Map();
 /** @type {{place: HTMLElement, entry: Entry, snapshot: string | null}[]} */
 let wanted = [];
@@ -30,7 +30,11 @@ let timer = 0;
 export const isPicture = (entry) =>
   entry.entry_type === 2 && entry.size > 0 && entry.content_type.startsWith("image/") && may(entry, "r");
 
-/** Puts the thumbnail of a file, if it has one, in the place of its icon. @param {HTMLElement} place @param {Entry} entry @param {string | null} snapshot */
+/**
+ * Replaces a file's icon with its thumbnail, if it has one.
+ *
+ * @param {HTMLElement} place @param {Entry} entry @param {string | null} snapshot
+ */
 export function thumbnail(place, entry, snapshot) {
   if (!isPicture(entry) || !KINDS.test(entry.content_type) || entry.size > LARGEST || fill(place, entry)) return;
   wanted.push({ place, entry, snapshot });
@@ -52,7 +56,7 @@ function work() {
     if (making.size >= AT_ONCE || making.has(hash)) continue;
     making.add(hash);
     bring(hash, entry, snapshot)
-      // It keeps its icon, and is tried again when its row is drawn again.
+      // Keep the icon, and retry when the row is next drawn.
       .catch(() => (wanted = wanted.filter((other) => other.entry.content_hash !== hash)))
       .finally(() => (making.delete(hash), work()));
   }
@@ -76,7 +80,7 @@ async function bring(hash, { path, etag }, snapshot) {
   atHand.delete(oldest);
 }
 
-/** The middle of a picture, turned as its camera says. @param {Blob} picture */
+/** Crops an image to its center, in the orientation that the camera recorded. @param {Blob} picture */
 async function shrink(picture) {
   const src = URL.createObjectURL(picture);
   const pixels = await countPixels(h("img", { src }));
@@ -103,7 +107,11 @@ const answered = (request) =>
 /** @type {Promise<IDBDatabase> | undefined} */
 let opened;
 
-/** Asks what the browser keeps; undefined where it keeps nothing, or is full. @param {(kept: IDBObjectStore) => IDBRequest} ask */
+/**
+ * Queries the browser's cache. Returns undefined if storage is unavailable or full.
+ *
+ * @param {(kept: IDBObjectStore) => IDBRequest} ask
+ */
 async function shelf(ask) {
   try {
     if (!opened) {
@@ -112,7 +120,7 @@ async function shelf(ask) {
       opened = answered(request);
     }
     const base = await opened;
-    base.onversionchange = () => base.close(); // somebody signs out in another window
+    base.onversionchange = () => base.close(); // the user signed out in another window
     return await answered(ask(base.transaction(THUMBNAILS, "readwrite").objectStore(THUMBNAILS)));
   } catch {
     return undefined;

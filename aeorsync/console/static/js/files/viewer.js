@@ -1,4 +1,4 @@
-/** A picture that fills the window. Arrows and swipes lead to the others of its list, Escape back. */
+/** A full-window image viewer. Arrow keys and swipes move between images, and Escape closes it. */
 import { at } from "../parts/api.js";
 import { open } from "../parts/dialogs.js";
 import { find, h } from "../parts/dom.js";
@@ -12,7 +12,7 @@ import { isPicture } from "./thumbnails.js";
 
 /** @typedef {import("../shapes.js").Entry} Entry */
 
-/** Pixels that a finger has to go. */
+/** The minimum swipe distance, in pixels. */
 const SWIPE = 50;
 
 /** @param {Entry} entry @param {import("./listing.js").Listing} listing @param {(last: Entry) => void} closed */
@@ -40,10 +40,10 @@ export function showPictures(entry, listing, closed) {
     title.replaceChildren(h("bdi", null, visible(entry.name)));
     const others = [await beside(-1), await beside(1)];
     for (const [side, other] of others.entries()) arrows[side].setAttribute("aria-disabled", String(!other));
-    // The next one is on its way while somebody looks at this one.
+    // Preload the next image.
     if (others[1]) picture(others[1]);
   };
-  // Each step counts, also one that is made while the list is still read.
+  // Queue the steps, so none is lost while the list is loading.
   let steps = draw().catch(problem);
   const go = (/** @type {1 | -1} */ step) => {
     const next = async () => {

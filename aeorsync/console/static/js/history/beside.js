@@ -1,4 +1,4 @@
-/** What a version has, beside what the file has now. */
+/** Compares a previous version with the current file. */
 import { facts } from "../conflicts/facts.js";
 import { pictures } from "../conflicts/pictures.js";
 import { textOf } from "../conflicts/reading.js";
@@ -11,7 +11,7 @@ import { date, nameOf } from "../parts/words.js";
 
 /** @typedef {import("./past.js").Old} Old @typedef {import("../shapes.js").Version} Version */
 
-/** Where the bytes of a version are. @param {string} path @param {Old} old */
+/** Returns the URL of a version's content. @param {string} path @param {Old} old */
 export const hrefOf = (path, { version, end }) => at(path, end === "now" ? {} : { version });
 
 /**
@@ -38,7 +38,7 @@ export async function beside(path, old, now, signal) {
 }
 
 /**
- * A version as conflicts have them, with its media type.
+ * Converts a version to the shape used for conflicts, including its media type.
  *
  * @param {string} path @param {Old} old @param {AbortSignal} signal @returns {Promise<Version>}
  */

@@ -1,4 +1,4 @@
-/** Brings versions of files back, and takes back what was done to a file: just that, or nothing. */
+/** Restores file versions and undoes changes. An undo reverts exactly one change or does nothing. */
 import { forbidden } from "../files/actions.js";
 import { Refusal, at, call, encoded, send } from "../parts/api.js";
 import { note } from "../parts/notices.js";
@@ -20,7 +20,7 @@ import { pastOf } from "./past.js";
 /** @param {string} path @param {{version: string} | {snapshot: string}} json */
 const restore = (path, json) => call("POST", `/versions/restore${encoded(path)}`, { json });
 
-/** What stands at a path, a symlink itself; null where nothing is. @param {string} path */
+/** Returns the entry at a path without following symlinks, or null if there is none. @param {string} path */
 async function present(path) {
   try {
     const { headers } = await send("HEAD", at(path, { nofollow: "true" }));
@@ -41,7 +41,11 @@ export async function takeBack({ path, version, before, hasResolved }) {
   else await call("DELETE", at(path), { fields: { "If-Match": now.etag } });
 }
 
-/** Whether one may bring a version back: what only a snapshot has is for root. @param {Old} old */
+/**
+ * Whether the user can restore a version. Only root can restore a version that exists only in a snapshot.
+ *
+ * @param {Old} old
+ */
 export const mayReturn = ({ end }) => end !== "now" && (end !== "unknown" || who().is_root);
 
 /** @param {string} path @param {Old} old */

@@ -1,4 +1,4 @@
-/** One file: all it was, and how the version that somebody chose differs from the present one. */
+/** A file's version history, comparing the selected version with the current one. */
 import { Refusal, encoded } from "../parts/api.js";
 import { empty, heading, moment } from "../parts/bits.js";
 import { h, refill } from "../parts/dom.js";
@@ -16,7 +16,7 @@ import { pastOf } from "./past.js";
 
 /** @typedef {import("./past.js").Old} Old @typedef {import("../parts/dom.js").Child} Child */
 
-/** How far somebody scrolled, for when another version is opened. @type {{path: string, top: number}} */
+/** The scroll position, restored when another version is opened. @type {{path: string, top: number}} */
 let scrolled = { path: "", top: 0 };
 
 /** @param {HTMLElement} main @param {string} path @param {string | null} chosen id of a version @param {AbortSignal} signal */
@@ -74,7 +74,7 @@ function head(path, { now, olds }) {
   );
 }
 
-/** What became of a version, and who was it. @param {Old} old @returns {Child[]} */
+/** Describes what happened to a version, and who did it. @param {Old} old @returns {Child[]} */
 export function fate({ end, written, until, by, snapshots }) {
   const kept = snapshots.length > 0 && t`in ${list(snapshots.map((name) => `“${name}”`))}`;
   /** @type {Child[][]} */

@@ -1,4 +1,4 @@
-/** A folder, a file or everything as it was at a moment: first what would change, then done, then taken back. */
+/** Point-in-time restore of a file, a folder or all files, with preview and undo. */
 import { forbidden } from "../files/actions.js";
 import { visible } from "../files/names.js";
 import { stayed, storeOf } from "../files/private.js";
@@ -37,7 +37,7 @@ export async function showMoment(main, path, given, signal) {
   const when = h("input", { type: "datetime-local", required: true, value: local(at), max: local(Date.now()) });
   const choose = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
-    // What nobody changed stays exact.
+    // Keep the exact timestamp if the field was not edited.
     location.hash = momentLink(path, when.value === local(at) ? at : new Date(when.value).getTime());
   };
   const preview = () => restore(path, { at, dry_run: true, check_content: true });
@@ -62,10 +62,10 @@ export async function showMoment(main, path, given, signal) {
   await draw();
 }
 
-/** The time here, as the field for it wants it. @param {number} at */
+/** Formats a local time for the input field. @param {number} at */
 const local = (at) => new Date(at - new Date(at).getTimezoneOffset() * 60_000).toISOString().slice(0, 16);
 
-/** The first few names of many paths. @param {string[]} paths @param {number} total */
+/** Lists the names of the first few paths. @param {string[]} paths @param {number} total */
 function named(paths, total) {
   const first = paths.slice(0, 5).map((one) => visible(nameOf(one)));
   return list(total > first.length ? [...first, t`${count(total - first.length)} more`] : first);
@@ -84,7 +84,7 @@ function found(path, at, { changed, changes, unknown, stays, earliest, private: 
   const told = !!warning && h("p", { class: "hint" }, icon("alert"), h("span", null, warning));
   const same = left.length ? "" : t`All files with a version from that time already match it.`;
   if (!changed) return [told, empty("check", t`Nothing to restore`, same)];
-  // A folder goes without saying where something in it is told.
+  // Omit a folder if a change inside it is listed.
   const folders = new Set(changes.map((change) => folderOf(change.path)));
   const rows = changes.filter((change) => !folders.has(change.path)).map(row);
   const act = doing(() => bringBackAll(path, at));
@@ -128,11 +128,11 @@ async function bringBackAll(path, at) {
 
 /** @param {string} path @param {number} before the moment before it was brought back */
 export async function undo(path, before) {
-  // What others did since is not to be undone unseen.
+  // Do not silently revert changes that others have made since.
   const since = await restore(path, { at: before + 1, dry_run: true });
   if (since.changed || since.unknown.length) {
     location.hash = momentLink(path, before);
-    return note(t`Files have changed since the preview. Review the updated changes.`);
+    return note(t`Files have changed since the restore. Preview what undoing it would change.`);
   }
   const { stays, unknown } = await restore(path, { at: before });
   if (stays) throw new Error(t`Partially undone. Could not restore ${named(unknown, stays)}.`);

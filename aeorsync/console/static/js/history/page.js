@@ -1,4 +1,4 @@
-/** What was lost: found by its name, file by file, or as a whole folder was at a moment. */
+/** The History page: find lost files by name, or restore a folder to a point in time. */
 import { showFile } from "./file.js";
 import { showMoment } from "./moment.js";
 import { showQuestion } from "./question.js";

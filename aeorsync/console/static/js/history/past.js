@@ -1,4 +1,4 @@
-/** Every version of a file that can be had again, and the present one. */
+/** Lists a file's current version and all restorable versions. */
 import { personOf } from "../conflicts/names.js";
 import { encoded, get } from "../parts/api.js";
 import { t } from "../parts/texts.js";
@@ -28,7 +28,7 @@ const MOST = 1000;
 export async function pastOf(path, signal) {
   /** @type {{history: Step[], kept: Kept[]}} */
   const { history, kept } = await get(`/versions/history${encoded(path)}?limit=${MOST}`, signal);
-  // The first row is what is there now, be it that a snapshot has it, too.
+  // The first row is the current version, even if a snapshot also contains it.
   const isThere = history.length > 0 && history[0].change_type !== "deleted";
   const now = isThere ? { ...ofStep(history[0]), until: Infinity, end: /** @type {const} */ ("now") } : null;
   const olds = kept.map(ofKept);

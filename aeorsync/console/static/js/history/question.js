@@ -1,4 +1,4 @@
-/** What are you missing? Finds files by a part of their names, deleted or not, with their versions around a day. */
+/** Searches existing and deleted files by part of their name, and lists their versions near a date. */
 import { may } from "../files/actions.js";
 import { folderPicker } from "../files/folders.js";
 import { visible } from "../files/names.js";
@@ -33,7 +33,7 @@ export async function showQuestion(main, query, signal) {
     const asked = new URLSearchParams({ name: String(given.get("name")).trim(), day: String(given.get("day")) });
     location.hash = `#/history?${asked}`;
   };
-  const today = new Date().toLocaleDateString("sv"); // as the field for it wants it
+  const today = new Date().toLocaleDateString("sv"); // in the date input's format
   const plain = { autocomplete: "off", spellcheck: "false" };
   const place = h("div");
   refill(
@@ -97,7 +97,7 @@ function chooseFolder() {
 async function row(one, day, signal) {
   const { path, entry_type: type } = one;
   const end = "deleted_at" in one ? one.deleted_at : Infinity;
-  // Right before it was deleted it was whole.
+  // The item was last complete just before its deletion.
   const at = Math.min(day ? day + DAY - 1 : Infinity, end - 1, Date.now() - 1);
   const isFolder = type === 3;
   const content = isFolder
@@ -126,7 +126,11 @@ async function row(one, day, signal) {
   );
 }
 
-/** Those of a file that were seen on a day, or came next to it. @param {Gone | Entry} one @param {number} day @param {AbortSignal} signal */
+/**
+ * Lists a file's versions that existed on a day, or were closest to it.
+ *
+ * @param {Gone | Entry} one @param {number} day @param {AbortSignal} signal
+ */
 async function versions(one, day, signal) {
   const { path } = one;
   const { now, olds } = await pastOf(path, signal);

@@ -1,4 +1,4 @@
-/** The timeline of a folder: when its files changed, by whom, and what looks like damage. */
+/** A folder's timeline: when files changed, who changed them, and signs of damage. */
 import { personOf } from "../conflicts/names.js";
 import { visible } from "../files/names.js";
 import { Refusal, encoded, get } from "../parts/api.js";
@@ -63,7 +63,7 @@ export async function showTimeline(main, path, signal) {
   };
   const refresh = async () => {
     const page = await load(path, null, signal);
-    // Whoever reads earlier pages keeps their place.
+    // Do not refresh once the user has loaded earlier pages.
     if (isPaged) return;
     shown = page;
     draw();

@@ -1,10 +1,10 @@
-/** Copies text, also where browsers keep the clipboard from pages without TLS. */
+/** Copies text, with a fallback for browsers that block the clipboard API without TLS. */
 import { t } from "./texts.js";
 
 /** @param {string} text */
 export async function copy(text) {
   if (navigator.clipboard) return navigator.clipboard.writeText(text);
-  // What stands outside of an open dialog cannot be selected.
+  // Elements outside an open dialog cannot be selected.
   const place = [...document.querySelectorAll("dialog[open]")].at(-1) ?? document.body;
   const focused = /** @type {HTMLElement | null} */ (document.activeElement);
   const area = document.createElement("textarea");

@@ -1,4 +1,4 @@
-/** Reads files and whole folders that somebody drops on a page. */
+/** Reads files and folders dropped on the page. */
 import { join } from "./words.js";
 
 /**
@@ -17,7 +17,7 @@ import { join } from "./words.js";
  */
 export async function dropped(event, folder, tell) {
   const items = [...(event.dataTransfer?.items ?? [])].filter(({ kind }) => kind === "file");
-  // Both must be taken at once: after the first wait the browser forgets what was dropped.
+  // Get both synchronously, because the browser discards the dropped items after the first await.
   const taken = items.map((item) => ({ entry: item.webkitGetAsEntry(), file: item.getAsFile() }));
   /** @type {Dropped} */
   const found = { files: [], folders: [], unread: [] };
@@ -28,7 +28,11 @@ export async function dropped(event, folder, tell) {
   return found;
 }
 
-/** What cannot be read keeps nothing else back. @param {FileSystemEntry} entry @param {string} folder @param {Dropped} found @param {(found: number) => unknown} tell */
+/**
+ * An unreadable entry does not block the others.
+ *
+ * @param {FileSystemEntry} entry @param {string} folder @param {Dropped} found @param {(found: number) => unknown} tell
+ */
 async function walk(entry, folder, found, tell) {
   const path = join(folder, entry.name);
   try {

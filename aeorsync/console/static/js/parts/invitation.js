@@ -1,4 +1,4 @@
-/** A code that stands for a key, once: what to run elsewhere, until somebody comes. */
+/** Single-use invitation codes: shows the command to run and waits for the code to be used. */
 import { call, get } from "./api.js";
 import { copyable } from "./dialogs.js";
 import { h } from "./dom.js";
@@ -22,7 +22,11 @@ export const instructions = ({ expires_at: end, command: usual }, where, command
 /** @param {string} whom */
 export const waiting = (whom) => h("p", { class: "waits", role: "status" }, h("i", { "aria-hidden": "true" }), t`Waiting for ${whom}…`);
 
-/** Looks until the code has ended; gives what ends that. @param {Invitation} made @param {(told: Told) => unknown} then */
+/**
+ * Polls until the code is used or expires, and returns the means to stop polling.
+ *
+ * @param {Invitation} made @param {(told: Told) => unknown} then
+ */
 export function follow({ code }, then) {
   const timer = setInterval(async () => {
     /** @type {Told | null} */

@@ -1,4 +1,4 @@
-/** Shows a text to a phone. */
+/** Renders a text as a QR code. */
 import { send } from "./api.js";
 import { h } from "./dom.js";
 

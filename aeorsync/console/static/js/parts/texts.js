@@ -1,7 +1,7 @@
 /**
- * Every text of the pages goes through `t`, and is looked up by its English wording: t`Moved ${what}.` as "Moved {0}.".
- * All of them stand in `texts/en.json`, which `scripts/fix` writes. A translation is a copy of that file; the node sends
- * the one that suits the browser. What it lacks stays English.
+ * All UI text goes through `t` and is looked up by its English wording: t`Moved ${what}.` as "Moved {0}.".
+ * `scripts/fix` collects the texts in `texts/en.json`. A translation is a copy of that file, and the node serves the
+ * one that matches the browser's language. Missing entries fall back to English.
  */
 
 const answer = await fetch(new URL("../../texts.json", import.meta.url)).catch(() => null);
@@ -14,7 +14,11 @@ document.documentElement.lang = language;
 /** @param {string} text @param {unknown[]} values */
 const filled = (text, values) => text.replace(/\{(\d+)\}/g, (_, place) => String(values[place]));
 
-/** Spaces around a text are no part of it. @param {readonly string[]} parts @param {...unknown} values */
+/**
+ * Translates a text. Surrounding spaces are not part of the key.
+ *
+ * @param {readonly string[]} parts @param {...unknown} values
+ */
 export function t(parts, ...values) {
   const english = parts.reduce((all, part, place) => `${all}{${place - 1}}${part}`);
   const found = texts[english.trim()];
@@ -22,7 +26,7 @@ export function t(parts, ...values) {
 }
 
 /**
- * A number of things, in the form that the language has for that number.
+ * Formats a count with the language's plural form.
  *
  * @param {number} value @param {string} shown the number as it is written @param {string} one @param {string} many
  */

@@ -1,17 +1,17 @@
-/** Offers to take something back. The last offer outlives a reload, so it is a function's name and what that is to get. */
+/** Offers undo. The latest offer survives a reload, so it is stored as a function name and arguments. */
 import { who } from "../session.js";
 import { note, problem } from "./notices.js";
 import { t } from "./texts.js";
 
 /** @typedef {{text: string, module: string, name: string, given: unknown[], at: number}} Offer */
 
-/** How old an offer may be that is made again. */
+/** The maximum age of an offer that is shown again after a reload. */
 const LATELY = 5 * 60_000;
 
-/** What this window remembers for the key that is signed in. @param {string} name */
+/** Reads a value stored in this window for the signed-in key. @param {string} name */
 export const recall = (name) => JSON.parse(sessionStorage.getItem(`${name} ${who().key_id}`) ?? "null");
 
-/** What is too large is not remembered, and neither is what was there before. @param {string} name @param {unknown} value */
+/** Stores a value. If it is too large, the previous value is dropped too. @param {string} name @param {unknown} value */
 export function retain(name, value) {
   const key = `${name} ${who().key_id}`;
   try {
@@ -34,7 +34,7 @@ export function offer(text, module, back, ...given) {
   show(made);
 }
 
-/** After the page was loaded. */
+/** Shows the latest offer again after a page load. */
 export function offerAgain() {
   /** @type {Offer | null} */
   const last = recall("undo");

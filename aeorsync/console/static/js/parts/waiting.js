@@ -1,4 +1,4 @@
-/** The conflicts that wait for somebody, asked for once for all who show them. */
+/** The unresolved conflicts, fetched once and shared by all views. */
 import { get } from "./api.js";
 import { gathered, listen } from "./live.js";
 import { problem } from "./notices.js";
@@ -12,7 +12,7 @@ const watchers = new Set();
 /** @type {Waiting | null} */
 let known = null;
 
-/** Begins to look; what changes is told by events. @param {AbortSignal} signal */
+/** Starts tracking conflicts, refreshing on events. @param {AbortSignal} signal */
 export function follow(signal) {
   const look = async () => {
     known = /** @type {Waiting} */ (await get(`/sync/conflicts?limit=${AT_MOST}`, signal));
@@ -30,5 +30,5 @@ export function watchConflicts(signal, show) {
   if (known) show(known);
 }
 
-/** "7", or "100+" where there are more than anybody counts. @param {Waiting} waiting */
+/** Formats the count: "7", or "100+" if the list is truncated. @param {Waiting} waiting */
 export const counted = ({ items, more }) => `${items.length}${more ? "+" : ""}`;

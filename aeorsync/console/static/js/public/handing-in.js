@@ -1,4 +1,4 @@
-/** Hands in files: each is sent until the node has it, and never stored twice. */
+/** The page of an upload link. Each file is retried until the node has it, and is never stored twice. */
 import { encoded } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { dropped } from "../parts/dropped.js";
@@ -34,7 +34,7 @@ export function handIn(shown) {
     next();
   };
   const take = (/** @type {Found[]} */ files) => {
-    // A slash would make folders of a name.
+    // A slash in the name would create subfolders.
     const folder = who.value.trim().replaceAll("/", "-").replace(/^\.+/, "");
     for (const { file, path } of files) {
       const one = sending(file, folder ? `/${folder}${path}` : path);
@@ -87,14 +87,14 @@ export function handIn(shown) {
   ];
 }
 
-/** One file, its row, and what sends it. @param {File} file @param {string} path */
+/** Creates the row and the upload function for one file. @param {File} file @param {string} path */
 function sending(file, path) {
   const bar = h("progress", { max: file.size || 1, value: 0, "aria-label": t`Uploading ${file.name}` });
   const figure = h("span", { class: "size" }, size(file.size));
   const name = h("span", { class: "grow" }, h("strong", { class: "clip", dir: "auto" }, file.name), bar);
   const stop = h("button", { type: "button", class: "quiet only-icon", "aria-label": t`Cancel ${file.name}` }, icon("close"));
   const element = h("li", null, icon(iconOf({ entry_type: 2, content_type: file.type })), name, figure, stop);
-  // Sent again under it, the file is not stored again. Pages without TLS have no `randomUUID`.
+  // This id makes retries idempotent. `randomUUID` is unavailable without TLS.
   const id = [...crypto.getRandomValues(new Uint8Array(16))].map((byte) => byte.toString(16).padStart(2, "0")).join("");
   const leaving = new AbortController();
   stop.onclick = () => {
@@ -116,7 +116,7 @@ function sending(file, path) {
       if (leaving.signal.aborted) return;
       const { status, error } = await put(HOME + encoded(path), file, id, leaving.signal, tell);
       if (status === 201) return end("");
-      // Without an answer, or if the node is busy, the same again may work.
+      // A retry may succeed if there was no response or the node is busy.
       const isPassing = status === 0 || status === 429 || status === 503;
       if (!isPassing || !pause) return end(error || t`Not uploaded: connection lost`);
       figure.textContent = t`Retrying shortly`;
@@ -127,7 +127,7 @@ function sending(file, path) {
 }
 
 /**
- * Sends a file. `fetch` does not tell how far it is.
+ * Uploads a file with progress reporting, which `fetch` does not support.
  *
  * @param {string} url @param {File} file @param {string} id @param {AbortSignal} signal @param {(sent: number) => void} tell
  * @returns {Promise<{status: number, error: string}>}

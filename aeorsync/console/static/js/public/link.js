@@ -1,4 +1,4 @@
-/** What the page of a public link asks of the node. */
+/** Requests made by the page of a public link. */
 import { call } from "../parts/api.js";
 
 /**
@@ -6,23 +6,27 @@ import { call } from "../parts/api.js";
  * @typedef {{title: string, hand_in: boolean, expires_at: number, entry_type: number, items: Item[], has_previews: boolean, space: number | null, next: string | null}} Shared
  */
 
-/** The address of the link, without a slash at its end. */
+/** The link's path, without a trailing slash. */
 export const HOME = location.pathname.split("/").slice(0, 3).join("/");
 
 const LIST = { Accept: "application/json" };
-/** Names that are asked for at a time, after the first ones. */
+/** Entries requested per page after the first. */
 const PAGE = 10_000;
 
-/** What was seen, so that the way back is there at once. @type {Map<string, Shared>} */
+/** Caches visited paths, so navigating back is instant. @type {Map<string, Shared>} */
 const known = new Map();
 
-/** Where this page is, below what is shared. */
+/** Returns this page's path relative to the shared item. */
 export const below = () => location.pathname.slice(HOME.length).split("/").filter(Boolean).map(decodeURIComponent);
 
-/** The address of a path below what is shared. @param {string[]} names */
+/** Returns the URL of a path inside the shared item. @param {string[]} names */
 export const place = (names) => HOME + names.map((name) => `/${encodeURIComponent(name)}`).join("");
 
-/** What the link shows at a path; of a long folder the first names, see `complete`. @param {string[]} names @param {Record<string, string>} [fields] @returns {Promise<Shared>} */
+/**
+ * Fetches the item at a path. A large folder has only its first entries; see `complete`.
+ *
+ * @param {string[]} names @param {Record<string, string>} [fields] @returns {Promise<Shared>}
+ */
 export async function shared(names, fields) {
   const url = place(names);
   /** @type {Shared} */
@@ -32,7 +36,7 @@ export async function shared(names, fields) {
 }
 
 /**
- * Adds the names of a folder that have not come yet, page by page.
+ * Fetches a folder's remaining entries, page by page.
  * @param {Shared} shown @param {string[]} names where it is @param {AbortSignal} signal @param {() => void} [grown] called after each page
  */
 export async function complete(shown, names, signal, grown) {
@@ -45,7 +49,7 @@ export async function complete(shown, names, signal, grown) {
   }
 }
 
-/** Begins a download. The node counts it, and says where it is. @param {string[]} names */
+/** Starts a download. The node counts it and returns its URL. @param {string[]} names */
 export async function download(names) {
   const { url } = await call("POST", place(names));
   location.assign(url);

@@ -1,4 +1,4 @@
-/** Shows a folder or a file that is shared. */
+/** Shows a shared folder or file. */
 import { isAbort } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { icon, iconOf } from "../parts/icons.js";
@@ -12,9 +12,9 @@ import { complete, download, place, shared } from "./link.js";
 /** @typedef {import("./link.js").Item} Item @typedef {import("./link.js").Shared} Shared @typedef {import("../parts/dom.js").Child} Child */
 
 const FOLDER = 3;
-/** Rows that are drawn at a time; the next when somebody comes near their end. */
+/** Rows rendered at a time. More are added as the user scrolls near the end. */
 const AT_ONCE = 500;
-/** From so many names on, there is a field to find one. */
+/** The number of entries at which the search field appears. */
 const MANY = 30;
 
 const order = new Intl.Collator(undefined, { numeric: true, sensitivity: "base" });
@@ -50,7 +50,7 @@ function folder(shown, names, signal) {
   const watch = new IntersectionObserver((seen) => seen.some((one) => one.isIntersecting) && more(), { rootMargin: "2000px" });
   watch.observe(end);
   signal.addEventListener("abort", () => watch.disconnect());
-  // Rows move only once, when all names are there.
+  // Reorder the rows only once, after all entries have loaded.
   const finish = async () => {
     await complete(shown, names, signal, tell);
     items = sorted(shown.items);
@@ -65,7 +65,7 @@ function folder(shown, names, signal) {
   ];
 }
 
-/** "8 files, 212 MB", as far as the node has counted. @param {Item[]} items */
+/** Summarizes a folder, such as "8 files, 212 MB", as far as the node has counted. @param {Item[]} items */
 function total(items) {
   const isWhole = items.every((item) => item.entry_type !== FOLDER || item.files !== null);
   const files = items.reduce((sum, item) => sum + (item.entry_type === FOLDER ? (item.files ?? 0) : 1), 0);
@@ -113,14 +113,18 @@ async function file(shown, names, signal) {
   ];
 }
 
-/** Stands for what is still asked for: a long folder takes seconds, and a file is shown without it. @param {Promise<HTMLElement>} coming */
+/**
+ * A placeholder for pending content, so a file is shown without waiting for its large folder to load.
+ *
+ * @param {Promise<HTMLElement>} coming
+ */
 function later(coming) {
   const gap = h("div");
   coming.then((part) => gap.append(part), () => {});
   return gap;
 }
 
-/** The ways to the files before and after this one. @param {string[]} names @param {AbortSignal} signal */
+/** Builds the links to the previous and next files. @param {string[]} names @param {AbortSignal} signal */
 async function others(names, signal) {
   const above = names.slice(0, -1);
   const shown = await shared(above);

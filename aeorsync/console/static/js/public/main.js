@@ -1,4 +1,4 @@
-/** The page of a public link: looks at what is shared, or hands in files. It knows nothing but its own address. */
+/** The page of a public link or upload link. It relies only on its own URL. */
 import { Refusal, isAbort } from "../parts/api.js";
 import { find, h, refill } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
@@ -9,7 +9,7 @@ import { handIn } from "./handing-in.js";
 import { below, shared } from "./link.js";
 import { looked } from "./looking.js";
 
-/** After so many milliseconds, a page says that it waits. */
+/** Milliseconds before the loading message appears. */
 const PATIENCE = 500;
 
 let leaving = new AbortController();
@@ -40,7 +40,7 @@ function fill(content, until = "") {
   refill(find("#main"), ...content, h("footer", null, mark, h("span", null, location.host), h("span", null, until)));
 }
 
-/** Says why there is nothing to see. @param {number} status */
+/** Explains why the link cannot be shown. @param {number} status */
 function refuse(status) {
   const [title, text] =
     status === 410
@@ -54,7 +54,7 @@ function refuse(status) {
   fill([h("div", { class: "empty ended" }, icon("link"), h("h1", null, title), h("p", null, text))]);
 }
 
-/** Asks for the password; the node then knows this browser for a day. */
+/** Asks for the password. The node then remembers this browser for a day. */
 function question() {
   document.title = t`Shared files`;
   const word = h("input", { id: "word", type: "password", autocomplete: "off", required: true, autofocus: true });

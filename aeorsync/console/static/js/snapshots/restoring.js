@@ -1,4 +1,4 @@
-/** Brings the past back: a file, a folder or everything. What was there until then is kept, so each way leads back. */
+/** Restores a file, a folder or all files from a snapshot. The previous state is saved, so every restore can be undone. */
 import { each } from "../files/each.js";
 import { stayed, storeOf } from "../files/private.js";
 import { call, encoded, get } from "../parts/api.js";
@@ -39,7 +39,11 @@ export function offerUndo(text, id, restored, left = []) {
   else note(text);
 }
 
-/** What others did since is not to be undone unseen. @param {string} id @param {[string, string][]} changed @param {string[]} left */
+/**
+ * Does not silently revert changes that others have made since.
+ *
+ * @param {string} id @param {[string, string][]} changed @param {string[]} left
+ */
 export async function undo(id, changed, left) {
   const isIn = (/** @type {string} */ path, /** @type {string} */ top) => top === "/" || `${path}/`.startsWith(`${top}/`);
   const isPrivate = (/** @type {string} */ path) => left.some((root) => path === root || isIn(path, storeOf(root)));
@@ -49,7 +53,7 @@ export async function undo(id, changed, left) {
     const touched = changed.find(([top]) => items.some(({ path }) => isIn(path, top) && !isPrivate(path)));
     if (touched) {
       location.hash = `#/snapshots/${encodeURIComponent(touched[1])}`;
-      return note(t`Files have changed since the preview. Review the updated changes.`);
+      return note(t`Files have changed since the restore. Preview what undoing it would change.`);
     }
     after = next;
   }

@@ -1,4 +1,4 @@
-/** One snapshot: what changed since, file by file, and the way back for each. */
+/** Lists the changes since a snapshot, with a restore action for each. */
 import { encoded, get } from "../parts/api.js";
 import { empty, heading, section } from "../parts/bits.js";
 import { h, refill } from "../parts/dom.js";
@@ -51,7 +51,7 @@ export async function showSince(main, which, signal) {
   const draw = async () => {
     /** @type {{items: Change[], next: string | null}} */
     const { items: all, next } = await get(`/versions/snapshots/${id}/changes?limit=${MOST}`, signal);
-    // A folder goes without saying where something in it is told.
+    // Omit a folder if a change inside it is listed.
     const folders = new Set(all.map(({ path }) => folderOf(path)));
     const changes = all.filter(({ path, entry_type: kind }) => kind !== 3 || !folders.has(path));
     told.textContent = (next ? t`at least ` : "") + summary(changes);

@@ -1,4 +1,4 @@
-/** What somebody can do for the node, each with what it is good for. */
+/** Maintenance actions and their descriptions. */
 import { call } from "../parts/api.js";
 import { section } from "../parts/bits.js";
 import { open } from "../parts/dialogs.js";
@@ -61,7 +61,7 @@ async function compare() {
   note(t`Compared with ${some(results.length, "node")}. ${found}`);
 }
 
-/** Tells what would be freed before anything is. @param {(task: string, json: object) => Promise<void>} start */
+/** Previews how much space would be freed. @param {(task: string, json: object) => Promise<void>} start */
 async function preview(start) {
   const look = (/** @type {boolean} */ deleted) => call("POST", `/system/gc?dry_run=true&deleted=${deleted}`);
   const told = h("p", { role: "status" });

@@ -1,4 +1,4 @@
-/** How the node is: a sentence, its reasons, what can be done about them, and how full the disk is. */
+/** Node health: status, causes, remedies and disk usage. */
 import { visible } from "../files/names.js";
 import { state } from "../parts/bits.js";
 import { h } from "../parts/dom.js";

@@ -1,4 +1,4 @@
-/** What the node does in the background, by name, and what each is good for. */
+/** Names and descriptions of background jobs. */
 import { t } from "../parts/texts.js";
 import { size, some } from "../parts/words.js";
 
@@ -17,7 +17,7 @@ export const JOBS = {
 /** @param {string} job */
 export const jobName = (job) => JOBS[job]?.name ?? job;
 
-/** What came of a task, as a sentence. @param {Record<string, unknown> | null} result */
+/** Describes the result of a task. @param {Record<string, unknown> | null} result */
 export function outcome(result) {
   const figure = (/** @type {string} */ name) => Number(result?.[name] ?? 0);
   if (!result) return "";

@@ -1,4 +1,4 @@
-/** What the node does in the background: now, and lately. */
+/** Running and recent background tasks. */
 import { call } from "../parts/api.js";
 import { bar, moment, state, table } from "../parts/bits.js";
 import { h } from "../parts/dom.js";

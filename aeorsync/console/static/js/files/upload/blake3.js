@@ -1,4 +1,4 @@
-/** BLAKE3, as its paper describes it: browsers have no such hash, and chunks are named by it. */
+/** BLAKE3, implemented from its paper. Chunks are identified by this hash, which browsers do not provide. */
 
 const IV = Int32Array.of(
   0x6a09e667,
@@ -14,12 +14,12 @@ const [START, END, PARENT, ROOT] = [1, 2, 4, 8];
 const [BLOCK, PIECE] = [64, 1024];
 const ROUNDS = 7;
 
-/** Which words of a block are mixed in, round by round: each round permutes those of the one before. */
+/** The message word permutation applied between rounds. */
 const PERMUTED = [2, 6, 3, 10, 7, 0, 4, 13, 1, 11, 12, 5, 9, 14, 15, 8];
 const ORDER = new Uint8Array(ROUNDS * 16);
 for (let at = 0; at < ORDER.length; at += 1) ORDER[at] = at < 16 ? at : ORDER[at - 16 - (at % 16) + PERMUTED[at % 16]];
 
-/** Room for whole blocks, zeros behind the bytes. @param {number} size */
+/** Allocates a zero-padded buffer of whole blocks. @param {number} size */
 export const room = (size) => new Uint8Array(Math.ceil((size || 1) / BLOCK) * BLOCK);
 
 /** @param {Uint8Array} bytes as `room` makes them @param {number} size @returns {Uint8Array} 32 bytes */
@@ -64,13 +64,13 @@ function joined(left, right, root) {
 const turn = (word, by) => (word >>> by) | (word << (32 - by));
 
 /**
- * Mixes one block into a hash. Written out, and in variables rather than an array, since nearly all time goes here.
+ * Compresses one block. This is the hot path, so it is unrolled and uses variables instead of an array.
  *
  * @param {Int32Array} hash @param {Int32Array} words @param {number} at
  * @param {number} counter @param {number} size @param {number} flags
  */
 function compress(hash, words, at, counter, size, flags) {
-  // Taking arrays apart would cost more than all the rest.
+  // Array destructuring would cost more than the rest of the function.
   let a0 = hash[0], a1 = hash[1], a2 = hash[2], a3 = hash[3];
   let b0 = hash[4], b1 = hash[5], b2 = hash[6], b3 = hash[7];
   let c0 = IV[0], c1 = IV[1], c2 = IV[2], c3 = IV[3];
@@ -108,7 +108,7 @@ function compress(hash, words, at, counter, size, flags) {
     d3 = turn(d3 ^ a3, 8);
     c3 = (c3 + d3) | 0;
     b3 = turn(b3 ^ c3, 7);
-    // A round mixes columns, then diagonals: turned by one, two and three they stand in columns, too.
+    // A round mixes columns, then diagonals. Rotating the rows by one, two and three turns diagonals into columns.
     const b = b0, c = c0, d = d0, cc = c1;
     if (next % 16) (b0 = b3), (b3 = b2), (b2 = b1), (b1 = b), (d0 = d1), (d1 = d2), (d2 = d3), (d3 = d);
     else (b0 = b1), (b1 = b2), (b2 = b3), (b3 = b), (d0 = d3), (d3 = d2), (d2 = d1), (d1 = d);

@@ -1,4 +1,4 @@
-/** Cuts files and names their chunks, away from the page, which stays quick meanwhile. */
+/** Chunks and hashes files in a worker, which keeps the page responsive. */
 import { blake3, room } from "./blake3.js";
 import { LARGEST, cut } from "./cutting.js";
 
@@ -16,7 +16,7 @@ function named(bytes) {
 }
 
 /**
- * The next chunks of a file: their ids, joined, and where each ends.
+ * Returns the next chunks of a file: their concatenated ids and end offsets.
  *
  * @param {Blob} file @param {number} start where a chunk begins @param {number} most bytes to read
  */

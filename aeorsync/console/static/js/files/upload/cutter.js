@@ -1,13 +1,13 @@
-/** Asks the workers that cut and name chunks. Small files have one of their own, so they wait for no large one. */
+/** Sends requests to the chunking workers. Small files have their own worker, so they never wait for a large file. */
 import { t } from "../../parts/texts.js";
 
-/** Below this many bytes a file is small. */
+/** Files below this size in bytes count as small. */
 export const SMALL = 1024 * 1024;
 
 /** @typedef {{ids: Uint8Array, ends: number[]}} Chunks */
 /** @typedef {(file: File, from: number, most: number) => Promise<Chunks>} Cut */
 
-/** A worker that starts with its first file, and again if it could not be loaded. @returns {Cut} */
+/** Creates a worker that starts on first use, and restarts if it failed to load. @returns {Cut} */
 function worker() {
   /** @type {Map<number, {resolve: (found: Chunks) => void, reject: (error: Error) => void}>} */
   const asked = new Map();
@@ -38,5 +38,5 @@ function worker() {
 
 const [small, large] = [worker(), worker()];
 
-/** The chunks from where one begins, in at most so many bytes, but one at least. @type {Cut} */
+/** Returns the chunks from an offset, up to a byte limit but at least one. @type {Cut} */
 export const chunksOf = (file, from, most) => (file.size < SMALL ? small : large)(file, from, most);

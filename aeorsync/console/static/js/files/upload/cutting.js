@@ -1,12 +1,12 @@
 /**
- * Cuts a file into chunks where its content says so, at the same places as every other client: FastCDC (2020,
- * normalised) with the sizes of docs/formats.md. So a file that the node has from elsewhere is not sent again.
+ * Content-defined chunking with the same boundaries as every other client: FastCDC (2020, normalised) with the sizes in
+ * docs/formats.md. A file that the node already has is therefore not uploaded again.
  */
 
 export const LARGEST = 262_144;
 const [SMALLEST, USUAL] = [65_536, 131_072];
 
-/** Of each byte repeated 64 times the MD5; of that the bytes 3 to 8, which are all that decides about a cut. */
+/** For each byte value, bytes 3 to 8 of the MD5 of that value repeated 64 times. Only these affect boundaries. */
 const GEAR = `
   3c7d207e37dc 68ba91123086 880f882e7298 8e4e19fdcca7 385dfbd1632b 27001e25abe6 0bde3c9ad991 25676e9b7649
   9b29e08eb499 cbd21e577d58 baaada2acf6b 2d5ac73c2226 f24d6ed312b7 e036851d7c7e fe5e0013d81b 6304452cec14
@@ -50,11 +50,11 @@ GEAR.trim()
     LOW[byte] = parseInt(digits.slice(6), 16);
   });
 
-/** The bits that are zero where a chunk may end: more of them while it is small. */
+/** The bits that must be zero at a chunk boundary. More bits are required while the chunk is small. */
 const [MASK_SMALL, MASK_LARGE, MASK_LOW] = [0xd90707, 0xd90303, 0x537000];
 
 /**
- * Where the chunk that begins at `start` ends, if `end` is the end of the file or `LARGEST` bytes away.
+ * Finds the end of the chunk at `start`. `end` must be the end of the file or `LARGEST` bytes away.
  *
  * @param {Uint8Array} bytes @param {number} start @param {number} end
  */

@@ -1,4 +1,4 @@
-/** Shows at the edge of every page what is on its way, what went wrong, and what an earlier page did not finish. */
+/** The upload panel on every page: active, failed and previously unfinished uploads. */
 import { encoded } from "../../parts/api.js";
 import { bar } from "../../parts/bits.js";
 import { find, h } from "../../parts/dom.js";
@@ -17,7 +17,7 @@ import { follow, forget, remember, unfinished } from "./unfinished.js";
 
 const MOST_ROWS = 30;
 const GONE_AFTER = 6000;
-/** Milliseconds between two drawings. */
+/** Milliseconds between redraws. */
 const REST = 300;
 const RECENT = 30_000;
 const queue = new Queue(() => draw());
@@ -25,20 +25,20 @@ const isOpen = (/** @type {Parcel} */ { state }) => state === "waits" || state =
 /** @param {Parcel[]} parcels @param {"size" | "sent"} what */
 const sum = (parcels, what) => parcels.reduce((all, parcel) => all + parcel[what], 0);
 
-/** Files that were there already. */
+/** The number of files that already existed. */
 let same = 0;
-/** What was dropped, but could not be read. @type {string[]} */
+/** Dropped items that could not be read. @type {string[]} */
 let unread = [];
-/** What is done before anything is sent. */
+/** The status text shown while preparing an upload. */
 let looking = "";
-/** How much was sent by moments of the last half minute, for the time that is left. @type {{at: number, sent: number}[]} */
+/** Progress samples from the last 30 seconds, used to estimate the remaining time. @type {{at: number, sent: number}[]} */
 let marks = [];
 let frame = 0;
 let painted = -REST;
 let leaving = 0;
 
 /**
- * Uploads what somebody dropped or chose.
+ * Uploads dropped or selected files.
  *
  * @param {string} into @param {import("./taken.js").Found[]} files @param {string[]} folders
  * @param {string[]} [closed] what this device does not let the browser read
@@ -72,7 +72,7 @@ export async function upload(into, files, folders, closed = []) {
   }
 }
 
-/** Says what is done before anything is sent; nothing at its end. @param {string} text */
+/** Sets the preparation status. An empty text clears it. @param {string} text */
 export function look(text) {
   clearTimeout(leaving);
   leaving = 0;
@@ -80,7 +80,7 @@ export function look(text) {
   draw();
 }
 
-/** Lets somebody choose again what no page goes on with. @param {(kept: Kept) => void} choose */
+/** Offers to resume unfinished uploads by selecting their files again. @param {(kept: Kept) => void} choose */
 export function showUnfinished(choose) {
   chooseAgain = choose;
   draw();
@@ -88,7 +88,7 @@ export function showUnfinished(choose) {
 /** @type {((kept: Kept) => void) | null} */
 let chooseAgain = null;
 
-/** Draws once for all that changes soon: a bar that moves in every frame costs more than the upload. */
+/** Throttles redraws, since updating a progress bar on every frame costs more than the upload. */
 function draw() {
   const now = () => {
     [frame, painted] = [0, performance.now()];
@@ -153,7 +153,7 @@ function paint() {
   if (isDone && parcels.length + same && !leaving) finish();
 }
 
-/** Problems first, then what moves; what is there already stays as it is. @param {Parcel[]} parcels @param {Kept[]} left */
+/** Lists failures first, then active uploads. Existing rows are reused. @param {Parcel[]} parcels @param {Kept[]} left */
 function fill(parcels, left) {
   const order = ["failed", "goes", "waits", "done"];
   const shown = order.flatMap((state) => parcels.filter((parcel) => parcel.state === state)).slice(0, MOST_ROWS);

@@ -1,6 +1,6 @@
 /**
- * What is on its way to the node. Small files of one upload travel together, in parcels; a few parcels at a time. All
- * goes on while somebody looks at other pages, and by itself after a broken connection.
+ * The upload queue. Small files are grouped into batches (parcels), a few of which are sent concurrently. Uploads
+ * continue across pages and resume automatically after a connection failure.
  */
 import { isAbort } from "../../parts/api.js";
 import { t } from "../../parts/texts.js";
@@ -31,7 +31,7 @@ import { deliver } from "./sending.js";
  */
 
 const AT_ONCE = 3;
-/** An upload of more files than this shows parcels instead of each file. */
+/** An upload with more files than this is shown by batch instead of by file. */
 const FEW = 12;
 const PARCEL = { files: 200, bytes: 4 * SMALL };
 const PAUSES = { first: 500, longest: 8000 };
@@ -40,10 +40,10 @@ const PASSING = new Set([0, 429, 502, 503, 504]);
 export class Queue {
   /** @type {Parcel[]} */
   parcels = [];
-  /** Why nothing moves just now, though it should. */
+  /** The reason uploads are stalled, if any. */
   trouble = "";
   #under = 0;
-  /** Ends what is being sent when somebody pauses. @type {AbortController | null} null while paused */
+  /** Aborts active requests when the user pauses. @type {AbortController | null} null while paused */
   #going = new AbortController();
   /** @type {(() => void)[]} */
   #resumed = [];
@@ -91,7 +91,7 @@ export class Queue {
   }
 
   async #next() {
-    // One more may go while only large ones are on their way, if it is small.
+    // One extra small batch may start while only large ones are active.
     const isSmall = (/** @type {Parcel} */ { size }) => size <= PARCEL.bytes;
     const isFull = this.#under >= AT_ONCE;
     if (isFull && this.parcels.some((one) => one.state === "goes" && isSmall(one))) return;
@@ -102,7 +102,7 @@ export class Queue {
     await this.#carry(parcel);
     this.#under -= 1;
     this.changed();
-    // Its place, and the one for a small parcel.
+    // Fill the freed slot and the extra slot for a small batch.
     this.#next();
     this.#next();
   }
@@ -129,7 +129,7 @@ export class Queue {
       this.#settle(parcel);
     } catch (error) {
       if (signal.aborted) return;
-      // One file that is refused keeps no others back. What was sent of them is there by now.
+      // A rejected file must not block the rest of its batch. Chunks already sent remain on the node.
       if (parcel.files.length + parcel.folders.length > 1) return this.#unwrap(parcel);
       parcel.state = "failed";
       parcel.problem = String(/** @type {Error} */ (forbidden(error)).message);
@@ -150,7 +150,7 @@ export class Queue {
   }
 
   /**
-   * Does something until it is done or refused: not while paused, and again when the node did not answer.
+   * Retries an operation until it succeeds or is rejected. Waits while uploads are paused.
    *
    * @template T
    * @param {AbortSignal} stopping
@@ -189,14 +189,14 @@ export class Queue {
     this.changed();
   }
 
-  /** Gives parcels up; what the node has of their bytes it forgets by itself. @param {Parcel[]} parcels */
+  /** Cancels batches. The node discards their chunks automatically. @param {Parcel[]} parcels */
   stop(parcels) {
     for (const parcel of parcels) {
       if (parcel.state !== "done") this.#settle(parcel);
       parcel.stopping.abort();
     }
     this.parcels = this.parcels.filter((parcel) => !parcels.includes(parcel));
-    // Those that wait for the end of a pause hear of it, too.
+    // Also wake the batches that are waiting for the pause to end.
     if (this.isPaused) for (const go of this.#resumed.splice(0)) go();
     this.changed();
   }

@@ -1,4 +1,4 @@
-/** After an upload replaced files, one click has them as they were. */
+/** Offers to restore the files that an upload replaced. */
 import { takeBack } from "../../history/bringing-back.js";
 import { pastOf } from "../../history/past.js";
 import { note } from "../../parts/notices.js";
@@ -16,7 +16,7 @@ export async function offerUndo(replaced) {
   for (const { path, version, hash } of replaced) {
     const { now, olds } = await pastOf(path);
     if (now?.version !== version) continue;
-    // Where nothing is kept, something older may have the same content.
+    // If the replaced version was not retained, an older version may have the same content.
     const old = olds.find((one) => one.hash === hash && one.until >= now.written);
     if (old) changes.push({ path, version, before: { version: old.version }, hasResolved: old.end === "given up" });
   }

@@ -1,4 +1,4 @@
-/** One row of the uploads: a file, several small ones, or what an earlier page did not finish. */
+/** A row of the upload panel: one file, a batch of small files, or an unfinished upload. */
 import { bar } from "../../parts/bits.js";
 import { h } from "../../parts/dom.js";
 import { icon } from "../../parts/icons.js";
@@ -13,7 +13,7 @@ export const button = (picture, label, onclick) =>
   h("button", { class: "quiet only-icon", "aria-label": label, title: label, onclick }, icon(picture));
 
 /**
- * Made anew only when its state changes: a button that is replaced while somebody presses it does nothing.
+ * Rebuilds the row only when its state changes, because replacing a button during a click loses the click.
  *
  * @param {Parcel} parcel @param {{stop: () => void, again: () => void}} acts
  * @returns {{element: HTMLElement, state: string, update: () => void}}

@@ -1,9 +1,8 @@
 /**
- * Brings files to the node: asks which of their chunks it lacks, sends those, and makes the files of them in one step.
- * So what a broken connection or a closed page left behind is not sent again.
- *
- * Cutting and naming chunks takes a browser many times as long as sending them. So of a large file it names only the
- * first chunk of each stretch. If the node lacks that one, it gets the stretch as it is, and cuts it itself.
+ * Uploads files: asks the node which chunks are missing, sends them, and commits the files in one step. Chunks sent
+ * before a connection failure or page close are not sent again. In a browser, chunking and hashing are much slower than
+ * sending. For a large file, only the first chunk of each segment is therefore hashed. If the node lacks that chunk, it
+ * receives the raw segment and chunks it itself.
  */
 import { Refusal, call, send } from "../../parts/api.js";
 import { t } from "../../parts/texts.js";
@@ -19,9 +18,9 @@ import { SMALL, chunksOf } from "./cutter.js";
  * @property {<T>(work: (signal: AbortSignal) => Promise<T>) => Promise<T>} insist does it again after a broken connection
  */
 
-/** Bytes that are worth a request. */
+/** The target size of a request, in bytes. */
 const LOAD = 4 * 1024 * 1024;
-/** Bytes of a large file that go with one request; up to `MOST` while each takes less than `QUICK` milliseconds. */
+/** Bytes of a large file per request. The size grows to `MOST` while requests take under `QUICK` milliseconds. */
 const [STRETCH, MOST, QUICK] = [2 * LOAD, 8 * LOAD, 2000];
 const ID = 32;
 const [HEADER, CHUNK, END] = [1, 3, 5];
@@ -32,7 +31,7 @@ export async function deliver(files, folders, how) {
   /** @type {Chunk[]} */
   let load = [];
   let under = Promise.resolve();
-  // The next load is cut while the last one travels.
+  // The next load is chunked while the previous one is being sent.
   const hand = async () => {
     await under;
     const chunks = load;
@@ -87,7 +86,7 @@ const commit = (body, key, signal) =>
   call("POST", "/blobs/commit", { json: body, signal, fields: { "Idempotency-Key": key } });
 
 /**
- * Has the node cut a stretch, unless it has the beginning of it.
+ * Sends a segment for the node to chunk, unless the node already has its first chunk.
  *
  * @param {File} file @param {number} start @param {number} most @param {How} how @param {AbortSignal} signal
  * @returns {Promise<{chunks: string[], size: number} | null>}
@@ -98,12 +97,12 @@ async function bringNew(file, start, most, how, signal) {
   const body = file.slice(start, start + most);
   const url = `/blobs/stretches?last=${start + most >= file.size}`;
   const taken = await post(url, body, body.size, how.sent, signal);
-  // What lies behind the last whole chunk goes again with the next stretch.
+  // Bytes after the last complete chunk are resent with the next segment.
   how.sent(taken.size - body.size);
   return taken;
 }
 
-/** Which of these chunks the node lacks. @param {Uint8Array[]} ids @param {AbortSignal} signal */
+/** Returns the chunks that the node is missing. @param {Uint8Array[]} ids @param {AbortSignal} signal */
 async function lacks(ids, signal) {
   const fields = { "Content-Type": "application/vnd.aeorsync.ids" };
   const answer = await send("POST", "/blobs/check", { body: new Blob(/** @type {BlobPart[]} */ (ids)), fields, signal });
@@ -123,7 +122,7 @@ async function bring(chunks, how, signal) {
     await post("/blobs/chunks", frames(wanted), toSend, how.sent, signal);
   } catch (error) {
     how.sent(toSend - total);
-    // Of a file that was changed meanwhile a browser says what it says of a broken connection. Reading it tells.
+    // Browsers report a modified file like a connection failure. Reading the file tells them apart.
     if (!signal.aborted) for (const file of new Set(wanted.map(({ file }) => file))) await chunksOf(file, 0, 0);
     throw error;
   }
@@ -136,7 +135,7 @@ function names(ids) {
   return found;
 }
 
-/** Chunks as the node reads them; their bytes stay on the disk until the browser sends them. @param {Chunk[]} chunks */
+/** Frames chunks in the node's wire format. The bytes stay on disk until the browser sends them. @param {Chunk[]} chunks */
 function frames(chunks) {
   const head = (/** @type {number} */ kind, /** @type {number} */ length, /** @type {number} */ spare = 0) => {
     const bytes = new DataView(new ArrayBuffer(5 + spare));
@@ -158,7 +157,7 @@ function frames(chunks) {
 }
 
 /**
- * Sends chunks and tells how far it got, which `fetch` cannot.
+ * Sends chunks with progress reporting, which `fetch` does not support.
  *
  * @param {string} url @param {Blob} body @param {number} size of the chunks alone
  * @param {(bytes: number) => void} sent @param {AbortSignal} signal

@@ -1,4 +1,4 @@
-/** Finds out what is there already, so that nothing is sent in vain and nothing replaced unless somebody says so. */
+/** Checks for existing files, to skip identical ones and ask before replacing any. */
 import { call } from "../../parts/api.js";
 import { open } from "../../parts/dialogs.js";
 import { h } from "../../parts/dom.js";
@@ -17,7 +17,7 @@ import { isSign, refusal } from "../private.js";
 const AT_ONCE = 5000;
 
 /**
- * What of these is to be sent, and as what.
+ * Decides which files to upload, and to which paths.
  *
  * @param {Found[]} files
  * @returns {Promise<{files: Planned[], same: number}>} `same`: how many are there as they are here
@@ -50,7 +50,7 @@ export async function plan(files) {
   return { files: planned, same };
 }
 
-/** The files that are there. @param {string[]} paths @returns {Promise<Map<string, There>>} */
+/** Looks up which of the files exist. @param {string[]} paths @returns {Promise<Map<string, There>>} */
 async function look(paths) {
   const found = new Map();
   for (let at = 0; at < paths.length; at += AT_ONCE) {
@@ -62,7 +62,11 @@ async function look(paths) {
   return found;
 }
 
-/** "a.txt" becomes "a (2).txt", or the first number that is free. @param {string} path @param {Set<string>} coming in the same upload */
+/**
+ * Finds an unused name: "a.txt" becomes "a (2).txt", or the next free number.
+ *
+ * @param {string} path @param {Set<string>} coming in the same upload
+ */
 async function free(path, coming) {
   for (let first = 2; ; first += 50) {
     const names = Array.from({ length: 50 }, (_, n) => join(folderOf(path), noted(nameOf(path), first + n)));

@@ -1,15 +1,15 @@
 /**
- * Remembers in this browser which uploads are not done, for after a reload: a page may not open files again by itself,
- * so somebody has to choose them once more. What the node has by then is not sent again.
+ * Records unfinished uploads in the browser. A page cannot reopen files after a reload, so the user must select them
+ * again. Data already on the node is not resent.
  */
 
 import { who } from "../../session.js";
 
 /** @typedef {import("./queue.js").Upload} Upload @typedef {Upload & {id: string, seen: number}} Kept */
 
-/** Others who sign in here are not told what somebody uploads. */
+/** Records are stored per API key, so other users of this browser are not shown them. */
 const key = () => `uploads ${who().key_id}`;
-/** Another page that is open says so this often. */
+/** The heartbeat interval of an open page, in milliseconds. */
 const SIGN_OF_LIFE = 5000;
 
 /** @returns {Kept[]} */
@@ -25,10 +25,10 @@ function read() {
 /** @param {Kept[]} kept */
 const write = (kept) => localStorage.setItem(key(), JSON.stringify(kept));
 
-/** Of this page. @type {Map<Upload, string>} */
+/** The uploads of this page. @type {Map<Upload, string>} */
 const own = new Map();
 
-/** Writes down how far the uploads of this page are. @param {number} [seen] */
+/** Records the progress of this page's uploads. @param {number} [seen] */
 export function remember(seen = Date.now()) {
   const ids = new Set(own.values());
   const now = [...own].filter(([upload]) => upload.left > 0).map(([upload, id]) => ({ ...upload, id, seen }));
@@ -42,7 +42,7 @@ export function follow(upload) {
   remember();
 }
 
-/** Those that no open page goes on with. */
+/** Returns the uploads that no open page is working on. */
 export const unfinished = () => read().filter(({ seen }) => Date.now() - seen > 3 * SIGN_OF_LIFE);
 
 /** @param {string} id */
