@@ -186,7 +186,7 @@ class SyncPass:
         Raises the same errors as `FolderSync.run_once`.
         """
         traffic, remaining = self._pair.traffic, self._context.remaining
-        arrived = traffic.take()
+        arrived = traffic.pop_finished()
         if self._scan_scope.paths is not None:
             self._scan_scope = replace(self._scan_scope, paths=self._scan_scope.paths | arrived)
         try:

@@ -303,7 +303,7 @@ class TransferManager:
             self.wakeup.clear()
             await self.wakeup.wait()
 
-    def take(self) -> frozenset[str]:
+    def pop_finished(self) -> frozenset[str]:
         """Return the paths whose transfers have ended since the last call."""
         ready, self._ready = frozenset(self._ready), set()
         return ready

@@ -149,7 +149,7 @@ class BatchTransfer:
             if not left:
                 # Large files are transferred separately, and put in place when they are complete.
                 await traffic.wait_for_finished()
-            arrived = traffic.take()
+            arrived = traffic.pop_finished()
             plan = await bridge.run(planner, left | arrived)
 
     def _tidy(self, ledger: Ledger) -> None:
