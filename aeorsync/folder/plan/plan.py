@@ -229,7 +229,7 @@ class Planner:
             case Verb.FORGET:
                 plan.state_updates[path] = None
             case Verb.DOWNLOAD:
-                plan.downloads.append(states.take(path))
+                plan.downloads.append(states.download_step(path))
             case Verb.UPLOAD if path in self._not_to_upload:
                 self.skipped.add(path)
             case Verb.UPLOAD:
@@ -290,7 +290,7 @@ class _PathStates(NamedTuple):
             fingerprint, None if self.change is None else self.change.content
         )
 
-    def take(self, path: str) -> Download:
+    def download_step(self, path: str) -> Download:
         reported = self.reported
         assert reported is not None, "the plan downloads a remote entry that does not exist"  # noqa: S101
         held = (
