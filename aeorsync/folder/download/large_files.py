@@ -81,7 +81,7 @@ class _PartialFile:
     whole: blake3 = field(default_factory=hasher)
     chunks: list[tuple[bytes, int]] = field(default_factory=list)
 
-    def take(self, found: _Parts, limit: int) -> None:
+    def append_chunks(self, found: _Parts, limit: int) -> None:
         """Append some chunks. The file may have ``limit`` bytes in all."""
         before = self.file.size
         for name, plain in found:
@@ -201,7 +201,7 @@ class _Download:
             if self._is_broken:
                 return
             with disk_errors(self.path):
-                await bridge.run(writing.take, found, self.size)
+                await bridge.run(writing.append_chunks, found, self.size)
             self.done = writing.file.size
             self._written += 1
             self._order.notify_all()
