@@ -60,7 +60,7 @@ class ProgressMeter:
         """Record that a pass has failed: waiting for the server is not a path that differs."""
         self._began, self._has_failed = None, True
 
-    def take(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         """Count an event of a pass, and pass it on."""
         match event:
             case PassStarted():
@@ -81,7 +81,7 @@ class ProgressMeter:
         """Report outstanding work during the block. Yields the callback for pass events."""
         task = asyncio.create_task(self._run())
         try:
-            yield self.take
+            yield self.on_event
         finally:
             await end([task])
 
