@@ -179,7 +179,7 @@ def test_a_large_file_that_changes_while_it_is_sent_is_not_sent_half(
 def test_what_the_server_lost_before_the_commit_is_sent_again_and_kept_at_once(
     a: Person, b: Person, big: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for name in ("LEAST", "FIRST"):
+    for name in ("MIN_REQUEST_BYTES", "INITIAL_REQUEST_BYTES"):
         monkeypatch.setattr(transfers, name, 512 * KIB)
     monkeypatch.setattr(large_files, "MAX_UNSYNCED_BYTES", MIB)
     a.write("big", big)
@@ -209,7 +209,7 @@ def test_a_renamed_folder_moves_no_content_costs_each_file_once_and_is_no_mass_d
     a.move("old", "new")
     sent = a.sync()
     assert Moved("old/deep/07", "new/deep/07", Side.REMOTE) in a.events
-    recorded = counted(monkeypatch, PassContext, "record_agreed")
+    recorded = counted(monkeypatch, PassContext, "record_synced")
     got = b.sync()
     assert (sent.moved, sent.bytes_sent) == (got.moved, got.bytes_received) == (40, 0)
     assert len(recorded) < 10

@@ -158,7 +158,7 @@ class RemoteChangeReader:
         self._cluster = cluster
         self._is_verified = self._sends and known is not None
         if self._is_verified and await bridge.run(lambda: bool(self._journal.server_in_doubt)):
-            await bridge.run(setattr, self._journal, "doubt", None)
+            await bridge.run(setattr, self._journal, "server_in_doubt", None)
             # The pending changes may have come from another server.
             return cursor is not None
         return is_renamed

@@ -14,10 +14,10 @@ from aeorsync.folder.ledger.lock import FolderLock
 HOLD = """
 import os, sys
 from pathlib import Path
-from aeorsync.folder.ledger.lock import KeeperLock
+from aeorsync.folder.ledger.lock import FolderLock
 folder = Path(f"/proc/self/fd/{sys.argv[1]}")
 os.setuid(int(sys.argv[2]))
-lock = KeeperLock(folder, "cluster /docs")
+lock = FolderLock(folder, "cluster /docs")
 print("held", flush=True)
 sys.stdin.read()
 """

@@ -213,7 +213,7 @@ def test_very_deep_folders_are_scanned_and_looked_at_once_when_they_are_gone(
     (world.path / file).write_text("edited")
     assert list(world.scan()) == [file]
     shutil.rmtree(world.path / "d")
-    looked = counted(monkeypatch, SafeRoot, "look")
+    looked = counted(monkeypatch, SafeRoot, "fingerprint")
     assert len(world.scan(*paths)) == 151
     assert len(looked) <= 2 * len(paths)
 

@@ -140,7 +140,7 @@ class Server:
         """Make a folder equal to it, as a client does in one pass."""
         with ExitStack() as stack:
             stack.enter_context(patch.object(local_writer, "MAX_INDIVIDUAL_FSYNCS", self.few))
-            for name in ("LEAST", "MOST", "FIRST"):
+            for name in ("MIN_REQUEST_BYTES", "MAX_REQUEST_BYTES", "INITIAL_REQUEST_BYTES"):
                 stack.enter_context(patch.object(transfers, name, _LARGE))
             return run(self._sync(base), 60)
 
