@@ -88,7 +88,7 @@ class WriteOptions:
             closed=closed_by(stat_result.st_mode),
         )
 
-    def headers(self) -> dict[str, str]:
+    def fields(self) -> dict[str, str]:
         """Return the options as headers of a PUT request."""
         given = {
             "Content-Type": self.content_type,
@@ -183,7 +183,7 @@ class WriteCalls(SyncCalls):
             options = replace(options, mtime_ns=SystemClock().now_ns())
         url = url_path("/files", path) + format_query({"fork": options.fork})
         request = Request(
-            "PUT", url, body, {**options.headers(), **request_id_header()}, idle_s=LONG_TIMEOUT_S
+            "PUT", url, body, {**options.fields(), **request_id_header()}, idle_s=LONG_TIMEOUT_S
         )
         try:
             return self._decode(await self._send(request, LONG_TIMEOUT_S), Written)
@@ -208,7 +208,7 @@ class WriteCalls(SyncCalls):
             return None
         name = content_hash(body).hex()
         found = there.get("x-aeorsync-content-hash"), there.get(MTIME.lower())
-        if found != (name, options.headers()[MTIME]):
+        if found != (name, options.fields()[MTIME]):
             return None
         return Written(
             path="/" + path.strip("/"),
@@ -229,7 +229,7 @@ class WriteCalls(SyncCalls):
             # Checked before the end is sent, so that a mix of two states is never stored.
             await bridge.run(local.check)
 
-        fields = options.headers()
+        fields = options.fields()
         url = url_path("/files", path) + format_query({"fork": options.fork})
         request = Request("PUT", url, pieces, fields, may_repeat=False, idle_s=LONG_TIMEOUT_S)
         return self._decode(await self._read_body(request, deadline_s=24 * 3600), Written)
