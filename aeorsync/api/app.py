@@ -2,21 +2,21 @@
 
     server ── App ── gate ── router ── authenticator ── handler
 
-`App` takes these steps with each request, until one has the answer:
+`App` runs these steps for each request, until one of them produces the response:
 
-1. CORS preflights and the pages of the console need no node.
-2. While the node is starting or stopping, the startup gate answers.
+1. CORS preflights and console pages are served without the node.
+2. While the node is starting or stopping, the startup gate responds.
 3. The router finds the endpoint in the route table.
-4. Where several processes are one node, some requests are sent on to the one that can answer.
-5. The authenticator identifies the caller and checks that the caller may use the endpoint.
-6. Enough other nodes must be there for what the client wants: before a change, that they can
-   take it; before a read, that this node knows what they have.
-7. A request is refused if the endpoint does not know one of its parameters.
-8. The handler gets the call, on the revision of the tree that the request names, and answers it.
-   A change that was made before gets its first answer.
-9. The answer waits until enough nodes hold what was changed or read.
+4. If several processes form one node, some requests are forwarded to the leader.
+5. The authenticator identifies the caller and checks its access to the endpoint.
+6. The requested consistency level is checked. A write needs enough reachable nodes, and a quorum
+   read first catches up with other nodes.
+7. A request with a parameter that the endpoint does not know is rejected.
+8. The handler runs on the requested revision of the tree. A retry of a completed write receives
+   the original response.
+9. The response is held until enough nodes store the data that was written or read.
 
-An exception from any step becomes a JSON error.
+An exception in any step becomes a JSON error response.
 """
 
 import re
@@ -114,22 +114,23 @@ API: tuple[Endpoint, ...] = tuple(
     )
     for endpoint in module.routes
 )
-"""What a node answers; `server.endpoints` makes the route table of it."""
+"""The endpoints of a node. `server.endpoints` builds the route table from them."""
 
 _REQUEST_ID = re.compile(rb"[!-~]{1,128}\Z")
 _PEERS = b"peers"
 _BY_COOKIE = (b"cross-origin-resource-policy", b"same-origin")
-"""Keeps pages of other origins from what somebody signed in to see."""
+"""Prevents pages of other origins from loading responses that a cookie authenticated."""
 _CACHING = b"cache-control"
 _NO_STORE = (_CACHING, b"no-store")
 _PRIVATE = (_CACHING, b"private, no-cache")
-"""What every answer says that is not `_NO_STORE`. A proxy that keeps answers may not look at keys,
-and would give to anybody what one caller got, be it a refusal; a browser asks before each use."""
+"""The cache policy of every response that is not `_NO_STORE`. A caching proxy might ignore
+credentials and serve one caller's response, or error, to anyone. Browsers revalidate before each
+use."""
 _log = get_logger(__name__)
 
 
 class App:
-    """The ASGI application for one node. It also answers while the gate is closed."""
+    """The ASGI application of one node. It also responds while the startup gate is closed."""
 
     def __init__(
         self,
@@ -138,7 +139,7 @@ class App:
         cors: Cors = NO_CORS,
         pages: Pages | None = None,
     ) -> None:
-        """Serve ``endpoints``; ``pages`` has the console and what public links need of it."""
+        """Serve ``endpoints``. ``pages`` serves the console and the assets of public links."""
         self._gate = gate
         self._pages = pages
         self._cors = cors
@@ -146,7 +147,7 @@ class App:
         self._authenticator: Authenticator | None = None
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer one request of HTTP; the server offers neither lifespan nor WebSockets."""
+        """Handle one HTTP request. The server supports neither lifespan events nor WebSockets."""
         scope["raw_path"] = _raw_path(scope)
         sender = _Sender(scope, send, self._gate.node, self._cors)
         try:
@@ -165,13 +166,13 @@ class App:
             if scope.get(problems.SILENT) and isinstance(error, BadRequestError):
                 error = problems.RequestTimeoutError("the rest of the body did not arrive in time")
             if sender.is_started:
-                raise  # the server cuts the connection, so the client knows that bytes are missing
+                raise  # the server drops the connection to signal a truncated body
             refusal = problems.error_response(error)
             problems.clear_tracebacks(raised)
             await refusal(scope, receive, sender)
 
     async def _respond(self, scope: Scope, receive: Receive, stack: ExitStack) -> Response:
-        """Return the answer; ``stack`` keeps the memory of the request until it is sent."""
+        """Return the response. ``stack`` holds the request's memory until it is sent."""
         response = self._cors.preflight(scope) or reading.greet(scope)
         if response is None and self._pages is not None:
             response = self._pages.respond(scope, self._gate.waiting)
@@ -202,7 +203,7 @@ class App:
     async def _identify(
         self, node: Node, match: Match, scope: Scope, receive: Receive, stack: ExitStack
     ) -> Call:
-        """Return the call of a caller who may use the endpoint."""
+        """Authenticate the caller, check its access to the endpoint, and return the call."""
         authenticator = self._authenticator
         if authenticator is None or authenticator.node is not node:
             authenticator = self._authenticator = Authenticator(
@@ -210,7 +211,7 @@ class App:
             )
         check = partial(authenticator.caller, scope, match.endpoint.access)
         caller = await check()
-        # Event streams last for hours, so they repeat the check now and then.
+        # Event streams last for hours, so they repeat the check periodically.
         scope["recheck"] = check
         scope["path_prefix"] = match.prefix
         scope["path_params"] = match.segments
@@ -230,7 +231,7 @@ class App:
 
 
 async def _answer(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
-    """Return the answer of the handler, once what the client asked for is true of other nodes."""
+    """Return the handler's response once the requested consistency level is met."""
     if ID in endpoint.parameters:
         return await _change(call, endpoint, scope)
     if READ_CONSISTENCY_PARAMETERS[0] in endpoint.parameters:
@@ -240,12 +241,12 @@ async def _answer(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
 
 
 async def _change(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
-    """Have the handler make a change, unless it was made before, and wait for other nodes."""
+    """Execute a write unless it was already executed, and wait for other nodes."""
     refusal = await call.node.member.write_refusal()
     heard = (one.name for one in endpoint.parameters if one.location == "header")
     asked = IdempotentRequest(call.node, call.caller.owner, scope, heard)
     if refusal is not None and endpoint.takes_bytes and not await asked.may_be_done():
-        raise ReadOnlyError(refusal)  # before the file is sent
+        raise ReadOnlyError(refusal)  # reject before the file is uploaded
     async with consistency.write_consistency(call, endpoint, asked) as confirmation:
         intent = Intent(
             author=call.caller.mark,
@@ -258,7 +259,7 @@ async def _change(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
             await asked.store_response(response)
         except (
             AlreadyExecutedError
-        ) as before:  # only the handler knows when it has the whole request
+        ) as before:  # raised by the handler, once it has the whole request
             response = await confirmation.repeated(before)
         finally:
             asked.leave()
@@ -271,7 +272,7 @@ async def _handle(call: Call, endpoint: Endpoint) -> Response:
 
 
 class _Sender:
-    """Sends one answer, with the headers that every answer has, and counts it."""
+    """Sends one response, adding the common headers and recording metrics."""
 
     def __init__(self, scope: Scope, send: Send, node: Node | None, cors: Cors) -> None:
         self._scope = scope
@@ -293,7 +294,7 @@ class _Sender:
         if message["type"] == "http.response.start":
             self.is_started = True
             self._count(message["status"])
-            if not is_forwarded(self._scope):  # else the process that forwarded it adds them
+            if not is_forwarded(self._scope):  # otherwise the forwarding process adds them
                 if message["status"] == UnauthorizedError.status:
                     self._fields += challenges(self._scope)
                 told = message["headers"]
@@ -314,10 +315,10 @@ def _raw_path(scope: Scope) -> bytes:
     """Return the path as it was sent, with one leading slash and without the query."""
     raw: bytes = scope.get("raw_path") or quote(scope["path"]).encode()
     path = b"/" + raw.partition(b"?")[0].lstrip(b"/")
-    # Clients of Harper send their operations to the root, where browsers get the console.
+    # Harper clients POST their operations to the root, where browsers get the console.
     if path == b"/" and scope["method"] == "POST":
         return b"/operations"
-    # A redirect would end some WebDAV clients.
+    # Some WebDAV clients fail on a redirect.
     return DAV if path + b"/" == DAV else path
 
 

@@ -1,27 +1,27 @@
-"""``/blobs/*``: uploads files by chunks, so that an interrupted upload goes on where it ended.
+"""``/blobs/*``: resumable file uploads by chunk.
 
-    GET   /blobs/config           how chunks are named
-    POST  /blobs/check            which chunks need not be sent
-    PUT   /blobs/chunks/{hash}    one chunk
-    POST  /blobs/chunks           many, in frames
-    GET   /blobs/{hash}           one chunk, or a file by its identity
-    POST  /blobs/parts, recipes   new chunks from old ones
-    POST  /blobs/stretches        bytes that the node cuts itself
-    POST  /blobs/commit           files of chunks, in one step: `api.commits`
+    GET   /blobs/config           the chunking parameters
+    POST  /blobs/check            which chunks the node already has
+    PUT   /blobs/chunks/{hash}    upload one chunk
+    POST  /blobs/chunks           upload many chunks, in frames
+    GET   /blobs/{hash}           download one chunk, or a file by its identity hash
+    POST  /blobs/parts, recipes   build new chunks from old ones
+    POST  /blobs/stretches        upload bytes for the node to chunk
+    POST  /blobs/commit           commit files atomically from chunks: `api.commits`
 
-A chunk is checked on arrival. It is durable when the answer is sent or, with ``volatile``, when it
-is committed. Garbage collection leaves a chunk for a day after it was last stored durably or
-reported by a check, and for as long as a file needs it.
+A chunk is verified on arrival. It is durable when the response is sent or, with ``volatile``, when
+it is committed. Garbage collection keeps a chunk for a day after it was last stored durably or
+reported by a check, and for as long as a file references it.
 
-A client that edits a file has overwritten the old bytes, so it cannot compute a delta. It asks for
-the *parts* of the old chunks, which are hashes of short pieces, and sends *recipes*: how to make
-the new chunks from the old ones and some new bytes. Both together have about a hundredth of the
-bytes. The node refuses each chunk that it cannot make, or whose old chunks the client may not
-read; the client sends those whole.
+A client that edits a file has overwritten the old bytes, so it cannot compute a delta locally. It
+requests the *parts* of the old chunks, which are hashes of short pieces. It then sends *recipes*,
+which describe how to build the new chunks from the old ones and some new bytes. Parts and recipes
+together are about a hundredth of the size of the data. The node rejects a recipe that it cannot
+follow or whose old chunks the client may not read. The client then uploads that chunk in full.
 
-A browser takes many times as long to cut and name chunks as to send their bytes. It sends a large
-file *stretch* by stretch, each from where the chunks of the one before end. These chunks are kept
-like all others, also if the body breaks off.
+In a browser, chunking and hashing take many times longer than uploading. A browser therefore
+uploads a large file in *stretches*, each starting where the chunks of the previous one end. These
+chunks are retained like all others, even if the request is interrupted.
 """
 
 from collections.abc import AsyncIterator, Sequence
@@ -87,7 +87,7 @@ from aeorsync.wire.sync import pack as pack_map
 _DIGITS = 18
 FRAMES = Parameter("Content-Type", {"type": "string"}, f"{FRAMES_TYPE} for frames.", "header")
 _GROUP: Final = 16
-"""Chunks that are made, or described, in one call of a thread."""
+"""Number of chunks that are built or described in one thread call."""
 MAX_STRETCH: Final = 64 * MIB
 
 routes = Routes()
@@ -95,7 +95,7 @@ routes = Routes()
 
 @routes.add("GET", "/blobs/config", access=Access.USER)
 async def config(call: Call) -> Json[ConfigReply]:
-    """Tell which cluster this is, and how chunks are named."""
+    """Get the cluster id and the chunking parameters."""
     return json_response(
         ConfigReply(
             HASH_ALGORITHM,
@@ -125,16 +125,16 @@ async def config(call: Call) -> Json[ConfigReply]:
     errors=(OverloadedError,),
 )
 async def check(call: Call) -> Json[CheckReply] | Response:
-    """Tell which chunks need not be sent.
+    """Check which chunks the node already has.
 
-    Those stay for a day.
+    Those chunks are retained for a day.
     """
     permissions.require_login(call)
     caller, node = call.caller, call.node
     with node.limits.budget.share(caller.payer) as share:
         body = await call.bytes(limits.MAX_BLOBS_JSON, share.take)
         if call.request.headers.get("content-type", "").startswith(IDS_TYPE):
-            share.take(2 * len(body))  # each is an object of its own once it is read
+            share.take(2 * len(body))  # each parsed id is a separate object
             ids = list(dict.fromkeys(await bridge.run(parse_ids, body)))
             held = await _hold(call, set(ids))
             needed = b"".join(name for name in ids if name not in held)
@@ -153,7 +153,7 @@ def _names(call: Call, body: bytes) -> dict[str, bytes]:
 
 
 async def _hold(call: Call, wanted: set[bytes]) -> set[bytes]:
-    """Pin for a day the chunks that are here and that the caller may use, and return them."""
+    """Pin the stored chunks that the caller may use for a day, and return them."""
     node, caller = call.node, call.caller
     usable = await node.files.chunk_access.usable(caller.owner, caller.access, wanted)
     return usable - await bridge.run(node.repository.pin, usable)
@@ -163,7 +163,7 @@ async def _hold(call: Call, wanted: set[bytes]) -> set[bytes]:
     "PUT", "/blobs/chunks/{hash}", access=Access.USER, status=201, also=(200,), takes_bytes=True
 )
 async def put_chunk(call: Call) -> Json[StoredReply]:
-    """Store one chunk."""
+    """Upload one chunk."""
     permissions.require_writer(call)
     name = parse_hash(call.request.path_params["hash"])
     data = await _small_body(call)
@@ -212,7 +212,7 @@ def _store(call: Call, chunk: StoredChunk) -> Taken:
     takes_bytes=True,
 )
 async def put_chunks(call: Call) -> Json[BatchReply]:
-    """Store many chunks."""
+    """Upload multiple chunks."""
     permissions.require_writer(call)
     query = Query.of(call)
     coming = call.request.headers.get(COMING, "")
@@ -242,7 +242,7 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
     tells=(*FILE_FIELDS, Parameter("X-AeorDB-Hash", {"type": "string"}, "As asked.", "header")),
 )
 async def get(call: Call) -> Response:
-    """Read a chunk, or a file by its identity."""
+    """Download a chunk, or a file by its identity hash."""
     name = parse_hash(call.request.path_params["hash"])
     node, access = call.node, call.caller.access
     headers = {"X-AeorDB-Hash": name.hex(), "X-Content-Type-Options": "nosniff"}
@@ -285,7 +285,7 @@ def _should_be_here(node: Node, name: bytes) -> bool:
     media=(FRAMES_TYPE,),
 )
 async def tell_parts(call: Call) -> Response:
-    """Tell what chunks are made of."""
+    """Get the hashes of the parts of chunks, for computing deltas."""
     permissions.require_login(call)
     with call.node.limits.budget.share(call.caller.payer) as share:
         body = await call.bytes(MAX_DESCRIBED * HASH_SIZE, share.take)
@@ -310,7 +310,7 @@ def _describe(repository: Repository, names: Sequence[bytes]) -> bytes:
 def plain_chunks(
     repository: Repository, names: Sequence[bytes]
 ) -> dict[bytes, bytes | memoryview]:
-    """Return the bytes of those chunks that are here and intact. Blocking."""
+    """Return the data of the chunks that are stored locally and intact. Blocking."""
     found = {}
     for chunk in repository.stored_chunks(names):
         with suppress(CorruptError):  # the next read of a file with this chunk fetches it again
@@ -329,7 +329,7 @@ def plain_chunks(
     takes_bytes=True,
 )
 async def follow_recipes(call: Call) -> Json[RecipesReply]:
-    """Make chunks of those that are here."""
+    """Build new chunks from stored chunks and recipes."""
     permissions.require_writer(call)
     with call.node.limits.budget.share(call.caller.payer) as share:
         body = await call.bytes(limits.MAX_RECIPES, share.take)
@@ -359,7 +359,7 @@ def _read_recipes(body: bytes) -> list[Delta]:
 
 
 def _make(repository: Repository, wanted: Sequence[Delta]) -> dict[bytes, StoredChunk]:
-    """Make chunks, and return them by id, without those that cannot be made."""
+    """Build chunks from recipes and return them by id, omitting those that fail."""
     found = {}
     for recipe in wanted:
         plain = plain_chunks(repository, recipe.bases)
@@ -379,11 +379,11 @@ def _make(repository: Repository, wanted: Sequence[Delta]) -> dict[bytes, Stored
 
 
 class StretchReply(msgspec.Struct, frozen=True):
-    """The chunks that a stretch begins with.
+    """The complete chunks at the start of an uploaded stretch of a file.
 
     Attributes:
-        chunks: Their hashes, in order.
-        size: Their bytes together; the next stretch begins there.
+        chunks: The chunk hashes, in order.
+        size: Total size of the chunks. The next stretch starts at this offset.
     """
 
     chunks: list[str]
@@ -399,7 +399,7 @@ class StretchReply(msgspec.Struct, frozen=True):
     takes_bytes=True,
 )
 async def put_stretch(call: Call) -> Json[StretchReply]:
-    """Cut up to 64 MiB of a file into chunks, and store those."""
+    """Upload up to 64 MiB of a file for the node to split into chunks and store."""
     permissions.require_writer(call)
     is_last = Query.of(call).flag("last")
     headers = call.headers()
@@ -428,7 +428,7 @@ def _require_short(size: int) -> None:
 
 
 def _cut(chunker: Chunker, piece: bytes, is_end: bool) -> list[StoredChunk]:  # noqa: FBT001
-    """Return the chunks that are whole with the next bytes. Blocking."""
+    """Feed bytes to the chunker and return the chunks that they complete. Blocking."""
     parts: list[bytes | memoryview] = [*chunker.feed(piece)]
     if is_end:
         parts.append(chunker.finish())

@@ -1,15 +1,15 @@
-"""``POST /blobs/commit``: makes many changes in one step, or none of them.
+"""``POST /blobs/commit``: applies many changes atomically.
 
-1. The request is read, with the chunks that come in it.
-2. `to_batch` checks everything that does not depend on the current tree, composes the files from
-   their chunks, and finds their media types.
-3. One operation of the writer thread makes all changes (`storage.changes.batch`), and gives
-   identities to what was renamed or is new (`storage.changes.origins`).
+1. The request is read, along with any chunks that it contains.
+2. `to_batch` validates everything that does not depend on the current tree, composes the files
+   from their chunks, and determines their media types.
+3. One operation of the writer thread applies all changes (`storage.changes.batch`), and assigns
+   identities to renamed and new entries (`storage.changes.origins`).
 
-A refusal names the ``path``, so that a client can leave it out and send the rest.
+An error names the offending ``path``, so that the client can retry without it.
 
-A client may also send the id of a commit (`api.web.idempotency`) as ``op``. ``GET
-/blobs/commits/{op}`` returns the answer of that commit, so that it need not be sent again.
+A client may also send the idempotency key of a commit (`api.web.idempotency`) as ``op``. ``GET
+/blobs/commits/{op}`` returns the response to that commit, so that the client need not resend it.
 """
 
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Sequence
@@ -86,7 +86,7 @@ from aeorsync.wire.sync import FRAMES_TYPE
 _UNPACKED = 4
 """Bytes of memory that one byte of a msgpack header takes once it is parsed."""
 _LIST_HEADS = {b"\xdc": 3, b"\xdd": 5}
-"""How a list of msgpack begins, and where its length ends."""
+"""The first byte of a msgpack array, and the offset at which its length field ends."""
 _decode: Callable[[bytes], CommitRequest] = msgspec.msgpack.Decoder(CommitRequest).decode
 _HEADS = 64
 """Chunks read at a time to find media types."""
@@ -104,7 +104,7 @@ routes = Routes()
     sees=Revisions.PRESENT,
 )
 async def commit(call: Call) -> Json[CommitReply]:
-    """Make many changes in one step."""
+    """Commit multiple changes atomically."""
     permissions.require_login(call)
     node, caller = call.node, call.caller
     with node.limits.budget.share(caller.payer) as share:
@@ -122,7 +122,7 @@ async def commit(call: Call) -> Json[CommitReply]:
             denied = denied - await node.files.chunk_access.usable(
                 caller.owner, caller.access, denied
             )
-        # The writer thread checks each path again, while everybody waits.
+        # The writer thread checks each path again and blocks other writes, so cache the results.
         caller = replace(caller, access=caller.access.remembering())
         checking = partial(to_batch, node, caller, request, chunks, denied)
         changes = await (call.run_queued if caller.access.is_slow else bridge.run)(checking)
@@ -134,9 +134,9 @@ async def commit(call: Call) -> Json[CommitReply]:
 
 @routes.add("GET", "/blobs/commits/{op}", access=Access.USER, errors=(NotFoundError,))
 async def committed(call: Call) -> Json[CommitReply] | Response:
-    """Tell again what became of a commit.
+    """Get the stored response to a commit.
 
-    That of one that a peer made, too.
+    This includes commits that a peer executed.
     """
     permissions.require_login(call)
     node, owner, name = call.node, call.caller.owner, call.request.path_params["op"]
@@ -155,7 +155,7 @@ async def committed(call: Call) -> Json[CommitReply] | Response:
     tells=(Parameter(SAID_HEADER, {"type": "string"}, "What its request said.", "header"),),
 )
 async def committed_here(call: Call) -> Json[CommitReply] | Response:
-    """Tell a peer what became of a commit that was made here."""
+    """Get the stored response to a commit that this node executed, for a peer."""
     owner, name = (call.request.path_params[part] for part in ("owner", "op"))
     stored = None
     with suppress(ValueError):
@@ -168,7 +168,7 @@ async def committed_here(call: Call) -> Json[CommitReply] | Response:
 
 
 async def _find(node: Node, owner: bytes, name: str) -> Answer | None:
-    """Return the stored answer of a caller's write; if the write is running, wait for it."""
+    """Return the stored response to a caller's write, waiting for it if it is running."""
     place = AnswerKey.of(owner, name)
     await node.underway.over(place.name)
     return await bridge.run(find_stored_response, node, place)
@@ -179,13 +179,13 @@ async def _find(node: Node, owner: bytes, name: str) -> Answer | None:
 
 @dataclass(slots=True)
 class CommitChunks:
-    """The chunks that a commit names, and facts about those that arrive with it.
+    """The chunks that a commit references, and metadata of those that arrive with it.
 
-    The facts are taken while the chunks arrive, so that they need not be read again.
+    The metadata is computed as the chunks arrive, so that they need not be read again.
     """
 
     plans: list[Plan] = field(default_factory=list)
-    # The media type of each file, as stated or by its name; None if its bytes decide.
+    # The media type of each file, as declared or by its name. None if it depends on the content.
     stated: list[str | None] = field(default_factory=list)
     whole: set[bytes] = field(default_factory=set)  # chunks that are whole files
     # Chunks whose first bytes decide the media type of a file.
@@ -197,7 +197,7 @@ class CommitChunks:
     awaited: set[bytes] = field(default_factory=set)  # chunks that have not arrived
 
     def expect(self, request: CommitRequest) -> None:
-        """Read which chunks the files of a request need; call it once, before `note`."""
+        """Record which chunks the files of a request need. Call this once, before they arrive."""
         made = len(request.folders) + len(request.files) + len(request.links)
         if not (count := len(request.deletes) + made):
             raise BadRequestError("there is nothing to commit")
@@ -219,7 +219,7 @@ class CommitChunks:
                 self.heads.add(names[0])
 
     def note(self, chunks: Sequence[StoredChunk], taken: Taken) -> None:
-        """Take the facts about chunks that were checked and stored."""
+        """Record the metadata of chunks that were verified and stored."""
         for chunk, plain in zip(chunks, taken.plain, strict=True):
             name = chunk.id
             self.awaited.discard(name)
@@ -244,7 +244,7 @@ async def _framed(call: Call, share: Share, chunks: CommitChunks) -> CommitReque
 
 
 def _name(call: Call, request: CommitRequest, body: bytes) -> None:
-    """Use ``op`` as the id of the request if it has no other, and add the body to its digest."""
+    """Use ``op`` as the idempotency key if there is none, and add the body to the digest."""
     if call.idempotency is not None:
         call.idempotency.name(request.op)
         call.idempotency.add_to_digest(body)
@@ -265,7 +265,7 @@ def _parse_json(call: Call, body: bytes, chunks: CommitChunks) -> CommitRequest:
 
 
 class _Lists(msgspec.Struct, frozen=True):
-    """The lists of a header, not parsed."""
+    """The unparsed lists of a header."""
 
     deletes: msgspec.Raw = msgspec.Raw()
     folders: msgspec.Raw = msgspec.Raw()
@@ -275,7 +275,7 @@ class _Lists(msgspec.Struct, frozen=True):
 
 
 def _count(header: bytes) -> int:
-    """Return how many changes, or origins, a header has in lists of over 15; reads none."""
+    """Count a header's changes or origins without parsing them. Ignores lists under 16."""
     try:
         lists = msgspec.structs.astuple(msgspec.msgpack.decode(header, type=_Lists))
     except UNREADABLE:
@@ -290,7 +290,7 @@ def _parse_header(frame: Frame, chunks: CommitChunks) -> CommitRequest:
     try:
         request = _decode(frame.payload)
     except UNREADABLE:
-        # This is slower, but its error says what is wrong.
+        # This path is slower, but gives a more specific error.
         request = convert_json(_plain(frame.payload), CommitRequest)
     chunks.expect(request)
     return request
@@ -303,7 +303,7 @@ def _plain(payload: bytes) -> object:
         raise BadRequestError(f"the header is broken: {error}") from error
 
 
-# Checking it
+# Validating the request
 
 
 def to_batch(
@@ -313,12 +313,12 @@ def to_batch(
     chunks: CommitChunks,
     denied: Collection[bytes] = frozenset(),
 ) -> Batch:
-    """Check a request, and return its changes. Blocking.
+    """Validate a request and return its changes. Blocking.
 
-    The ``denied`` chunks count as missing.
+    The ``denied`` chunks are treated as missing.
 
     Raises:
-        AeorError: A change is refused; ``path`` in the details names it.
+        AeorError: A change is invalid. ``path`` in the details identifies it.
     """
     deletes = [
         Delete(*_place(node, caller, item, Op.DELETE), item.folder, item.confirmed)
@@ -352,7 +352,7 @@ def to_batch(
 
 
 def _origins(node: Node, request: CommitRequest) -> list[Origin]:
-    """Check the origins of a request. Each path has at most one, and is the source of one."""
+    """Validate the origins. A path has at most one, and is the source of at most one."""
     found: dict[TreePath, Origin] = {}
     sources: set[TreePath] = set()
     for item in request.origins:
@@ -364,7 +364,7 @@ def _origins(node: Node, request: CommitRequest) -> list[Origin]:
             base = None
             if source is not None:
                 sources.add(source)
-                with suppress(BadRequestError):  # then the move is not believed
+                with suppress(BadRequestError):  # without a valid base, the move is not trusted
                     base = etag_headers.base(node, source, item.base or "")
             found[path] = Origin(path, source, base)
     return list(found.values())
@@ -428,7 +428,7 @@ def _check_names(
     folders: Sequence[Folder],
     puts: Iterable[tuple[TreePath, Vector | None]],
 ) -> None:
-    """Refuse paths that are listed twice, except folders, and files with different bases."""
+    """Reject duplicate paths, except folders and files with different bases."""
     puts = list(puts)
     if not deletes and len({path for path, _ in puts}.union(f.path for f in folders)) == (
         len(puts) + len(folders)
@@ -507,22 +507,22 @@ def _kinds(repository: Repository, plans: Sequence[Plan], chunks: CommitChunks) 
 
 
 def _stated_kind(file: CommitFile) -> str | None:
-    """Return the media type as stated or by the name; None if the bytes decide."""
+    """Return the media type as declared or by name, or None if it depends on the content."""
     stated = None if file.content_type is None else file.content_type.encode()
     return media_types.stated_type(stated, file.path.rpartition("/")[2])
 
 
-# Making the changes, and the answer
+# Applying the changes and building the response
 
 
 @dataclass(slots=True)
 class _Step:
-    """One commit, and the client's position in the changes after it.
+    """One commit, and the client's position in the change feed after it.
 
-    A client that follows the changes sends its position with the commit. If the commit was made on
-    exactly that revision, the answer has the position after the commit, which saves the client a
-    request for changes that it made itself. This holds only if the commit left no conflict, and
-    changed nothing but the listed paths and the folders above them.
+    A client that follows the feed sends its position with the commit. If the commit was applied to
+    exactly that revision, the response includes the position after the commit. That saves the
+    client a request for its own changes. The position is included only if the commit left no
+    conflict and changed only the listed paths and their parent folders.
     """
 
     node: Node
@@ -530,11 +530,11 @@ class _Step:
     request: CommitRequest
     changes: Batch
     origins: Sequence[Origin]
-    # The draft that the commit was made on, if the client's position was that revision and the new
-    # ETags cover everything at their paths; else None.
+    # The draft of the commit, if the client's position was that revision and the new ETags cover
+    # all versions at their paths. Otherwise None.
     draft: Draft | None = None
-    reply: CommitReply | None = None  # the answer, without the position
-    response: Json[CommitReply] = field(default_factory=Json)  # the same as it is sent
+    reply: CommitReply | None = None  # the response body, without the position
+    response: Json[CommitReply] = field(default_factory=Json)  # the encoded response
 
     def run(self, draft: Draft) -> Outcome:
         """Make the changes; see `storage.changes.origins.run`. Runs in the writer thread."""
@@ -546,11 +546,11 @@ class _Step:
         return outcome
 
     def answered(self, _: Outcome) -> Json[CommitReply]:
-        """Return the answer without the position; it is stored for a repeat of the request."""
+        """Return the response without the position, which is stored for retries."""
         return self.response
 
     def placed(self, response: Json[CommitReply]) -> Json[CommitReply]:
-        """Return the answer with the position, once the commit is durable. Blocking."""
+        """Return the response with the position, once the commit is durable. Blocking."""
         if self.reply is None or (end := self._end(self.reply)) is None:
             return response
         root_hash, above = end
@@ -564,18 +564,18 @@ class _Step:
         return self.positions.at(head, self.node.repository.epoch)
 
     def _end(self, reply: CommitReply) -> tuple[str, tuple[str, ...]] | None:
-        """Return the position and the folders that came unnamed; None if the client has to ask."""
+        """Return the position and implicitly created folders, or None if they are unknown."""
         puts = (*reply.folders, *reply.files, *reply.links)
         if self.draft is None or any(done.conflict for done in (*reply.deletes, *puts)):
             return None
         if self.draft.operations != 1:
-            return None  # the writer thread put changes of other clients in the same commit
+            return None  # the commit also contains changes of other clients
         made = self.draft.made
         if made is None:
             return self.request.since_root_hash or "", ()
         wanted = {to_key(TreePath(done.path)): False for done in reply.deletes}
         wanted |= {to_key(TreePath(done.path)): True for done in puts}
-        # What the node keeps of replaced versions is told to no client.
+        # Records of replaced versions are not reported to clients.
         told = [row for row in made.changes if not is_system_key(row.key)]
         others = [row for row in told if wanted.get(row.key) is not bool(row.now)]
         if any(row.was or row.now != Kind.DIRECTORY for row in others):
@@ -584,7 +584,7 @@ class _Step:
 
 
 def _reply(node: Node, outcome: Outcome, files: int) -> CommitReply:
-    """Return the answer; the first ``files`` of the puts are files, the others symlinks."""
+    """Return the response body. The first ``files`` puts are files, the rest symlinks."""
     lists = (outcome.deletes, outcome.folders, outcome.puts[:files], outcome.puts[files:])
     deletes, folders, made, links = (_committed(node, done) for done in lists)
     count = sum(map(len, lists))

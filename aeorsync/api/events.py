@@ -1,19 +1,19 @@
-"""``GET /system/events``: streams changes of files to clients as they happen.
+"""``GET /system/events``: streams file changes to clients as they happen.
 
-Events about files come from the feed, and the id of an event is a row of the feed. A client that
-connects again with ``Last-Event-ID`` gets the events that it missed. If the feed does not reach
-back that far, or the id is not of this database, it gets a ``reset`` and must list everything
-again. The bus only wakes the stream, which then reads the feed; so a slow client misses nothing
-and costs no memory.
+File events come from the feed, and an event id is a feed row. A client that reconnects with
+``Last-Event-ID`` receives the events that it missed. If the feed does not reach back that far, or
+the id is from another database, the client receives a ``reset`` and must list everything again.
+The bus only wakes the stream, which then reads the feed. A slow client therefore misses nothing
+and uses no extra memory.
 
-A client that begins anew may ask for the last events before it connected. The feed has them, also
-after a restart.
+A new client may request the most recent events from before it connected. They are read from the
+feed, so they survive a restart.
 
-Events about sync cycles, tasks and the like are in no feed. They do not move the client's
-position, and a client that was not connected misses them.
+Events about sync cycles, tasks and similar activity are not in the feed. They do not advance the
+client's position, and a disconnected client misses them.
 
-A caller with rules gets events about the paths that it may read, and those about the stream itself
-(greeting, heartbeat, reset), but no others. Its event ids are encrypted (`api.request.positions`).
+A caller with rules receives only events about paths that it may read and about the stream itself
+(greeting, heartbeat, reset). Its event ids are encrypted (`api.request.positions`).
 """
 
 import re
@@ -64,9 +64,9 @@ from aeorsync.wire.event_kinds import KINDS, OF_AEORDB, OF_AEORDB_BEGIN
 from aeorsync.wire.peers import Heartbeat
 
 _MARK = re.compile(r"([0-9]{1,18})-([0-9a-f]{1,16})\Z")
-"""Row of the feed, and the epoch it was numbered in (`Repository.epoch`)."""
+"""Matches an event id: a feed row and the epoch that assigned it (`Repository.epoch`)."""
 MAX_PAST = 500
-"""Past events that a client may ask for."""
+"""Maximum number of past events that a client may request."""
 _LOST = -1
 """Stands for a position that is not in the feed."""
 _tellers: WeakKeyDictionary[Bus[Committed], Teller] = WeakKeyDictionary()
@@ -76,7 +76,7 @@ routes = Routes()
 
 @dataclass(frozen=True, slots=True)
 class _Filter:
-    """Chooses the events that a client asks for and may get."""
+    """Selects the events that a client requested and may receive."""
 
     kinds: frozenset[str] | None  # types of events; None for all
     folder: TreePath | None  # only events about paths in this folder; None for all events
@@ -84,7 +84,7 @@ class _Filter:
 
     @classmethod
     def read(cls, call: Call) -> "_Filter":
-        """Read the filter of a request; refuse one that no event can ever pass."""
+        """Parse the filter of a request. Reject a filter that can never match."""
         query = Query.of(call)
         kinds = query.text("events")
         prefix = query.text("path_prefix")
@@ -100,22 +100,22 @@ class _Filter:
         return self.positions.access.is_everything
 
     def takes(self, kind: str) -> bool:
-        """Whether the client asks for events of a type."""
+        """Whether the client requested events of this type."""
         return self.kinds is None or kind in self.kinds
 
     def takes_pathless(self, kind: str) -> bool:
-        """Whether the client asks for events of a type that is about no path."""
+        """Whether the client requested events of this type, which has no path."""
         return self.folder is None and self.takes(kind)
 
     def may_take(self, row: Change) -> bool:
-        """Whether the client may get an event that a row of the feed makes."""
+        """Whether the client may receive an event for this feed row."""
         if is_system_key(row.key):
             return self.hears_all and self.folder in {None, ROOT}
         kinds = (CREATED, CONFLICT) if row.now else (DELETED,)
         return any(map(self.takes, kinds)) and self.has(from_key(row.key))
 
     def choose(self, news: FileEvent) -> bytes | None:
-        """Return an event with the paths that the client gets; None if there are none."""
+        """Return an event with only the client's paths, or None if there are none."""
         if not self.takes(news.kind):
             return None
         if self.hears_all and self.folder in {None, ROOT}:
@@ -132,7 +132,7 @@ class _Filter:
         )
 
     def row(self, repository: Repository, text: str) -> int:
-        """Return the row that an event id names; `_LOST` if the stream cannot go on from it."""
+        """Return the feed row of an event id, or `_LOST` if the stream cannot resume from it."""
         place = _parse(text) if self.hears_all else self.positions.decrypt_row(text)
         if place is None:
             return _LOST
@@ -140,7 +140,7 @@ class _Filter:
         return seq if repository.has_feed_since(epoch, seq) else _LOST
 
     def has(self, path: TreePath) -> bool:
-        """Whether the client asks for events about a path, and may get them."""
+        """Whether the client requested events about a path and may receive them."""
         is_here = self.folder is None or is_inside(path, self.folder)
         return is_here and self.positions.access.may(path, Op.READ)
 
@@ -166,7 +166,7 @@ class _Filter:
     ),
 )
 async def listen(call: Call) -> Response:
-    """Stream what happens to files, as server-sent events."""
+    """Stream file changes as server-sent events."""
     reserve_stream(call)
     permissions.require_login(call)
     query = Query.of(call)
@@ -182,7 +182,7 @@ async def listen(call: Call) -> Response:
 
 
 def _kind(text: str) -> str:
-    """Return the type of events that a text names."""
+    """Validate and return an event type."""
     kind = text.strip()
     if kind and kind not in (*KINDS, *OF_AEORDB) and not kind.startswith(OF_AEORDB_BEGIN):
         known = ", ".join(KINDS)
@@ -191,7 +191,7 @@ def _kind(text: str) -> str:
 
 
 def _require_folder(call: Call, folder: TreePath) -> None:
-    """Refuse a pattern in the place of a folder, since nothing would ever match. Blocking."""
+    """Reject a glob pattern given as the folder, since it would never match. Blocking."""
     with call.node.repository.view() as view:
         is_there = view.live_data(to_key(folder)) is not None or view.has_inside(to_key(folder))
     if not (is_there and call.caller.access.may_know(folder)):
@@ -201,7 +201,7 @@ def _require_folder(call: Call, folder: TreePath) -> None:
 
 
 def _parse(text: str) -> tuple[int, int] | None:
-    """Return the row and the epoch in an event id of `print_place`; None for any other text."""
+    """Parse an event id into its row and epoch. Return None if it is malformed."""
     match = _MARK.match(text)
     return None if match is None else (int(match[1]), int(match[2], 16))
 
@@ -231,7 +231,7 @@ async def _stream(
 
 
 class _Reader:
-    """Makes the events for one client, and keeps its position in the feed."""
+    """Produces the events for one client and tracks its position in the feed."""
 
     def __init__(self, call: Call, wanted: _Filter, position: int | None) -> None:
         node = self._node = call.node
@@ -246,7 +246,7 @@ class _Reader:
         self._position = node.repository.head.seq if position is None else position
 
     def greeting(self) -> bytes:
-        """Return the first event; if the client does not want it, a comment with the position."""
+        """Return the first event, or a comment with the position if it is filtered out."""
         if not self._wanted.takes_pathless("server_ready"):
             return format_position(self._mark())
         now_ms, started_ms = self._node.wall.now_ms(), self._node.started_ms
@@ -274,13 +274,13 @@ class _Reader:
 
     @property
     def is_behind(self) -> bool:
-        """Whether the feed has more."""
+        """Whether the feed has unread rows."""
         return self._position < self._node.repository.head.seq
 
     async def news(self) -> Iterable[bytes]:
-        """Read the next page of the feed, and return its events for the client.
+        """Read the next page of the feed and return its events for the client.
 
-        Each event is printed when it is sent, so a slow client costs no memory.
+        Each event is serialized only when it is sent, so a slow client uses no extra memory.
         """
         if not self.is_behind:
             return ()
@@ -302,7 +302,7 @@ class _Reader:
         ]
 
     def bulletins(self) -> list[bytes]:
-        """Return the bulletins since the last call that the client may hear."""
+        """Return the transient events since the last call that the client may receive."""
         found = self._node.bulletins.after(self._bulletin)
         self._bulletin = self._node.bulletins.number
         return [
@@ -310,13 +310,13 @@ class _Reader:
         ]
 
     def _may_hear(self, one: Bulletin) -> bool:
-        """Whether a bulletin is for the client: one about a path, or as root without rules."""
+        """Whether the client may receive a transient event. Pathless ones require full root."""
         if isinstance(one.payload, LinksUsed):
             return self._wanted.takes(one.kind) and self._wanted.has(one.payload.links[0].path)
         return self._sees_all and self._wanted.takes_pathless(one.kind)
 
     async def figures(self) -> list[bytes]:
-        """Return an event with the figures of the node; only for root without rules."""
+        """Return an event with the node's statistics, only for root without rules."""
         if not (self._sees_all and self._wanted.takes_pathless("metrics")):
             return []
         figures = await recent_figures(self._node)
@@ -326,13 +326,13 @@ class _Reader:
         return self._wanted.mark(self._position, self._node.repository.epoch)
 
     def reset(self) -> bytes:
-        """Go to the end of the feed, and return the event that says so; no filter hides it."""
+        """Skip to the end of the feed and return a ``reset`` event, which no filter hides."""
         self._position = self._node.repository.head.seq
         reason = "events were missed that can no longer be told; list everything again"
         return self._print("reset", self._node.wall.now_ms(), {"reason": reason})
 
     def beat(self, beat: Heartbeat) -> bytes:
-        """Return the heartbeat; if the client does not want it, a comment with the position."""
+        """Return the heartbeat, or a comment with the position if it is filtered out."""
         if not self._wanted.takes_pathless("heartbeat"):
             return format_position(self._mark())
         return self._print("heartbeat", beat.clock.construct_time, beat)

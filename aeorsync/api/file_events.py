@@ -1,8 +1,8 @@
-"""Turns rows of the feed into events for clients.
+"""Converts feed rows to events for clients.
 
-    row of the feed                event
-    ---------------                -----
-    a path was written             entries_created, also if it existed before
+    feed row                       event
+    --------                       -----
+    a path was written             entries_created, even if it existed before
       ... and is in conflict       conflicts_created, before the other event
     a path was deleted             entries_deleted
     a path was moved               both; the deletion has ``moved_to``
@@ -11,12 +11,13 @@
       ... was renamed or written   no event
     other system records           no event
 
-Consecutive rows of the same type make one event, or several if its line would be too long. Its
-number is that of the last row, so a client that has an event has everything up to its number.
+Consecutive rows of the same type form one event, or several if the line would be too long. An
+event has the number of its last row, so a client that has received it has everything up to that
+number.
 
-``conflicts_created`` has the number of the event before it: a client that resumes from there gets
-events twice rather than never. If one row makes two events, the first has the number of the row
-before, for the same reason.
+``conflicts_created`` has the number of the preceding event, so that a client that resumes from
+there receives duplicates rather than missing an event. For the same reason, if one row produces
+two events, the first has the number of the preceding row.
 """
 
 import asyncio
@@ -50,32 +51,32 @@ from aeorsync.wire.event_kinds import MAX_LISTED
 PAGE_ROWS = 500
 _PAGES = 64
 _ROWS = 4 * PAGE_ROWS
-"""Pages, and rows on all of them, that are kept for streams that reach the same position. Rows are
-limited, because a client that was away for long reads full pages that no other stream reads."""
+"""Maximum number of pages, and of rows in all pages, cached for streams at the same position. Rows
+are limited because a client that was away for long reads full pages that no other stream needs."""
 CREATED = "entries_created"
 DELETED = "entries_deleted"
 CONFLICT = "conflicts_created"
 MAX_BACK = 10 * PAGE_ROWS
-"""Rows at the end of the feed in which past events are looked for."""
+"""Number of rows at the end of the feed that are searched for past events."""
 MAX_INSIDE = 1000
-"""Paths in a folder that are searched for one that the client may know of."""
+"""Maximum number of paths in a folder that are searched for one visible to the client."""
 _encode = msgspec.json.Encoder().encode
 _SNAPSHOTS = to_key(SNAPSHOTS)
 
 
 class EntryTold(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One path in an event; only the path is always there.
+    """One entry in an event. Only the path is always present.
 
     Attributes:
-        path: The path.
+        path: Path of the entry.
         entry_type: ``file``, ``directory`` or ``symlink``.
         content_type: Media type of a file.
-        size: Bytes.
-        hash: BLAKE3 of the whole content, hex; empty for a folder.
+        size: Size in bytes.
+        hash: BLAKE3 of the whole content, in hex. Empty for a folder.
         created_at: Milliseconds since the Unix epoch.
         updated_at: Milliseconds since the Unix epoch.
-        mode: Permission bits for a copy, three octal digits; absent for a symlink.
-        moved_to: Of a deletion that is a move: the new path, if the stream has that, too.
+        mode: Permission bits for a local copy, as three octal digits. Absent for a symlink.
+        moved_to: For a deletion caused by a move, the new path, if the stream includes it.
     """
 
     path: TreePath
@@ -93,9 +94,9 @@ class Entries(msgspec.Struct, frozen=True, omit_defaults=True):
     """The payload of an event about paths.
 
     Attributes:
-        entries: The paths.
-        root_hash: The ``root_hash`` of the changes up to here, as ``POST /sync/diff`` answers it:
-            who has that has all of this. Absent if there are later changes already.
+        entries: The affected entries.
+        root_hash: The ``root_hash`` that ``POST /sync/diff`` returns after these changes. A client
+            at that position already has them. Absent if there are already later changes.
     """
 
     entries: tuple[EntryTold, ...]
@@ -106,11 +107,11 @@ class VersionTold(msgspec.Struct, frozen=True, omit_defaults=True):
     """One snapshot or fork in an event.
 
     Attributes:
-        name: Its name.
+        name: Name of the snapshot or fork.
         version_type: ``snapshot`` or ``fork``.
-        root_hash: Root of its tree; of a fork the one it began with.
-        id: Its id; absent in ``versions_restored``.
-        created_at: Milliseconds since the Unix epoch; absent in ``versions_restored``.
+        root_hash: Root hash of its tree. For a fork, the tree that it started from.
+        id: Its id. Absent in ``versions_restored``.
+        created_at: Milliseconds since the Unix epoch. Absent in ``versions_restored``.
     """
 
     name: str
@@ -169,11 +170,11 @@ class FileEvent:
     versions: tuple[VersionTold, ...] = ()  # the snapshots and forks it is about
     # For files in conflict with a folder of the same path: paths in that folder.
     inside: Mapping[TreePath, tuple[TreePath, ...]] = field(default_factory=dict)
-    head: Head | None = None  # the state that these changes led to; None if there are later ones
+    head: Head | None = None  # the head after these changes; None if there are later ones
 
     @cached_property
     def printed(self) -> bytes:
-        """The whole event as bytes; printed once for all streams."""
+        """The serialized event, cached for all streams."""
         root = "" if self.head is None else self.head.root.hex()
         payload = Versions(self.versions) if self.versions else Entries(self.entries, root)
         data = wrap(self.kind, self.place, self.now_ms, payload)
@@ -181,7 +182,7 @@ class FileEvent:
 
     @property
     def place(self) -> str:
-        """The event id (`print_place`)."""
+        """The event id."""
         return print_place(self.seq, self.epoch)
 
     def chosen(
@@ -191,10 +192,10 @@ class FileEvent:
         place: str,
         root_hash: str,
     ) -> bytes | None:
-        """Return the event as JSON with only some of its paths; None if none is left.
+        """Return the event as JSON with only the selected paths, or None if none remain.
 
-        A conflict between a file and a folder is left out if the client ``may_know`` of nothing in
-        the folder. ``place`` and ``root_hash`` are the event id and `head` as this client may see
+        A conflict between a file and a folder is omitted if ``may_know`` is false for everything
+        in the folder. ``event_id`` and ``root_hash`` are the id and `head` as this client may see
         them.
         """
         chosen = tuple(
@@ -273,11 +274,10 @@ def read_past(
     may_take: Callable[[Change], bool],
     choose: Callable[[FileEvent], bytes | None],
 ) -> Generator[bytes, None, None]:
-    """Yield what the client gets of the events up to a row of the feed, latest first. Blocking.
+    """Yield the client's events up to a feed row, newest first. Blocking.
 
-    Each path makes one event, which has the time of its last change.
-
-    ``choose`` returns an event as the client gets it, or None.
+    Each path produces one event, with the time of its last change. ``choose`` returns an event as
+    the client receives it, or None.
     """
     told: set[bytes] = set()
     with repository.view() as view:
@@ -326,7 +326,7 @@ def _file_item(view: View, repository: Repository, row: Change) -> _RowItem | No
     entry = view.entry(row.key)
     sight = None if entry is None else repository.shown(path, visible_versions(entry))
     if sight is None or not sight.is_live:
-        return None  # it was deleted since, and a later row makes that event
+        return None  # deleted since; a later row produces that event
     winner = sight.winner
     inside: tuple[TreePath, ...] = ()
     if winner.kind != Kind.DIRECTORY and not sight.losers:

@@ -1,8 +1,8 @@
-"""Forwards requests that only the caretaker of a node can answer (`api.state.caretaker`).
+"""Forwards requests that only the leader process of a node can handle.
 
-The caretaker has to know the address and the scheme by which the client came: it counts failed
-logins by address, and cookies differ with the scheme. So the process that forwards a request
-states both, with a proof that only the cluster's own processes can make.
+The leader needs the client's address and URL scheme, because it counts failed logins by address
+and cookies depend on the scheme. The forwarding process therefore sends both, with a signature
+that only the cluster's own processes can create.
 """
 
 import asyncio
@@ -33,9 +33,9 @@ _LINKED: Final = (
     commits.committed,
     metrics.show_health,
     metrics.show_history,
-    sessions.sign_in,  # links that sign in are remembered by one process
+    sessions.sign_in,  # sign-in links are held by one process
 )
-"""Handlers in `_ANYWHERE` that need more than the store."""
+"""Handlers in the modules of `_ANYWHERE` that need more than the store."""
 _ANYWHERE: Final = {
     id(endpoint)
     for module in (
@@ -46,13 +46,13 @@ _ANYWHERE: Final = {
     for endpoint in module.routes
     if endpoint.handler not in _LINKED
 }
-"""Endpoints that need only the store: any process answers them."""
+"""Endpoints that need only the store, so that any process can handle them."""
 _TOGETHER: Final = {
     name.lower().encode() for name in (FROM_HEADER, CONSISTENCY, READ, REPEAT_HEADER)
 }
-"""Header fields of nodes, and of clients that care for other nodes: the links are needed."""
+"""Headers that require peer connections: those from nodes, and consistency headers."""
 _ORIGIN: Final = b"x-aeorsync-forwarded"
-"""Header field with scheme and address of the client, and the proof."""
+"""The header with the client's scheme and address, and their signature."""
 _ID: Final = b"x-request-id"
 _EVENTS: Final = "text/event-stream"
 _SILENCE_S: Final = 2.0
@@ -60,12 +60,13 @@ _CONTEXT: Final = "aeorsync 2026 forwarded requests v1"
 
 
 async def forwarded(node: Node, endpoint: Endpoint, scope: Scope) -> Response | None:
-    """Return the answer of the caretaker, or None if this process can answer.
+    """Return the leader's response, or None if this process can handle the request.
 
-    It then knows all that was answered before, by any process.
+    In the latter case, this process has caught up with all requests that any process has
+    completed.
 
     Raises:
-        UnavailableError: The store does not answer, or the caretaker is changing.
+        UnavailableError: The store is not responding, or the leader is changing.
     """
     _learn_origin(node, scope)
     try:
@@ -80,7 +81,7 @@ async def forwarded(node: Node, endpoint: Endpoint, scope: Scope) -> Response | 
 
 
 async def _address(node: Node, endpoint: Endpoint, scope: Scope) -> str | None:
-    """Return where the caretaker is, or None if this process can answer."""
+    """Return the leader's address, or None if this process can handle the request."""
     await node.caretaker.catch_up()
     address = node.caretaker.address
     if address is None or not _is_for_caretaker(node, endpoint, scope):
@@ -91,9 +92,9 @@ async def _address(node: Node, endpoint: Endpoint, scope: Scope) -> str | None:
 
 
 def repaired(node: Node, scope: Scope) -> Response | None:
-    """Return the caretaker's answer to a read that met a lost chunk, since it can ask the peers.
+    """Forward a read that hit a lost chunk to the leader, which can fetch it from peers.
 
-    None if this process is the caretaker, or the request is no read.
+    Returns None if this process is the leader or the request is not a read.
     """
     address = node.caretaker.address
     if address is None or scope["method"] not in {"GET", "HEAD"}:
@@ -111,7 +112,7 @@ def _is_for_caretaker(node: Node, endpoint: Endpoint, scope: Scope) -> bool:
 
 
 class Forwarded(Response):
-    """The answer of the caretaker."""
+    """A response that is proxied from the leader."""
 
     def __init__(self, node: Node, address: str, *, is_for_pages: bool = False) -> None:
         self.background = None
@@ -121,7 +122,7 @@ class Forwarded(Response):
         self._is_for_pages = is_for_pages
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Send the request on, and the answer back."""
+        """Forward the request and stream the response back."""
         query = scope["query_string"]
         path = scope["raw_path"] + (b"?" + query if query else b"")
         fields, body = [*_fields(self._node, scope)], Request(scope, receive).stream()
@@ -134,23 +135,23 @@ class Forwarded(Response):
                 if not self._is_for_pages:
                     raise
                 status, told, pieces = 200, [(b"content-type", _EVENTS.encode())], _silence()
-            # It also ends when the client leaves.
+            # A streaming response also ends when the client disconnects.
             answer = StreamingResponse(pieces, status)
             answer.raw_headers = [*told]
             await answer(scope, receive, send)
 
 
 async def _silence() -> AsyncIterator[bytes]:
-    """Yield an event stream that soon ends.
+    """Yield an empty event stream that ends shortly.
 
-    The `EventSource` of a page connects again when a stream ends, never after a refusal.
+    An `EventSource` reconnects when a stream ends, but never after an error response.
     """
     yield EMPTY
     await asyncio.sleep(_SILENCE_S)
 
 
 def _fields(node: Node, scope: Scope) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the header fields of a request for the caretaker."""
+    """Yield the headers of the request to the leader."""
     for field in scope["headers"]:
         if field[0] not in {_ORIGIN, _ID}:
             yield field
@@ -160,7 +161,7 @@ def _fields(node: Node, scope: Scope) -> Iterator[tuple[bytes, bytes]]:
 
 
 def _learn_origin(node: Node, scope: Scope) -> None:
-    """Note the client of a forwarded request as if it had called this process."""
+    """Record the original client of a forwarded request as if it had connected directly."""
     for name, value in scope["headers"]:
         if name == _ORIGIN:
             scheme, _, rest = value.decode("latin-1").partition(" ")

@@ -1,4 +1,4 @@
-"""Tells of past versions and of those that a write gives up, and fetches their bytes."""
+"""Describes past and discarded versions, and fetches their data from peers."""
 
 import shlex
 from collections.abc import Callable, Iterable, Iterator
@@ -26,9 +26,9 @@ _BATCH = 200
 def with_given_up(
     draft: Draft, path: TreePath, operation: Callable[[Draft], T], access: Access
 ) -> tuple[T, list[Kept]]:
-    """Run an operation on a path in the writer thread, and find the versions that it gives up.
+    """Run an operation in the writer thread and return the versions that it discards.
 
-    It names none to a caller that may not read the path.
+    No versions are returned to a caller that may not read the path.
     """
     key = to_key(path)
     before = draft.entry(key)
@@ -40,7 +40,7 @@ def with_given_up(
 
 
 def kept_now(draft: Draft, path: TreePath, gone: Iterable[Version]) -> list[Kept]:
-    """Return those of the replaced versions that the present operation keeps for a restore."""
+    """Return the replaced versions that the current operation retains for a restore."""
     return [
         kept(path, PastVersion(one, draft.now_ms, "given up"))
         for one in gone
@@ -70,13 +70,13 @@ def kept(path: TreePath, found: PastVersion) -> Kept:
 
 
 async def have_here(node: Node, find: Callable[[], Iterable[Content]]) -> None:
-    """Fetch what ``find`` returns in a thread; refuse if no reachable node has all of it."""
+    """Fetch the contents that ``find`` returns, and fail if any are unavailable."""
     if await bring_here(node, find):
         raise bytes_not_here()
 
 
 async def bring_here(node: Node, find: Callable[[], Iterable[Content]]) -> list[Content]:
-    """Fetch those files that are not here; return those that no reachable node has."""
+    """Fetch missing contents from peers. Return those that no reachable node has."""
     missing = await bridge.run(lambda: list(_lacking(node, find())))
     if missing:
         with suppress(UnavailableError):
@@ -86,7 +86,7 @@ async def bring_here(node: Node, find: Callable[[], Iterable[Content]]) -> list[
 
 
 def _lacking(node: Node, contents: Iterable[Content]) -> Iterator[Content]:
-    """Yield those of some files that are not all on this node; the others stay for a day."""
+    """Yield the contents that are incomplete on this node. Pin the others for a day."""
     rest = iter(contents)
     while batch := list(islice(rest, _BATCH)):
         if node.repository.touch(batch)[0]:
@@ -102,7 +102,7 @@ def missing_chunks(node: Node, content: Content) -> list[bytes]:
 
 
 def bytes_not_here() -> UnavailableError:
-    """Return the error for a file that cannot come back, since no node that answers has it."""
+    """Return the error for a restore whose content no reachable node has."""
     return UnavailableError(
         "no node that can be reached has the content to restore. If a node is away, try again"
         " when it is back. Old versions are removed when disk space is short; then use another"

@@ -1,1 +1,1 @@
-"""Reads request bodies and sends answers without holding a whole file in memory."""
+"""Reads request bodies and sends responses without holding a whole file in memory."""

@@ -1,7 +1,7 @@
-"""`/console/archives`: gives any number of paths a short address, from which a browser saves them.
+"""`/console/archives`: creates a short URL from which a browser downloads many paths.
 
-The first request refuses what the archive would refuse, so that the page can say why. Of a
-download that fails a page learns nothing.
+The first request raises any error that the archive would raise, so that the page can show it. A
+page cannot detect a failed download.
 """
 
 import msgspec
@@ -26,10 +26,10 @@ routes = Routes()
 
 
 class ArchiveLink(msgspec.Struct, frozen=True):
-    """Where an archive can be had.
+    """The URL of a prepared archive.
 
     Attributes:
-        url: For five minutes, and for the same key alone; add ``snapshot`` if it was given.
+        url: Valid for five minutes, and only for the same key. Add ``snapshot`` if it was given.
     """
 
     url: str
@@ -46,7 +46,7 @@ class ArchiveLink(msgspec.Struct, frozen=True):
     sees=Revisions.ALL,
 )
 async def prepare_archive(call: Call) -> Json[ArchiveLink]:
-    """Give files and folders, in up to 16 MiB of JSON, an address as one ZIP archive."""
+    """Create a URL for a ZIP archive of files and folders, listed in up to 16 MiB of JSON."""
     request = await call.body(DownloadRequest, MAX_OWN)
     if not request.paths:
         raise BadRequestError("paths must name something")
@@ -66,7 +66,7 @@ async def prepare_archive(call: Call) -> Json[ArchiveLink]:
     sees=Revisions.ALL,
 )
 async def send_archive(call: Call) -> Response:
-    """Send that archive, with the files as they are now."""
+    """Download a prepared archive, with the current content of its files."""
     name = call.request.path_params["name"]
     chosen = call.node.chosen.find(call.caller.owner, name, call.node.wall.monotonic())
     if chosen is None:

@@ -1,7 +1,7 @@
-"""`POST /console/links`: makes a link that signs a browser in once; see `api.state.sign_in_links`.
+"""`POST /console/links`: creates a single-use sign-in link (`api.state.sign_in_links`).
 
-So nobody has to copy a key into a browser: ``aeorsync console`` asks for a link with the stored
-key, and the first start of a node prints one.
+The link saves copying a key into a browser. ``aeorsync console`` requests a link with the stored
+key, and a node prints one when it first starts.
 """
 
 from uuid import UUID
@@ -19,11 +19,11 @@ routes = Routes()
 
 
 class SignInLink(msgspec.Struct, frozen=True):
-    """A link to the console that signs a browser in.
+    """A link that signs a browser in to the console.
 
     Attributes:
-        url: The link; it works once. Without a key to sign in with, it is just the address.
-        expires_at: Until when.
+        url: The single-use link. If there is no key to sign in with, the plain console URL.
+        expires_at: When the link expires.
     """
 
     url: str
@@ -32,7 +32,7 @@ class SignInLink(msgspec.Struct, frozen=True):
 
 @routes.add("POST", "/console/links", access=Access.USER, status=201)
 async def make_link(call: Call) -> Json[SignInLink]:
-    """Make a link that signs a browser in, once."""
+    """Create a single-use sign-in link for a browser."""
     node = call.node
     url = _address(node, base_url(call.request.scope), call.caller.key_id)
     reply = SignInLink(url, node.wall.now_ms() + LIFE_S * 1000)
@@ -40,9 +40,9 @@ async def make_link(call: Call) -> Json[SignInLink]:
 
 
 async def first_link(node: Node, url: str, root_key: str | None) -> str:
-    """Return the address of the console for the one who starts a node.
+    """Return the console URL to print when a node starts.
 
-    It signs in with ``root_key``, if this start created one.
+    The URL signs in with ``root_key``, if this start created one.
     """
     record = None if root_key is None else await bridge.run(node.accounts.find, root_key)
     return _address(node, url, None if record is None else record.key_id)

@@ -1,13 +1,13 @@
-"""Serves the pages of the console: static files of this package, read once, at the start.
+"""Serves the console's static files, which are read from this package once at startup.
 
-    GET /                 303 to /console/
-    GET /console/         index.html; while the node starts or stops, a page that says so
-    GET /console/{file}   the file
-    GET /console/texts.json   the file in ``texts/`` for the language that the browser likes best
-    GET /s/-/{file}       the same for the pages of public links, also where the console is off
+    GET /                     303 to /console/
+    GET /console/             index.html; while the node starts or stops, a page that says so
+    GET /console/{file}       the file
+    GET /console/texts.json   the file in ``texts/`` for the browser's preferred language
+    GET /s/-/{file}           the same for the pages of public links, even if the console is off
 
-They need no bearer and hold nothing secret: what they show comes from the API. So they are no rows
-of the route table, and also answer while the node is not ready.
+These files need no authentication and contain no secrets, because their data comes from the API.
+They are therefore not in the route table, and are served even while the node is not ready.
 """
 
 import gzip
@@ -29,7 +29,7 @@ from aeorsync.wire.headers import parse_etags, print_etag
 
 HOME: Final = "/console/"
 FOR_LINKS: Final = "/s/-/"
-"""Where the pages of public links have their parts; no link has such an address."""
+"""The URL prefix of the assets of public link pages. No link has such a URL."""
 _LINKS: Final = "/s/"
 _INDEX: Final = "index.html"
 _TEXTS: Final = "texts.json"
@@ -45,7 +45,7 @@ _TYPES: Final = {
     "webmanifest": "application/manifest+json",
     "woff2": "font/woff2",
 }
-"""Media types by ending. Tables of the system may lack some, or have others."""
+"""Media types by file extension. The system's tables may be incomplete or different."""
 _METHODS: Final = ("GET", "HEAD")
 _POLICY: Final = (
     "default-src 'self'; img-src 'self' blob:; media-src 'self'; frame-src blob:; "
@@ -91,15 +91,15 @@ class Pages:
     """The pages of the console."""
 
     def __init__(self, *, has_console: bool = True) -> None:
-        """Read all files, so that an update of the package does not mix old ones with new ones."""
-        # Whether there is more than what the pages of public links need.
+        """Read all files now, so that a package upgrade cannot mix old and new files."""
+        # Whether the console is served, in addition to the assets of public links.
         self.has_console = has_console
         self._files = dict(_read(files("aeorsync") / "console" / "static"))
 
     def respond(self, scope: Scope, waiting: str | None) -> Response | None:
-        """Answer a request for a page; None for any other request.
+        """Return the response to a request for a page, or None for any other request.
 
-        ``waiting`` says why the node does not answer yet or any more; None while it is ready.
+        ``waiting`` explains why the node is not ready. It is None while the node is ready.
         """
         path = scope["raw_path"].decode("latin-1")
         if path.startswith(_LINKS):
@@ -122,7 +122,7 @@ class Pages:
         if name != _TEXTS:
             return self._files.get(name)
         liked = dict(scope["headers"]).get(b"accept-language", b"")[:_MAX_LANGUAGES]
-        # Browsers name the best one first.
+        # Browsers list the preferred language first.
         tags = [
             one.partition(";")[0].strip().lower() for one in liked.decode("latin-1").split(",")
         ]
@@ -149,13 +149,13 @@ def _read(folder: Traversable, above: str = "") -> Iterator[tuple[str, _File]]:
 
 
 def _wait(reason: str) -> Response:
-    """Return a page that says why the node does not answer, and loads itself again."""
+    """Return a page that explains why the node is not ready, and reloads itself."""
     fields = {**FIELDS, "Refresh": _SECONDS, "Retry-After": _SECONDS}
     return Response(_WAITING.format(escape(reason)), 503, fields, _TYPES["html"])
 
 
 def _send(file: _File, asked: dict[bytes, bytes]) -> Response:
-    # Weak, since it stands for the compressed bytes, too.
+    # The ETag is weak because it also covers the compressed form.
     fields = {**FIELDS, "ETag": f"W/{print_etag(file.tag)}", "Vary": "Accept-Encoding"}
     if file.language is not None:
         fields |= {"Content-Language": file.language, "Vary": "Accept-Encoding, Accept-Language"}

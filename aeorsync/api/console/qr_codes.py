@@ -16,10 +16,10 @@ routes = Routes()
 
 
 class QrText(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What a QR code is to say.
+    """The content of a QR code.
 
     Attributes:
-        text: At most some 2,900 bytes.
+        text: The text to encode, at most about 2,900 bytes.
     """
 
     text: str
@@ -27,20 +27,20 @@ class QrText(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @routes.add("POST", "/console/qr", access=Access.USER, request=QrText, media=(MEDIA,))
 async def draw(call: Call) -> Response:
-    """Draw a text as a QR code. In the body, since what it says may be a secret."""
+    """Render text as a QR code. The text is sent in the body because it may be secret."""
     request = await call.body(QrText, limits.MAX_LOGIN_JSON)
     picture = await bridge.run(_drawn, request.text)
     return Response(picture, media_type=MEDIA, headers=NO_STORE)
 
 
 def _drawn(text: str) -> bytes:
-    import segno  # noqa: PLC0415  # for this alone
+    import segno  # noqa: PLC0415  # only needed here
 
     out = BytesIO()
     try:
         drawn = segno.make(text, error="l", micro=False)
-        # Without a size of its own, it fills the place that it gets.
+        # Without a fixed size, the image scales to its container.
         drawn.save(out, kind="svg", xmldecl=False, border=2, light="#fff", omitsize=True)
-    except ValueError as error:  # also what is too long
+    except ValueError as error:  # also raised for text that is too long
         raise BadRequestError("no QR code can say this") from error
     return out.getvalue()

@@ -1,8 +1,8 @@
-"""`/console/session`: signs a browser in to the console, tells who is signed in, and signs out.
+"""`/console/session`: signs a browser in and out, and reports who is signed in.
 
-The browser gets the token of a login session in a cookie (`api.request.credentials`). The
-session ends when the person signs out, when its key is revoked or expires, and when nobody used it
-for as long as a refresh token lives.
+The browser receives the token of a login session in a cookie (`api.request.credentials`). The
+session ends when the user signs out, when its key is revoked or expires, or when it has been idle
+for the lifetime of a refresh token.
 """
 
 from uuid import UUID
@@ -41,12 +41,12 @@ routes = Routes()
 
 
 class SignIn(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What a person signs in with: one of these.
+    """The credentials for signing in. Set either ``key`` or ``link``.
 
     Attributes:
-        key: The whole text of an API key, or a short code that stands for one.
-        link: What stands after ``#sign-in=`` in a link that signs in once; also such a code.
-        name: What the key of a code is to be called: that of the device.
+        key: A full API key, or an invitation code.
+        link: The text after ``#sign-in=`` in a single-use sign-in link, or an invitation code.
+        name: The device name, used as the label of the key that an invitation code creates.
     """
 
     key: str = ""
@@ -55,18 +55,19 @@ class SignIn(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Session(msgspec.Struct, frozen=True, kw_only=True):
-    """Who is signed in, and at which node.
+    """The signed-in user and the node.
 
     Attributes:
-        username: The user of the key.
-        label: The label of the key.
-        key_id: The key; null where auth is disabled.
-        is_root: Whether it is root, without rules.
-        expires_at: When the key expires, and the session with it; null if never.
-        node_url: Base URL at which others reach the node; if it knows none, that of the browser.
-        node_id: Names the node.
-        node_name: Names the node for people.
-        version: Version of the node.
+        username: The user that the key belongs to.
+        label: Label of the key.
+        key_id: Id of the key. Null if authentication is disabled.
+        is_root: Whether the key is a root key without rules.
+        expires_at: When the key, and with it the session, expires. Null if it never does.
+        node_url: Base URL at which others reach the node. If unknown, the URL that the browser
+            used.
+        node_id: Id of the node.
+        node_name: Name of the node.
+        version: Software version of the node.
     """
 
     username: str | None
@@ -82,7 +83,7 @@ class Session(msgspec.Struct, frozen=True, kw_only=True):
 
 @routes.add("POST", "/console/session", access=Access.GUEST, request=SignIn, tells=(_COOKIE,))
 async def sign_in(call: Call) -> Json[Session]:
-    """Sign a browser in: the answer sets a cookie."""
+    """Sign a browser in. The response sets a cookie."""
     node = call.node
     asked = await call.body(SignIn, limits.MAX_LOGIN_JSON)
     if node.is_open:
@@ -107,7 +108,7 @@ async def sign_in(call: Call) -> Json[Session]:
 
 
 async def _check_link(call: Call, code: str) -> KeyRecord:
-    """Use up a link, and return the record of its API key."""
+    """Redeem a sign-in link and return the record of its API key."""
     node = call.node
     key_id = node.sign_in_links.take(code, node.wall.monotonic())
     record = None if key_id is None else await bridge.run(node.accounts.by_id, key_id)
@@ -122,19 +123,19 @@ async def _check_link(call: Call, code: str) -> KeyRecord:
 
 @routes.add("GET", "/console/session", access=Access.GUEST, tells=(_COOKIE,))
 async def show_session(call: Call) -> Json[Session | None]:
-    """Tell who is signed in; null if nobody is."""
+    """Get the current session, or null if no one is signed in."""
     if call.caller is ANONYMOUS:
         return json_response(None, headers=NO_STORE)
     reply = await _tell(call, call.caller)
     if call.caller.session is not None:
-        # The browser counts the life of the cookie from now on.
+        # Renew the cookie's lifetime.
         reply.headers["Set-Cookie"] = format_cookie(call.request.scope, call.caller.session.text)
     return reply
 
 
 @routes.add("DELETE", "/console/session", access=Access.GUEST, status=204, tells=(_COOKIE,))
 async def sign_out(call: Call) -> Response:
-    """Sign out: all nodes refuse the cookie from then on."""
+    """Sign out. All nodes then reject the cookie."""
     if call.caller.session is not None:
         await bridge.await_result(call.node.accounts.chains.end(call.caller.session))
     return Response(status_code=204, headers={"Set-Cookie": format_cookie(call.request.scope, "")})

@@ -1,4 +1,4 @@
-"""`POST /system/gc`: collects garbage now, while the node goes on serving."""
+"""`POST /system/gc`: collects garbage immediately, while the node keeps serving."""
 
 import msgspec
 
@@ -12,20 +12,20 @@ routes = Routes()
 
 
 class GcReply(msgspec.Struct, frozen=True):
-    """What a collection did, or would do.
+    """The result of a garbage collection or a dry run.
 
     Attributes:
-        versions_scanned: Versions that were looked at.
-        live_entries: Entries of the live tree.
-        garbage_entries: Chunks and tree nodes that nothing refers to.
-        reclaimed_bytes: Stored bytes of those chunks.
-        duration_ms: How long it took.
-        dry_run: Whether nothing was changed.
-        garbage_chunks: The chunks among them.
-        garbage_nodes: The tree nodes among them.
-        freed_bytes: Bytes given back to the file system.
-        packs: Pack files that were rewritten or removed.
-        held_back: Why some or all of it was not collected; null when all was.
+        versions_scanned: Number of versions scanned.
+        live_entries: Number of entries in the live tree.
+        garbage_entries: Number of unreferenced chunks and tree nodes.
+        reclaimed_bytes: Stored size of the unreferenced chunks in bytes.
+        duration_ms: Duration of the collection.
+        dry_run: Whether this was a dry run, which changes nothing.
+        garbage_chunks: Number of unreferenced chunks.
+        garbage_nodes: Number of unreferenced tree nodes.
+        freed_bytes: Bytes returned to the file system.
+        packs: Number of pack files that were rewritten or removed.
+        held_back: The reason why some or all garbage was not collected. Null if all was.
     """
 
     versions_scanned: int
@@ -58,7 +58,7 @@ class GcReply(msgspec.Struct, frozen=True):
 async def gc(call: Call) -> Json[GcReply]:
     """Collect garbage.
 
-    Answers when it is done.
+    The response is sent when the collection has finished.
     """
     query = Query.of(call)
     days = query.integer("backup_days", 0)

@@ -13,23 +13,22 @@ routes = Routes()
 @routes.add("HEAD", "/system/health", access=Access.OPEN, needs_ready=False, is_watched=True)
 @routes.add("GET", "/system/health", access=Access.OPEN, needs_ready=False, is_watched=True)
 async def health(call: Call) -> Json[HealthReply]:
-    """How the node is: by its disk, by exposed keys, and whether its cluster accepts it."""
+    """Get the node's health, based on its disk, exposed keys and cluster membership."""
     if call.node.member.shut_out.reason is not None:
         return json_response(HealthReply("unhealthy", __version__))
     status = disk_status(await bridge.run(disk_use, call.node.folder))
     if status == "healthy" and any(key.is_valid for key in call.node.files.exposed.found):
-        status = "degraded"  # why, and where, only root learns: GET /sync/status
+        status = "degraded"  # only root sees the details, in GET /sync/status
     return json_response(HealthReply(status, __version__))
 
 
 @routes.add("HEAD", "/system/ready", access=Access.OPEN)
 @routes.add("GET", "/system/ready", access=Access.OPEN)
 async def ready(call: Call) -> Json[ReadyReply]:
-    """Whether the node is ready: 503 while it starts, stops, lacks data, or is shut out.
+    """Check readiness: 503 while the node starts, stops, lacks data or is excluded.
 
-    While it starts and stops, `api.web.startup_gate` answers.
-
-    Balancers had better ask another node then.
+    During startup and shutdown, `api.web.startup_gate` responds. After a 503, load balancers
+    should use another node.
     """
     if reason := call.node.member.shut_out.reason:
         raise UnavailableError(f"not ready: {reason}")

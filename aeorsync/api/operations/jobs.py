@@ -1,8 +1,8 @@
-"""Runs the tasks of a node. A task has a type and arguments; `JOBS` has the function of each type.
+"""Runs the background tasks of a node. `JOBS` maps each task type to its function.
 
 gc         collects garbage
 cleanup    deletes snapshots past their retention, expired login sessions, and old keys
-snapshot   makes a snapshot, unless the latest one has the same tree
+snapshot   takes a snapshot, unless the latest one has the same tree
 verify     reads all data, quarantines damaged chunks, and fetches them again from peers
 reindex    does nothing: this node has no indexes
 """
@@ -30,13 +30,13 @@ from aeorsync.storage.store.base import BACKUP_DAYS
 
 
 class GcArgs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """How to collect garbage.
+    """Options for garbage collection.
 
     Attributes:
-        dry_run: Only tell what would be collected.
-        deleted: Collect the bytes of deleted files, too.
-        backup_days: How old a backup of a shared store's database may be that has to find its
-            bytes. With 0, neither a backup nor a standby that is behind does.
+        dry_run: Only report what would be collected.
+        deleted: Also collect the data of deleted files.
+        backup_days: Keep the data that backups of a shared store's database need, for backups up
+            to this many days old. With 0, no data is kept for backups or for a lagging standby.
     """
 
     dry_run: bool = False
@@ -45,11 +45,11 @@ class GcArgs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class NoArgs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Nothing to say."""
+    """The arguments of a task that takes none."""
 
 
 class ReindexArgs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What an AeorDB node is told to index; nothing here heeds it."""
+    """AeorDB's reindexing options. They are accepted and ignored."""
 
     path: str = "/"
     force: bool = False
@@ -59,13 +59,13 @@ class ReindexArgs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Cleaned(msgspec.Struct, frozen=True):
-    """What a cleanup forgot.
+    """The result of a cleanup.
 
     Attributes:
-        tokens_cleaned: Login sessions that had expired.
-        links_cleaned: Always 0: there are no magic links.
-        snapshots_pruned: Snapshots that had outlived their retention.
-        keys_cleaned: API keys that have not worked for 90 days.
+        tokens_cleaned: Number of expired login sessions removed.
+        links_cleaned: Always 0, because there are no magic links.
+        snapshots_pruned: Number of snapshots removed after their retention period.
+        keys_cleaned: Number of API keys removed after being invalid for 90 days.
     """
 
     tokens_cleaned: int
@@ -77,12 +77,12 @@ class Cleaned(msgspec.Struct, frozen=True):
 def announce(node: Node, kind: str, payload: object) -> None:
     """Send an event to all event streams. Call it only in the event loop."""
     node.bulletins.post(kind, node.wall.now_ms(), payload)
-    # A commit without changes only wakes the streams, which then read the bulletins.
+    # An empty commit only wakes the streams, which then read the transient events.
     node.bus.publish(Committed(node.repository.head, ()))
 
 
 def announce_placement(node: Node, digest: str, moves: Moves) -> None:
-    """Send an event about which nodes keep what, and how far this one is with it."""
+    """Publish an event about content placement and this node's progress with it."""
     placement = node.repository.placement
     away = {"failed": sorted(placement.failed), "leaving": sorted(placement.leaving)}
     facts = {"digest": digest, "is_complete": moves.is_complete, "lacking": moves.lacking}
@@ -109,7 +109,7 @@ async def collect(
 
 
 def summary(found: Collected, how: GcArgs, seconds: float) -> dict[str, Any]:
-    """Return what both the event and the answer tell of a collection."""
+    """Return the collection statistics shared by the event and the response."""
     return {
         "versions_scanned": found.versions,
         "live_entries": found.live_entries,
@@ -124,7 +124,7 @@ async def clean_up(node: Node) -> Cleaned:
     """Delete snapshots, login sessions and keys that have expired."""
     now_ms = await bridge.run(node.repository.proven.now_ms)
     pruned = await bridge.run(snapshots.prune_snapshots, node.repository, now_ms)
-    # Every node of the cluster does this; deleting the same record on several does no harm.
+    # Every node does this. Deleting the same record on several nodes is harmless.
     sessions, keys = await bridge.await_result(await bridge.run(node.accounts.sweep, now_ms))
     return Cleaned(sessions, links_cleaned=0, snapshots_pruned=pruned, keys_cleaned=keys)
 
@@ -197,7 +197,7 @@ def runner(node: Node) -> Run:
 
 
 async def open_board(node: Node) -> None:
-    """Load the tasks and the timetable of a node, and let it accept tasks."""
+    """Load the tasks and the schedule of a node, and start accepting tasks."""
     book = await bridge.run(TaskBook, node.repository, node.wall.now_ms())
     cron = await bridge.run(CronBook, node.repository)
 

@@ -27,11 +27,11 @@ routes = Routes()
 
 
 class CyclesReply(msgspec.Struct, frozen=True):
-    """Cycles, newest first.
+    """A page of sync cycles, newest first.
 
     Attributes:
         items: The cycles.
-        more: Whether there are older ones; ask for them with the last id as ``before``.
+        more: Whether there are older cycles. Pass the last id as ``before`` to get them.
     """
 
     items: list[CycleRow]
@@ -39,13 +39,13 @@ class CyclesReply(msgspec.Struct, frozen=True):
 
 
 class SyncHealthReply(msgspec.Struct, frozen=True, rename="camel"):
-    """Whether the node is in step with its peers.
+    """Whether the node is in sync with its peers.
 
     Attributes:
-        healthy: Whether data comes from every peer that is not paused.
-        unhealthy_nodes: Node ids of those from which it does not.
-        laggy_nodes: Node ids of those from which it comes too slowly.
-        avg_lag_ms: How far behind the others we are, on average.
+        healthy: Whether data is arriving from every peer that is not paused.
+        unhealthy_nodes: Ids of the peers from which no data is arriving.
+        laggy_nodes: Ids of the peers from which data is arriving too slowly.
+        avg_lag_ms: Average lag of this node behind its peers.
     """
 
     healthy: bool
@@ -57,7 +57,7 @@ class SyncHealthReply(msgspec.Struct, frozen=True, rename="camel"):
 @routes.add("GET", "/system/metrics", access=Access.USER, media=("text/plain",), is_watched=True)
 @routes.add("GET", "/metrics", access=Access.USER, media=("text/plain",), is_watched=True)
 async def show_metrics(call: Call) -> Response:
-    """Everything that is counted, for Prometheus."""
+    """Get all metrics in the Prometheus text format."""
     permissions.require_node_access(call)
     node = call.node
     peers = node.member.peers()
@@ -80,7 +80,7 @@ async def show_metrics(call: Call) -> Response:
 
 
 def _progress(member: Member, peers: list[PeerState]) -> dict[int, PeerProgress]:
-    """Return how far behind this node each peer is that says so. Blocking."""
+    """Return the replication progress of each peer that reports it. Blocking."""
     told = ((peer.node_id, member.guarantees.progress(peer.node_id)) for peer in peers)
     return {node_id: progress for node_id, progress in told if progress is not None}
 
@@ -93,7 +93,7 @@ def _render(node: Node, facts: Facts) -> bytes:
 
 @routes.add("GET", "/sync/health")
 async def show_health(call: Call) -> Json[SyncHealthReply]:
-    """Whether this node is in step with its peers."""
+    """Check whether this node is in sync with its peers."""
     verdict = _verdict(call.node)
     return json_response(
         SyncHealthReply(verdict.is_healthy, verdict.unhealthy, verdict.laggy, verdict.mean_lag_ms)
@@ -121,7 +121,7 @@ def _verdict(node: Node) -> SyncHealth:
     ),
 )
 async def show_history(call: Call) -> Json[CyclesReply]:
-    """Past cycles with each peer, newest first."""
+    """List past sync cycles with each peer, newest first."""
     query = Query.of(call)
     limit = query.integer("limit", 1, DEFAULT_LIMIT) or DEFAULT_LIMIT
     if limit > MAX_LIMIT:

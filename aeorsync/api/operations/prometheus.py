@@ -46,7 +46,7 @@ def sums(counters: Counters) -> dict[str, float]:
 
 
 def _counted(counters: Counters) -> Iterator[Metric]:
-    """Yield the counters, and figures of the process. Blocking."""
+    """Yield the counters and the process metrics. Blocking."""
     with counters.lock:
         yield HistogramMetricFamily(
             "aeorsync_commit_seconds",
@@ -93,7 +93,7 @@ def render(counters: Counters, facts: Facts, repository: Repository, wall: WallC
 
 
 class _Once(Collector):
-    """Gives metrics that were collected before."""
+    """A collector that returns previously collected metrics."""
 
     def __init__(self, families: Iterable[Metric]) -> None:
         self._families = families
@@ -154,7 +154,7 @@ def _peer_families(facts: Facts) -> Iterator[Metric]:
 
 
 def _replication_families(facts: Facts) -> Iterator[Metric]:
-    """Yield how far the peers are with what was written here, under the names that TopGun has."""
+    """Yield the peers' progress in replicating local writes, under TopGun's metric names."""
     verdict, waiting = facts.verdict, facts.waiting_clients
     yield _gauge("replication_healthy", "As aeorsync_healthy.", int(verdict.is_healthy))
     yield _gauge(
@@ -204,7 +204,7 @@ def _search_families(search: SearchState | None) -> Iterator[Metric]:
 
 
 def _placement_families(moves: Moves, repository: Repository) -> Iterator[Metric]:
-    """Yield what has to move where folders limit their copies."""
+    """Yield metrics on the data that must move in folders with a limited number of copies."""
     yield _gauge("placement_lacking_files", "Files still to be fetched.", moves.lacking)
     yield _gauge("placement_lacking_bytes", "Their size.", moves.lacking_bytes)
     yield _gauge("placement_spare_files", "Files that belong on other nodes.", moves.spare)

@@ -1,7 +1,7 @@
-"""`GET /system/stats`: figures of the node for people and dashboards; and `POST /system/repair`.
+"""`GET /system/stats`: node statistics for dashboards. Also `POST /system/repair`.
 
-`/metrics` has the same figures, and more, for Prometheus. Event streams send them every 15 s as
-`metrics`. Sums count from the start of the node; the sizes of the store may be 5 s old or more.
+`/metrics` provides these statistics and more for Prometheus. Event streams send them every 15 s as
+`metrics` events. Totals count from the start of the node. Store sizes may be 5 s old or older.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ routes = Routes()
 
 
 class Identity(msgspec.Struct, frozen=True):
-    """Which node it is. Times are milliseconds since the Unix epoch."""
+    """The identity of the node. Times are milliseconds since the Unix epoch."""
 
     node_id: int
     version: str
@@ -41,10 +41,10 @@ class Identity(msgspec.Struct, frozen=True):
 
 
 class Counts(msgspec.Struct, frozen=True):
-    """How many there are; ``entries`` are files, symlinks and folders, the node's own too.
+    """Object counts. ``entries`` counts files, symlinks and folders, including system entries.
 
     Attributes:
-        system_entries: How many of the entries are the node's own.
+        system_entries: Number of entries that the node uses internally.
     """
 
     entries: int
@@ -58,7 +58,7 @@ class Counts(msgspec.Struct, frozen=True):
 
 
 class Sizes(msgspec.Struct, frozen=True):
-    """Bytes: of chunks as stored, of the database beside them, of the disk below."""
+    """The sizes of the stored chunks, the metadata database and the disk, in bytes."""
 
     chunk_bytes: int
     metadata_bytes: int
@@ -67,13 +67,13 @@ class Sizes(msgspec.Struct, frozen=True):
 
 
 class Throughput(msgspec.Struct, frozen=True):
-    """What was done since the start.
+    """Activity since the node started.
 
     Attributes:
         changes: Entries changed by commits.
         transferred_bytes: Bytes of chunks exchanged with peers.
-        transferred_files: Files that changed by that.
-        waiting: Operations that wait for the next commit.
+        transferred_files: Files changed by those transfers.
+        waiting: Operations waiting for the next commit.
     """
 
     requests: int
@@ -85,13 +85,13 @@ class Throughput(msgspec.Struct, frozen=True):
 
 
 class HealthFacts(msgspec.Struct, frozen=True):
-    """How the node is.
+    """The health of the node.
 
     Attributes:
-        status: By its disk, as `GET /system/health`.
-        in_step: Whether no peer is unhealthy, as `GET /sync/health`.
-        unhealthy_peers: How many peers it has no data from.
-        laggy_peers: How many peers it gets data from too slowly.
+        status: Health of the disk, as in `GET /system/health`.
+        in_step: Whether all peers are healthy, as in `GET /sync/health`.
+        unhealthy_peers: Number of peers from which no data is arriving.
+        laggy_peers: Number of peers from which data is arriving too slowly.
     """
 
     status: str
@@ -101,14 +101,14 @@ class HealthFacts(msgspec.Struct, frozen=True):
 
 
 class Memory(msgspec.Struct, frozen=True):
-    """Bytes that the process takes: in memory, and of addresses."""
+    """The resident and virtual memory of the process, in bytes."""
 
     resident_bytes: int
     virtual_bytes: int
 
 
 class StatsReply(msgspec.Struct, frozen=True):
-    """The node in figures."""
+    """Statistics of the node."""
 
     identity: Identity
     counts: Counts
@@ -119,18 +119,18 @@ class StatsReply(msgspec.Struct, frozen=True):
 
 
 class MendReply(msgspec.Struct, frozen=True):
-    """What looking for damage found, and what became of it.
+    """The result of verifying and repairing the store.
 
     Attributes:
-        chunks: Chunks that were read.
-        chunk_bytes: Stored bytes of them.
-        nodes: Tree nodes that were read.
-        damaged_chunks: Chunks that were damaged, or that files need and that are missing.
-        recovered_chunks: Those of them that a peer gave; the rest is asked for again by and by.
-        damaged_nodes: Tree nodes that were damaged.
-        unreadable_files: The first 1000 files of which no node gave what is missing.
-        peers: How comparing the trees with the peers went.
-        duration_ms: How long all of it took.
+        chunks: Number of chunks read.
+        chunk_bytes: Stored size of those chunks in bytes.
+        nodes: Number of tree nodes read.
+        damaged_chunks: Number of chunks that were damaged, or missing although files need them.
+        recovered_chunks: Number of those chunks recovered from peers. The rest are retried later.
+        damaged_nodes: Number of damaged tree nodes.
+        unreadable_files: The first 1000 files whose missing data no node could supply.
+        peers: The result of comparing trees with the peers.
+        duration_ms: Total duration.
     """
 
     chunks: int
@@ -151,13 +151,13 @@ _recent: "WeakKeyDictionary[Bus[Committed], tuple[float, asyncio.Task[StatsReply
 
 @routes.add("GET", "/system/stats", access=Access.USER)
 async def show(call: Call) -> Json[StatsReply]:
-    """The node in figures."""
+    """Get the statistics of the node."""
     permissions.require_node_access(call)
     return json_response(await figures(call.node))
 
 
 async def figures(node: Node) -> StatsReply:
-    """Collect the figures of the node."""
+    """Collect the statistics of the node."""
     # Only the event loop may read these.
     cycles, peers = list(node.sync_stats.sums.values()), node.member.peers()
     repository, now_ms, streams = node.repository, node.wall.now_ms(), node.bus.listeners
@@ -219,18 +219,18 @@ async def figures(node: Node) -> StatsReply:
 
 
 async def recent_figures(node: Node) -> StatsReply:
-    """Return figures that may be some seconds old, collected once for all event streams."""
+    """Return statistics that may be a few seconds old, shared by all event streams."""
     now = node.wall.monotonic()
     made = _recent.get(node.bus)
     if made is None or not 0 <= now - made[0] < _RECENT_S:
-        # Store the task, not its result: all streams ask at the same moment, and wait for it.
+        # Cache the task, not its result, because all streams request it at the same moment.
         made = _recent[node.bus] = now, asyncio.create_task(figures(node))
     return await asyncio.shield(made[1])
 
 
 @routes.add("POST", "/system/repair")
 async def mend(call: Call) -> Json[MendReply]:
-    """Look for damage, and mend it with the help of peers."""
+    """Check the store for damage and repair it from peers."""
     node = call.node
     began = node.wall.monotonic()
     found: dict[str, Any] = await look_for_damage(node, Control(node.wall.monotonic))

@@ -1,4 +1,4 @@
-"""`/system/tasks` and `/system/cron`: the background tasks of this node, and their timetable."""
+"""`/system/tasks` and `/system/cron`: this node's background tasks and their schedule."""
 
 from typing import Any
 
@@ -20,24 +20,25 @@ routes = Routes()
 
 
 class TaskReply(msgspec.Struct, frozen=True, kw_only=True):
-    """A task.
+    """A background task.
 
     Attributes:
-        id: Names it for ever.
+        id: Permanent id of the task.
         task_type: ``gc``, ``cleanup``, ``snapshot``, ``verify`` or ``reindex``.
-        args: How it is done.
-        status: ``pending``, ``running``, ``completed``, ``failed``, ``cancelled``, or
-            ``interrupted``: the node stopped meanwhile; start the task again.
-        created_at: When it was asked for.
-        started_at: When it was begun.
-        completed_at: When it ended.
-        error: Why it failed or was interrupted.
-        checkpoint: The step that it is at, or ended with.
-        result: What it did.
-        cron: Id of the item of the timetable that started it, or ``overdue``; None if a person
-            did.
-        progress: Share of the present step that is done, 0 to 1; absent when nobody knows.
-        eta_ms: Milliseconds until that step is done; absent when nobody knows.
+        args: Arguments of the task.
+        status: ``pending``, ``running``, ``completed``, ``failed``, ``cancelled`` or
+            ``interrupted``. A task is interrupted if the node stops, and must then be started
+            again.
+        created_at: When the task was submitted.
+        started_at: When the task started.
+        completed_at: When the task ended.
+        error: The reason why the task failed or was interrupted.
+        checkpoint: The current or final step.
+        result: The result of the task.
+        cron: Id of the schedule entry that started the task, or ``overdue``. None if it was
+            started manually.
+        progress: Progress of the current step, from 0 to 1. Absent if unknown.
+        eta_ms: Estimated milliseconds until the current step is done. Absent if unknown.
     """
 
     id: str
@@ -56,13 +57,13 @@ class TaskReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TasksReply(ListReply, frozen=True):
-    """Tasks, the latest first."""
+    """A list of tasks, newest first."""
 
     items: list[TaskReply]
 
 
 class TaskBegun(msgspec.Struct, frozen=True):
-    """A task that waits for its turn."""
+    """A task that has been queued."""
 
     id: str
     task_type: str
@@ -77,14 +78,14 @@ class TaskCancelled(msgspec.Struct, frozen=True):
 
 
 class CronRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """An item for the timetable.
+    """A request to schedule a task.
 
     Attributes:
         task_type: ``gc``, ``cleanup``, ``snapshot``, ``verify`` or ``reindex``.
         schedule: A cron expression of five fields, in UTC.
-        id: Names it; made up when absent.
-        args: How the task is done.
-        enabled: Whether it is done.
+        id: Id of the schedule entry. Generated if omitted.
+        args: Arguments of the task.
+        enabled: Whether the task runs.
     """
 
     task_type: str
@@ -95,7 +96,7 @@ class CronRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class CronChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What to change of an item; what is left out stays."""
+    """Changes to a schedule entry. Omitted fields are unchanged."""
 
     task_type: str | UnsetType = UNSET
     schedule: str | UnsetType = UNSET
@@ -104,15 +105,16 @@ class CronChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class CronReply(msgspec.Struct, frozen=True):
-    """An item of the timetable.
+    """A schedule entry.
 
     Attributes:
-        id: Names it.
-        task_type: What to do.
-        schedule: When: a cron expression, in UTC.
-        args: How.
-        enabled: Whether it is done.
-        next_run_at: When it is due next, in milliseconds since the Unix epoch; null for never.
+        id: Id of the entry.
+        task_type: The type of task to run.
+        schedule: A cron expression, in UTC.
+        args: Arguments of the task.
+        enabled: Whether the task runs.
+        next_run_at: Time of the next run, in milliseconds since the Unix epoch. Null if it will
+            not run.
     """
 
     id: str
@@ -124,13 +126,13 @@ class CronReply(msgspec.Struct, frozen=True):
 
 
 class CronListing(ListReply, frozen=True):
-    """The timetable, by ids."""
+    """The schedule entries, sorted by id."""
 
     items: list[CronReply]
 
 
 class CronRemoved(msgspec.Struct, frozen=True):
-    """An item is out of the timetable."""
+    """The result of deleting a schedule entry."""
 
     id: str
     deleted: bool
@@ -138,14 +140,14 @@ class CronRemoved(msgspec.Struct, frozen=True):
 
 @routes.add("GET", "/system/tasks", parameters=BY_NAME)
 async def list_tasks(call: Call) -> Json[TasksReply]:
-    """List the tasks, the latest first."""
+    """List the tasks, newest first."""
     reply = TasksReply([_task(call.node, task) for task in call.node.tasks.all()])
     return list_response(call, reply, lambda one: one.id)
 
 
 @routes.add("GET", "/system/tasks/{id}", errors=(NotFoundError,))
 async def show_task(call: Call) -> Json[TaskReply]:
-    """Show a task."""
+    """Get a task."""
     return json_response(_task(call.node, call.node.tasks.get(_id(call))))
 
 
@@ -157,7 +159,7 @@ async def show_task(call: Call) -> Json[TaskReply]:
     is_local=True,
 )
 async def cancel_task(call: Call) -> Json[TaskCancelled]:
-    """Cancel a task that waits or runs."""
+    """Cancel a pending or running task."""
     task = await call.node.tasks.cancel(_id(call))
     return json_response(TaskCancelled(task.id, task.status))
 
@@ -179,7 +181,7 @@ async def begin_gc(call: Call) -> Json[TaskBegun]:
     "POST", "/system/tasks/verify", errors=(ConflictError,), parameters=(ID,), is_local=True
 )
 async def begin_verify(call: Call) -> Json[TaskBegun]:
-    """Look for damage in the background, and mend it with the help of peers."""
+    """Check the store for damage in the background and repair it from peers."""
     return await _begin(call, "verify", {})
 
 
@@ -192,22 +194,22 @@ async def begin_verify(call: Call) -> Json[TaskBegun]:
     is_local=True,
 )
 async def begin_reindex(call: Call) -> Json[TaskBegun]:
-    """Index anew; there is nothing to index here, so it does nothing."""
+    """Start a reindex task, which does nothing because there is nothing to index."""
     return await _begin(call, "reindex", await _args(call, ReindexArgs))
 
 
 @routes.add("POST", "/system/tasks/cleanup", parameters=(ID,), is_local=True)
 async def clean(call: Call) -> Json[Cleaned]:
-    """Forget what has outlived its time.
+    """Remove expired snapshots, login sessions and keys.
 
-    That is snapshots, login sessions and keys that have expired. Answers when it is done.
+    The response is sent when the cleanup has finished.
     """
     return json_response(await clean_up(call.node))
 
 
 @routes.add("GET", "/system/cron", parameters=BY_NAME)
 async def list_items(call: Call) -> Json[CronListing]:
-    """List what is done by the clock."""
+    """List the scheduled tasks."""
     items = call.node.tasks.timetable.all()
     reply = CronListing([_item(call.node, item) for item in items])
     return list_response(call, reply, lambda one: one.id)
@@ -223,7 +225,7 @@ async def list_items(call: Call) -> Json[CronListing]:
     is_local=True,
 )
 async def add_item(call: Call) -> Json[CronReply]:
-    """Do something by the clock."""
+    """Schedule a task."""
     request = await call.body(CronRequest)
     item = CronItem(
         id=str(randomness.uuid()) if request.id is None else request.id,
@@ -246,14 +248,14 @@ async def add_item(call: Call) -> Json[CronReply]:
     is_local=True,
 )
 async def change_item(call: Call) -> Json[CronReply]:
-    """Change what is done by the clock."""
+    """Update a scheduled task."""
     request = await call.body(CronChange)
     fields = {name: getattr(request, name) for name in CronChange.__struct_fields__}
     changes = {name: value for name, value in fields.items() if value is not UNSET}
 
     def change(book: CronBook) -> CronItem:
         item = msgspec.structs.replace(book.get(_id(call)), **changes)
-        if changes.keys() & {"task_type", "args"}:  # older versions took unknown arguments
+        if changes.keys() & {"task_type", "args"}:  # older versions accepted unknown arguments
             check_job(item.task_type, item.args)
         book.change(item)
         return item
@@ -265,7 +267,7 @@ async def change_item(call: Call) -> Json[CronReply]:
     "DELETE", "/system/cron/{id}", errors=(NotFoundError,), parameters=(ID,), is_local=True
 )
 async def remove_item(call: Call) -> Json[CronRemoved]:
-    """Stop doing something by the clock."""
+    """Delete a scheduled task."""
     item_id = _id(call)
     await call.node.tasks.changing(lambda book: book.remove(item_id))
     return json_response(CronRemoved(item_id, deleted=True))

@@ -1,1 +1,1 @@
-"""Queries: which files there are, and what changes about the answer."""
+"""File queries, and live queries that stream changes to their results."""

@@ -1,22 +1,25 @@
-"""Live queries: event streams that tell what matches a query, and then what changes about that.
+"""Live queries: event streams that report the matches of a query, and then changes to them.
 
-A client has what matches in one tree. On the way to a later tree, the entries that differ are
-looked at as they were and as they are: each that matches before, after or both is one event. The
-first way begins at the empty tree, so all that matches enters. No list of matches is kept.
+A client holds the matches in one tree. To move it to a later tree, each entry that differs is
+tested in its old and its new state. An entry that matches in either state produces one event. The
+first transition starts from the empty tree, so every match enters. The server keeps no list of
+matches.
 
-    enter     an entry matches now
-    update    it still does, and something that the client is told of it has changed
-    leave     it does not match any more, was deleted or moved, or is hidden from the caller now
-    ready     the client has everything up to the present; once in each connection
-    reset     the client has to forget everything; all that matches enters anew
+    enter     an entry now matches
+    update    the entry still matches, and a field that the client receives has changed
+    leave     the entry no longer matches, was deleted or moved, or is now hidden from the caller
+    ready     the client has caught up; sent once per connection
+    reset     the client must discard its state; all matches enter again
 
-The id of an event names both trees, and how many events between them the client has. Who comes
-back with it gets the rest, and goes on from the later tree. Trees are kept for a while
-(`Node.told`); where one is gone, or was never there, the client gets a ``reset``.
+An event id identifies both trees and the number of events between them that the client has
+received. A client that reconnects with the id receives the remaining events and continues from the
+later tree. Trees are retained for a while. If a tree is no longer retained or never existed, the
+client receives a ``reset``.
 
-A name of a tree is a keyed hash, which also covers the query and the caller's access. So it tells
-that something hidden has changed, but not what, and is worth nothing for another query or after a
-change of rules. It is the same on all nodes, so a client may go on at any that has the same tree.
+A tree is named by a keyed hash that also covers the query and the caller's permissions. The name
+reveals that a hidden entry has changed, but not which. It is useless for another query or after a
+change of rules. It is the same on all nodes, so a client can resume on any node that has the same
+tree.
 """
 
 import asyncio
@@ -62,20 +65,20 @@ _NAME_BYTES: Final = 8
 _PAUSE_S: Final = 1.0
 _CONTEXT: Final = "aeorsync 2026 trees in event ids of live queries v1"
 ROWS: Final = 500
-"""Changes that are read at a time. A step with fewer is read once for all streams."""
+"""Number of changes read at a time. A step with fewer is read once for all streams."""
 PACE_S: Final = 0.1
 _STEPS: Final = 8
 
 Changed: TypeAlias = tuple[bytes, bytes | None, bytes | None]
-"""The key of an entry, and its data before and after; None where there was none."""
+"""The key of an entry, and its data before and after. None means no entry."""
 
 
 class Left(msgspec.Struct, frozen=True):
-    """An entry that does not match any more.
+    """An entry that no longer matches.
 
     Attributes:
-        path: Where it was.
-        entry_type: 2 file, 3 folder, 8 symlink: what it was.
+        path: The former path of the entry.
+        entry_type: Its former type: 2 for a file, 3 for a folder, 8 for a symlink.
     """
 
     path: TreePath
@@ -97,7 +100,8 @@ async def _stream(call: Call, question: Question, last: str | None) -> AsyncGene
         client = _Client(call.node, question, call.share.owner)
         for event in await bridge.run(client.begin, last):
             yield event
-        # A turn checks the key. Nothing is sent between it and the read: a client can delay that.
+        # Each wakeup checks the key. Send nothing between the check and the read, because a client
+        # can delay a send.
         while (turn := await watch.next_wakeup(waits=client.is_current)) is not None:
             client.follow(watch.access)
             events = await client.news()
@@ -113,7 +117,7 @@ async def _stream(call: Call, question: Question, last: str | None) -> AsyncGene
 
 @dataclass(frozen=True)
 class _Sight:
-    """What a client may be told: a query, and the names of trees that belong to it."""
+    """A client's query, with the secret from which its tree names are derived."""
 
     question: Question
     secret: bytes
@@ -130,21 +134,21 @@ class _Sight:
 
 @dataclass(slots=True)
 class _Way:
-    """The way of a client from one tree to a later one."""
+    """The transition of a client from one tree to a later one."""
 
     end: Head  # the later tree
-    # The trees that have to be read for it; none if all that differs was read.
+    # The trees that must be read. Empty if all differences have already been read.
     trees: tuple[Head, ...]
-    changes: Iterator[Changed]  # what differs and was not looked at yet
-    before: _Sight  # what the client could be told at its beginning
-    after: _Sight  # what it can be told now
+    changes: Iterator[Changed]  # the differences that are not processed yet
+    before: _Sight  # the query and permissions at the start
+    after: _Sight  # the current query and permissions
     name: str  # names both trees in event ids
-    told: int = 0  # events that were made
-    known: int = 0  # events that the client had when it came back
+    told: int = 0  # number of events generated
+    known: int = 0  # number of events that the client had when it reconnected
 
 
 class _Client:
-    """Makes the events for one client, and knows what it has."""
+    """Produces the events for one client and tracks its position."""
 
     def __init__(self, node: Node, question: Question, owner: bytes = b"") -> None:
         self._node = node
@@ -157,19 +161,19 @@ class _Client:
 
     @property
     def is_current(self) -> bool:
-        """Whether the client has everything, and was told so."""
+        """Whether the client has caught up and has received ``ready``."""
         root = self._node.repository.head.root
         return self._is_ready and self._way is None and _root(self._at) == root
 
     @property
     def mark(self) -> str:
-        """The event id that stands for what the client has."""
+        """The event id of the client's current position."""
         if self._way is not None:
             return f"{self._way.name}-{max(self._way.told, self._way.known)}"
         return f"{2 * self._sight.name(_root(self._at))}-0"
 
     def begin(self, last: str | None) -> list[bytes]:
-        """Find out where the client goes on; returns the first events. Blocking."""
+        """Determine where the client resumes, and return the first events. Blocking."""
         present = self._steps.present()
         if last is None:
             self._way = self._between(None, present)
@@ -184,7 +188,7 @@ class _Client:
         return self._reset(present)
 
     def follow(self, access: Access) -> None:
-        """Go on under other rules, if the caller has others now."""
+        """Continue under the caller's new rules, if they have changed."""
         before = self._sight
         if access is before.question.access:
             return
@@ -200,7 +204,7 @@ class _Client:
             self._way = None
 
     async def news(self) -> Iterable[bytes]:
-        """Return the next events; none if there are none now."""
+        """Return the next events, which may be none."""
         try:
             if self._way is None and self._at is not None:
                 step = await self._steps.after(self._at)
@@ -235,7 +239,7 @@ class _Client:
     def _between(
         self, start: Head | None, end: Head, changes: list[Changed] | None = None
     ) -> _Way:
-        """Return the way between two trees, of which all changes may be known."""
+        """Return the transition between two trees, using ``changes`` if they are known."""
         trees = tuple(head for head in (start, end) if head is not None and changes is None)
         found = self._differences(start, end) if changes is None else iter(changes)
         name = self._sight.name(_root(start)) + self._sight.name(end.root)
@@ -289,45 +293,45 @@ def _root(head: Head | None) -> bytes:
 
 
 class LostTreeError(Exception):
-    """A former tree is not kept any more, so its client has to begin anew."""
+    """A past tree is no longer retained, so its client must start over."""
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """The way from one tree to a later one."""
+    """A later tree and the changes that lead to it."""
 
     head: Head
-    changes: list[Changed] | None  # what differs; None if that is too much to be kept for all
+    changes: list[Changed] | None  # None if there are too many to cache
 
 
 class Steps:
-    """Compares each tree with the one before, once for all streams. Belongs to one event loop.
+    """Diffs consecutive trees once for all streams. Used on a single event loop.
 
-    Each commit makes a new tree. The first stream that asks takes the newest, compares it with its
-    own, and keeps the difference for the others, which ask for the same. So all streams go on
-    together, and a thousand of them cost little more than one. While many commits follow one
-    another, a step is made every `PACE_S`.
+    Each commit creates a new tree. The first stream to request a step diffs the newest tree
+    against its own, and caches the result for the other streams. All streams therefore advance
+    together, and a thousand cost little more than one. Under a steady flow of commits, one step is
+    computed every `PACE_S`.
     """
 
     def __init__(self, repository: Repository, told: PinnedViews) -> None:
         self._repository = repository
         self._told = told
         self._turn = asyncio.Lock()
-        self._steps: dict[bytes, Step] = {}  # by the root from which they lead
+        self._steps: dict[bytes, Step] = {}  # by starting root hash
         self._newest: Head | None = None
         self._next_look = 0.0
 
     def present(self) -> Head:
-        """Return the present head, whose tree is kept from now on. Blocking."""
+        """Return the current head, and retain its tree from now on. Blocking."""
         view = self._repository.view()
         self._told.put(view)
         return view.head
 
     async def after(self, at: Head) -> Step | None:
-        """Return the next step from a tree; None if it is the present one.
+        """Return the next step from a tree, or None if the tree is current.
 
         Raises:
-            LostTreeError: The tree is not kept any more.
+            LostTreeError: The tree is no longer retained.
         """
         if self._repository.head.root == at.root and self._told.touch(at):
             return None
@@ -357,16 +361,16 @@ class Steps:
 
     @contextmanager
     def reading(self, *heads: Head) -> Iterator[None]:
-        """Read the trees of former heads in this block.
+        """Read the trees of past heads in this block.
 
         Raises:
-            LostTreeError: One is not kept any more.
+            LostTreeError: One of the trees is no longer retained.
         """
         self._keep(heads)
         try:
             yield
         except CorruptError:
-            self._keep(heads)  # else a node is missing because its tree was given up just now
+            self._keep(heads)  # the tree may have just been released
             raise
 
     def _keep(self, heads: tuple[Head, ...]) -> None:

@@ -1,14 +1,15 @@
-"""`POST /query`: finds files, folders and symlinks at any depth of a folder.
+"""`POST /query`: finds files, folders and symlinks at any depth in a folder.
 
-    by name, ascending    reads the tree from the cursor on, up to the end of the page
-    any other order       walks the folder once and sorts it. The sorted keys are kept for the next
-                          pages (`SortedFolders`), until something in the folder changes. Of very
-                          many only some hundred thousand are kept; then it is walked again.
+    by name, ascending    reads the tree from the cursor to the end of the page
+    any other order       walks the folder once and sorts it. The sorted keys are cached for later
+                          pages (`SortedFolders`) until the folder changes. At most a few hundred
+                          thousand are cached; beyond those, the folder is walked again.
 
-A cursor is the value and the path of the last entry: `1024/docs/a.txt`. So it means the same on
-all nodes, and what stays as it is from the first page to the last is listed exactly once.
+A cursor is the sort value and path of the last entry, such as `1024/docs/a.txt`. It therefore
+works on all nodes, and an entry that is unchanged throughout the pagination is listed exactly
+once.
 
-With `Accept: text/event-stream` the answer goes on: `api.queries.live`.
+With `Accept: text/event-stream`, the response is a live query; see `api.queries.live`.
 """
 
 import re
@@ -54,7 +55,7 @@ _VALUE: Final = 9
 _KEY_COST: Final = 48
 _START: Final = b""
 _END: Final = b"\xff"
-"""Beside sorted keys, these two tell that nothing comes before them, or after."""
+"""Sentinels that sort before and after all keys, marking the ends of the results."""
 
 routes = Routes()
 
@@ -81,7 +82,7 @@ routes = Routes()
     sees=Revisions.ALL,
 )
 async def query(call: Call) -> Json[Listing] | Response:
-    """Find files, folders and symlinks; as an event stream, also tell what changes about them."""
+    """Query files, folders and symlinks, optionally as a live event stream."""
     request = await call.body(QueryRequest, MAX_QUERY_JSON)
     is_live = _EVENTS in call.request.headers.get("accept", "")
     last = call.request.headers.get("last-event-id") or None if is_live else None
@@ -102,9 +103,9 @@ async def query(call: Call) -> Json[Listing] | Response:
 
 
 def _folder(call: Call, text: str, *, is_known: bool) -> TreePath:
-    """Return the folder to look in; symlinks are followed.
+    """Return the folder to search, following symlinks.
 
-    If the client has found it before (``is_known``), it may be gone by now.
+    If the client is resuming (``is_known``), the folder may no longer exist.
     """
     path = paths.parse(text)
     with call.node.tree.view() as view:
@@ -118,18 +119,17 @@ def _folder(call: Call, text: str, *, is_known: bool) -> TreePath:
 
 @dataclass(frozen=True, slots=True)
 class _Page:
-    """The page that a client asks for."""
+    """The sort order and pagination of a query."""
 
     sort: str
     is_descending: bool
     limit: int
-    # Sort key of the last entry of the page before; for the first page, the end at which it
-    # begins.
+    # Sort key of the last entry of the previous page. For the first page, the starting sentinel.
     after: bytes
 
     @classmethod
     def read(cls, request: QueryRequest) -> "_Page":
-        """Read the part of a request that is about the page."""
+        """Parse the sort and pagination fields of a request."""
         limit = ROWS if request.limit is None else request.limit
         if limit < 1:
             raise BadRequestError("limit must be a whole number of at least 1")
@@ -148,7 +148,7 @@ class _Page:
         return self.is_descending or self.sort != "name"
 
     def value(self, row: Child) -> int:
-        """Return what an entry is sorted by, before its path."""
+        """Return the primary sort value of an entry. Ties are sorted by path."""
         fact = FACTS.get(self.sort)  # type: ignore[call-overload]  # None for the name
         return 0 if fact is None or row.version is None else fact(row.version)
 
@@ -157,9 +157,9 @@ class _Page:
         return row.path if self.sort == "name" else f"{self.value(row)}{row.path}"
 
     def choose(self, keys: list[bytes]) -> list[bytes] | None:
-        """Return the keys of the page, and one more if there is another page.
+        """Return the keys of the page, plus one more if there is another page.
 
-        ``keys`` ascend and follow one another; None if the page needs others.
+        ``keys`` is a contiguous ascending range. Returns None if it does not cover the page.
         """
         if self.is_descending:
             stop = bisect_left(keys, self.after)
@@ -174,7 +174,7 @@ class _Page:
         return found if is_known and len(found) > self.limit else None
 
     def next_half(self, keys: list[bytes]) -> list[bytes]:
-        """Return half of ascending keys: those that come next, and the cursor before them."""
+        """Keep half of the ascending keys: those that follow the cursor, and the cursor."""
         count = len(keys) // 2
         if self.is_descending:
             return [*keys[: bisect_left(keys, self.after)][-count:], self.after]
@@ -220,7 +220,7 @@ def _sorted_page(node: Node, question: Question, page: _Page, share: Share) -> L
 def _sorted_keys(
     view: View, question: Question, page: _Page, share: Share
 ) -> tuple[list[bytes], int]:
-    """Return the sorted keys of all matches, of very many those from the page on; their size."""
+    """Return the sorted keys of the matches and their size. Large results are windowed."""
     keys = [_START, _END]
     first, last = keys
     size = taken = 0

@@ -1,7 +1,7 @@
-"""Decides which entries match a query, and which of them its caller may see.
+"""Decides which entries match a query and are visible to its caller.
 
 A caller with rules sees the files and symlinks that it may both list and read, and the folders
-that it may enter. What most entries fail is asked first, because a walk asks it of all.
+that it may enter. The most selective tests run first, because a walk tests every entry.
 """
 
 from collections.abc import Callable
@@ -31,16 +31,16 @@ FACTS: Final[dict[Fact, Callable[[Version], int]]] = {
     "created_at": lambda version: version.created,
     "updated_at": lambda version: version.updated,
 }
-"""What can be compared, as listings tell it."""
+"""The fields that can be filtered and sorted, with the values that listings show."""
 _KINDS: Final = {"file": Kind.FILE, "folder": Kind.DIRECTORY, "symlink": Kind.SYMLINK}
 
 
 class Between(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A range of numbers.
+    """An inclusive range of numbers.
 
     Attributes:
-        min: The least; None for no limit.
-        max: The greatest; None for no limit.
+        min: The minimum, or None for no limit.
+        max: The maximum, or None for no limit.
     """
 
     min: int | None = None
@@ -48,21 +48,22 @@ class Between(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class QueryRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Which entries to find. All that is said has to be true of each.
+    """A file query. An entry must satisfy all given conditions.
 
     Attributes:
-        path: The folder to look in, at any depth.
-        glob: Matches the whole path if it has a slash, else the name.
-        type: ``file``, ``folder``, ``symlink``, or the media type of files, as ``text/*``.
-        size: Bytes; then only files match.
-        mtime: When the content changed, as its writer stated.
-        created_at: When the path came to be.
-        updated_at: When this version was accepted.
-        sort: What to sort by. ``name`` sorts by path, as the pages of a listing; others by their
+        path: The folder to search, at any depth.
+        glob: A glob that is matched against the whole path if it contains a slash, otherwise
+            against the name.
+        type: ``file``, ``folder``, ``symlink``, or a media type pattern such as ``text/*``.
+        size: Size in bytes. If set, only files match.
+        mtime: Modification time of the content, as reported by its writer.
+        created_at: When the path was first created.
+        updated_at: When the current version was accepted.
+        sort: The sort key. ``name`` sorts by path, like a paginated listing. Other keys sort by
             value, then by path.
         order: Ascending or descending.
-        limit: Entries at most: 1 to 10 000.
-        after: `next` of the page before.
+        limit: Maximum number of entries, from 1 to 10,000.
+        after: `next` from the previous page.
     """
 
     path: str = "/"
@@ -80,14 +81,14 @@ class QueryRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """A query as one caller asks it."""
+    """A parsed query, with the permissions of its caller."""
 
     folder: TreePath
-    glob: Glob | None  # what paths or names have to match; None for all
+    glob: Glob | None  # pattern for paths or names; None matches all
     kind: Kind | None  # the kind of entries; None for all
-    # What the media types of files have to match, in lower case; None for all.
+    # Lowercase pattern for the media types of files. None matches all.
     media_type: Glob | None
-    ranges: tuple[tuple[Fact, float, float], ...]  # facts, each with its least and greatest value
+    ranges: tuple[tuple[Fact, float, float], ...]  # fields with their minimum and maximum
     access: Access
     _first: bytes = field(init=False, repr=False)
     _stop: bytes | None = field(init=False, repr=False)
@@ -99,7 +100,7 @@ class Question:
 
     @classmethod
     def read(cls, request: QueryRequest, folder: TreePath, access: Access) -> Self:
-        """Read a request whose folder was found."""
+        """Parse a request whose folder has been resolved."""
         glob, kind = request.glob, _KINDS.get(request.type or "")
         media_type = request.type if kind is None else None
         if media_type is not None and "/" not in media_type:
@@ -124,17 +125,17 @@ class Question:
 
     @property
     def digest(self) -> bytes:
-        """32 bytes that are equal for equal questions of callers with equal rules."""
+        """A 32-byte hash that is equal for equal queries by callers with equal rules."""
         globs = [glob and glob.text for glob in (self.glob, self.media_type)]
         asked = (self.folder, globs, self.kind, self.ranges)
         return blake3(repr(asked).encode() + self.access.digest).digest()
 
     def is_past(self, key: bytes) -> bool:
-        """Whether a key lies behind all that is in the folder."""
+        """Whether a key sorts after everything in the folder."""
         return self._stop is not None and key >= self._stop
 
     def row(self, key: bytes, data: bytes | None) -> Child | None:
-        """Return an entry if it matches and the caller may see it; ``data`` is None for none."""
+        """Return an entry if it matches and is visible. ``data`` is None for a missing entry."""
         wait_for_end()
         if data is None or key < self._first or self.is_past(key):
             return None
@@ -150,7 +151,7 @@ class Question:
     def _has(self, version: Version) -> bool:
         if self.kind is not None and version.kind != self.kind:
             return False
-        # No generator: this is asked of each entry of a tree.
+        # Avoid a generator, because this runs for every entry of a tree.
         for fact, least, most in self.ranges:
             if not least <= FACTS[fact](version) <= most:
                 return False
