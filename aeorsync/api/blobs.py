@@ -120,7 +120,9 @@ async def config(call: Call) -> Json[ConfigReply]:
     request=CheckRequest,
     media=(IDS_TYPE,),
     parameters=(
-        Parameter("Content-Type", {"type": "string"}, f"{IDS_TYPE} for joined raw ids.", "header"),
+        Parameter(
+            "Content-Type", {"type": "string"}, f"{IDS_TYPE} for concatenated raw ids.", "header"
+        ),
     ),
     errors=(OverloadedError,),
 )
@@ -205,8 +207,8 @@ def _store(call: Call, chunk: StoredChunk) -> Taken:
     errors=(OverloadedError,),
     parameters=(
         FRAMES,
-        Parameter("volatile", {"type": "boolean"}, "Answer before they are durable."),
-        Parameter("after", {"type": "string"}, "Has no effect; older clients send it."),
+        Parameter("volatile", {"type": "boolean"}, "Respond before the chunks are durable."),
+        Parameter("after", {"type": "string"}, "Ignored. Older clients send it."),
         Parameter(COMING, {"type": "integer"}, "Bytes that are about to be sent.", "header"),
     ),
     takes_bytes=True,
@@ -239,7 +241,10 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
     parameters=(*READ_CONDITIONS, *RANGE_HEADERS),
     media=("*/*",),
     also=(206, 304),
-    tells=(*FILE_FIELDS, Parameter("X-AeorDB-Hash", {"type": "string"}, "As asked.", "header")),
+    tells=(
+        *FILE_FIELDS,
+        Parameter("X-AeorDB-Hash", {"type": "string"}, "The requested hash.", "header"),
+    ),
 )
 async def get(call: Call) -> Response:
     """Download a chunk, or a file by its identity hash."""
@@ -279,7 +284,9 @@ def _should_be_here(node: Node, name: bytes) -> bool:
     access=Access.USER,
     errors=(OverloadedError,),
     parameters=(
-        Parameter("Content-Type", {"type": "string"}, f"{IDS_TYPE}: joined raw ids.", "header"),
+        Parameter(
+            "Content-Type", {"type": "string"}, f"{IDS_TYPE}: concatenated raw ids.", "header"
+        ),
     ),
     takes_bytes=True,
     media=(FRAMES_TYPE,),

@@ -152,7 +152,9 @@ async def committed(call: Call) -> Json[CommitReply] | Response:
     "GET",
     "/sync/commits/{owner}/{op}",
     errors=(NotFoundError,),
-    tells=(Parameter(SAID_HEADER, {"type": "string"}, "What its request said.", "header"),),
+    tells=(
+        Parameter(SAID_HEADER, {"type": "string"}, "Digest of the original request.", "header"),
+    ),
 )
 async def committed_here(call: Call) -> Json[CommitReply] | Response:
     """Get the stored response to a commit that this node executed, for a peer."""

@@ -154,15 +154,22 @@ class _Filter:
     tells=(PULSES,),
     parameters=(
         PULSES,
-        Parameter("events", {"type": "string"}, "Types to hear of, separated by commas."),
-        Parameter("path_prefix", {"type": "string"}, "Only what lies in this folder."),
+        Parameter("events", {"type": "string"}, "Comma-separated event types to receive."),
+        Parameter(
+            "path_prefix", {"type": "string"}, "Receive only events about paths in this folder."
+        ),
         Parameter(
             "last",
             {"type": "integer", "minimum": 0, "maximum": MAX_PAST},
-            "So many past events first; none when the stream goes on after an event id.",
+            "Number of past events to send first. Ignored when resuming after an event id.",
         ),
-        Parameter("last_event_id", {"type": "string"}, "As the header."),
-        Parameter("Last-Event-ID", {"type": "string"}, "Number of the last event had.", "header"),
+        Parameter("last_event_id", {"type": "string"}, "The same as the `Last-Event-ID` header."),
+        Parameter(
+            "Last-Event-ID",
+            {"type": "string"},
+            "Id of the last event received, to resume after it.",
+            "header",
+        ),
     ),
 )
 async def listen(call: Call) -> Response:

@@ -49,7 +49,7 @@ async def prepare_archive(call: Call) -> Json[ArchiveLink]:
     """Create a URL for a ZIP archive of files and folders, listed in up to 16 MiB of JSON."""
     request = await call.body(DownloadRequest, MAX_OWN)
     if not request.paths:
-        raise BadRequestError("paths must name something")
+        raise BadRequestError("paths must not be empty")
     chosen = await zip_download.check_archive_paths(call, request.paths)
     name = call.node.chosen.keep(call.caller.owner, chosen, call.node.wall.monotonic())
     return json_response(ArchiveLink(f"/console/archives/{name}"), 201)

@@ -42,5 +42,5 @@ def _drawn(text: str) -> bytes:
         # Without a fixed size, the image scales to its container.
         drawn.save(out, kind="svg", xmldecl=False, border=2, light="#fff", omitsize=True)
     except ValueError as error:  # also raised for text that is too long
-        raise BadRequestError("no QR code can say this") from error
+        raise BadRequestError("this text cannot be encoded as a QR code") from error
     return out.getvalue()

@@ -35,7 +35,7 @@ from aeorsync.storage.records.accounts import Accounts
 from aeorsync.wire import limits
 
 _COOKIE = Parameter(
-    "Set-Cookie", {"type": "string"}, "Keeps the session in the browser, or ends that.", "header"
+    "Set-Cookie", {"type": "string"}, "Sets or clears the session cookie.", "header"
 )
 routes = Routes()
 

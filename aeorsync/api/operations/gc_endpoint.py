@@ -46,12 +46,13 @@ class GcReply(msgspec.Struct, frozen=True):
     "/system/gc",
     errors=(BusyError, CorruptError),
     parameters=(
-        Parameter("dry_run", {"type": "boolean"}, "Only tell what would be collected."),
-        Parameter("deleted", {"type": "boolean"}, "Also the bytes of what was deleted."),
+        Parameter("dry_run", {"type": "boolean"}, "Only report what would be collected."),
+        Parameter("deleted", {"type": "boolean"}, "Also collect the data of deleted files."),
         Parameter(
             "backup_days",
             {"type": "integer", "minimum": 0, "default": BACKUP_DAYS},
-            "How old a backup of a shared store's database may be that has to find its bytes.",
+            "Keep the data that backups of a shared store's database need, for backups up to "
+            "this many days old.",
         ),
     ),
 )

@@ -108,16 +108,18 @@ def _verdict(node: Node) -> SyncHealth:
     "GET",
     "/sync/history",
     parameters=(
-        Parameter("peer", {"type": "integer", "minimum": 1}, "Only with this node."),
-        Parameter("direction", {"enum": list(DIRECTIONS)}, "Only in this direction."),
-        Parameter("status", {"enum": list(STATUSES)}, "Only those that stand so."),
-        Parameter("changed", {"type": "boolean"}, "Only those that changed files."),
+        Parameter("peer", {"type": "integer", "minimum": 1}, "List only cycles with this node."),
+        Parameter("direction", {"enum": list(DIRECTIONS)}, "List only cycles in this direction."),
+        Parameter("status", {"enum": list(STATUSES)}, "List only cycles with this status."),
+        Parameter("changed", {"type": "boolean"}, "List only cycles that changed files."),
         Parameter(
             "limit",
             {"type": "integer", "minimum": 1, "maximum": MAX_LIMIT, "default": DEFAULT_LIMIT},
-            "Rows at most.",
+            "Maximum number of cycles to return.",
         ),
-        Parameter("before", {"type": "integer", "minimum": 1}, "Only rows of a smaller id."),
+        Parameter(
+            "before", {"type": "integer", "minimum": 1}, "List only cycles with a smaller id."
+        ),
     ),
 )
 async def show_history(call: Call) -> Json[CyclesReply]:

@@ -50,7 +50,7 @@ def _counted(counters: Counters) -> Iterator[Metric]:
     with counters.lock:
         yield HistogramMetricFamily(
             "aeorsync_commit_seconds",
-            "Time from taking operations up until they were durable.",
+            "Time from starting operations until they were durable.",
             counters.commits.buckets(),
             counters.commits.sum,
         )
@@ -59,14 +59,14 @@ def _counted(counters: Counters) -> Iterator[Metric]:
         )
         requests = CounterMetricFamily(
             "aeorsync_http_requests",
-            "Requests answered, by method and class of status.",
+            "Requests handled, by method and status class.",
             labels=("method", "status"),
         )
         for (method, status), count in counters.requests.items():
             requests.add_metric((method, f"{status}xx"), count)
         yield requests
         latency = HistogramMetricFamily(
-            "aeorsync_http_request_seconds", "Time until an answer began.", labels=("method",)
+            "aeorsync_http_request_seconds", "Time until the response started.", labels=("method",)
         )
         for method, spread in counters.latency.items():
             latency.add_metric((method,), spread.buckets(), spread.sum)
@@ -86,7 +86,7 @@ def render(counters: Counters, facts: Facts, repository: Repository, wall: WallC
         *_store_families(counters.sizes(repository, wall), entries),
         *_placement_families(facts.moves, repository),
         *_search_families(facts.search),
-        _gauge("room_bytes", "Bytes that files may still take.", repository.store.room.spare()),
+        _gauge("room_bytes", "Bytes still available for files.", repository.store.room.spare()),
         *_counted(counters),
     )
     return generate_latest(_Once(families))
@@ -108,15 +108,17 @@ def _gauge(name: str, about: str, value: float) -> GaugeMetricFamily:
 
 def _node_families(facts: Facts) -> Iterator[Metric]:
     build = GaugeMetricFamily(
-        "aeorsync_build_info", "Always 1; which node, and its version.", labels=("node", "version")
+        "aeorsync_build_info",
+        "Always 1. The labels give the node id and software version.",
+        labels=("node", "version"),
     )
     build.add_metric((str(facts.node_id), __version__), 1)
     yield build
     verdict = facts.verdict
-    yield _gauge("healthy", "1 while data comes from every peer.", int(verdict.is_healthy))
+    yield _gauge("healthy", "1 while data arrives from every peer.", int(verdict.is_healthy))
     yield _gauge("unhealthy_peers", "Peers from which no data comes.", len(verdict.unhealthy))
     yield _gauge("laggy_peers", "Peers from which data comes too slowly.", len(verdict.laggy))
-    yield _gauge("writer_queue", "Operations that wait for the writer.", facts.waiting)
+    yield _gauge("writer_queue", "Operations waiting for the writer thread.", facts.waiting)
     yield _gauge("event_streams", "Event streams that are open.", facts.streams)
 
 
@@ -124,15 +126,19 @@ def _peer_families(facts: Facts) -> Iterator[Metric]:
     def family(name: str, about: str, *labels: str) -> GaugeMetricFamily:
         return GaugeMetricFamily(f"aeorsync_peer_{name}", about, labels=("peer", *labels))
 
-    info = family("info", "Always 1; what people call it.", "name")
-    state = family("state", "1 for the state the link is in.", "state")
-    presence = family("presence", "1 for whether it is there itself.", "presence")
-    phi = family("phi", "How unlikely its silence is; suspected from 8 on.")
-    lag = family("lag_seconds", "Since when we may lack something it has; 0 in step.")
-    failures = family("consecutive_failures", "Failures in a row.")
-    offset = family("clock_offset_seconds", "Its clock minus ours.")
-    trip = family("round_trip_seconds", "Shortest way there and back.")
-    awaited = family("awaited_bytes", "Room that its smallest file needs that did not fit here.")
+    info = family("info", "Always 1. The label gives the name of the peer.", "name")
+    state = family("state", "1 for the current state of the peer connection.", "state")
+    presence = family("presence", "1 for the current presence status of the peer.", "presence")
+    phi = family("phi", "Failure detector value. The peer is suspected at 8 or more.")
+    lag = family(
+        "lag_seconds", "Time for which this node may have been behind the peer. 0 when in sync."
+    )
+    failures = family("consecutive_failures", "Consecutive failures.")
+    offset = family("clock_offset_seconds", "The peer's clock minus this node's clock.")
+    trip = family("round_trip_seconds", "Minimum round-trip time to the peer.")
+    awaited = family(
+        "awaited_bytes", "Space needed for the peer's smallest file that did not fit on this node."
+    )
     for number, peer in {peer.node_id: peer for peer in facts.peers}.items():
         name = (str(number),)
         info.add_metric((*name, peer.label or facts.names.get(number) or peer.address), 1)
@@ -156,16 +162,20 @@ def _peer_families(facts: Facts) -> Iterator[Metric]:
 def _replication_families(facts: Facts) -> Iterator[Metric]:
     """Yield the peers' progress in replicating local writes, under TopGun's metric names."""
     verdict, waiting = facts.verdict, facts.waiting_clients
-    yield _gauge("replication_healthy", "As aeorsync_healthy.", int(verdict.is_healthy))
+    yield _gauge("replication_healthy", "The same as aeorsync_healthy.", int(verdict.is_healthy))
     yield _gauge(
-        "replication_unhealthy_nodes", "As aeorsync_unhealthy_peers.", len(verdict.unhealthy)
+        "replication_unhealthy_nodes",
+        "The same as aeorsync_unhealthy_peers.",
+        len(verdict.unhealthy),
     )
     yield _gauge("replication_pending_acks", "Writes whose clients wait for other nodes.", waiting)
     queue = GaugeMetricFamily(
-        "aeorsync_replication_queue_size", "Changes it has not acknowledged.", labels=("node",)
+        "aeorsync_replication_queue_size",
+        "Changes that the peer has not acknowledged.",
+        labels=("node",),
     )
     lag = GaugeMetricFamily(
-        "aeorsync_replication_lag_ms", "Age of the oldest of these changes.", labels=("node",)
+        "aeorsync_replication_lag_ms", "Age of the oldest unacknowledged change.", labels=("node",)
     )
     for number, progress in facts.progress.items():
         queue.add_metric((str(number),), progress.queue_size)
@@ -198,24 +208,32 @@ def _cycle_families(facts: Facts) -> Iterator[Metric]:
 
 def _search_families(search: SearchState | None) -> Iterator[Metric]:
     if search is not None and search.state != "waiting":
-        yield _gauge("search_indexed", "Part of the files that searches find.", search.indexed)
-        yield _gauge("search_bytes", "Bytes of the index for searches.", search.bytes)
+        yield _gauge(
+            "search_indexed", "Fraction of the files that are indexed for search.", search.indexed
+        )
+        yield _gauge("search_bytes", "Size of the search index in bytes.", search.bytes)
         yield _gauge("search_unread", "Files whose text cannot be read.", search.unread)
 
 
 def _placement_families(moves: Moves, repository: Repository) -> Iterator[Metric]:
     """Yield metrics on the data that must move in folders with a limited number of copies."""
     yield _gauge("placement_lacking_files", "Files still to be fetched.", moves.lacking)
-    yield _gauge("placement_lacking_bytes", "Their size.", moves.lacking_bytes)
+    yield _gauge(
+        "placement_lacking_bytes", "Size of the files still to be fetched.", moves.lacking_bytes
+    )
     yield _gauge("placement_spare_files", "Files that belong on other nodes.", moves.spare)
-    yield _gauge("placement_spare_bytes", "Their size.", moves.spare_bytes)
+    yield _gauge(
+        "placement_spare_bytes", "Size of the files that belong on other nodes.", moves.spare_bytes
+    )
     size = repository.borrowed.size
-    yield _gauge("placement_borrowed_bytes", "Bytes in memory for readers.", size)
+    yield _gauge(
+        "placement_borrowed_bytes", "Bytes from other nodes held in memory for readers.", size
+    )
 
 
 def _store_families(sizes: StoreSizes, entries: int) -> Iterator[Metric]:
     yield _gauge("chunks", "Chunks in the store.", sizes.chunks)
-    yield _gauge("chunk_bytes", "Their bytes, as stored.", sizes.chunk_bytes)
-    yield _gauge("metadata_bytes", "Bytes of the database beside them.", sizes.metadata_bytes)
+    yield _gauge("chunk_bytes", "Stored size of the chunks in bytes.", sizes.chunk_bytes)
+    yield _gauge("metadata_bytes", "Size of the metadata database in bytes.", sizes.metadata_bytes)
     yield _gauge("entries", "Live entries in the tree.", entries)
     yield _gauge("conflicts", "Paths in conflict.", sizes.conflicts)

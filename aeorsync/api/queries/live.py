@@ -88,7 +88,9 @@ class Left(msgspec.Struct, frozen=True):
 def listen(call: Call, question: Question, last: str | None) -> Response:
     """Open the stream of a query; ``last`` is the id of the client's last event, if any."""
     if not call.node.is_present:
-        raise BadRequestError("only the present changes: leave out snapshot, version and fork")
+        raise BadRequestError(
+            "a live query follows the current tree: omit snapshot, version and fork"
+        )
     reserve_stream(call)
     return EventStream(_stream(call, question, last), keepalive_interval(call))
 

@@ -75,7 +75,7 @@ routes = Routes()
         Parameter(
             "Last-Event-ID",
             {"type": "string"},
-            "Id of the last event had, to go on after it.",
+            "Id of the last event received, to resume after it.",
             "header",
         ),
     ),
@@ -91,7 +91,7 @@ async def query(call: Call) -> Json[Listing] | Response:
     if is_live:
         paging = request.sort, request.order, request.limit, request.after
         if paging != ("name", "asc", None, None):
-            text = "an event stream has all that matches: leave out sort, order, limit and after"
+            text = "an event stream includes all matches: omit sort, order, limit and after"
             raise BadRequestError(text)
         return live.listen(call, question, last)
     page = _Page.read(request)
@@ -138,7 +138,9 @@ class _Page:
         if request.after:
             cursor = _CURSOR.fullmatch(request.after)
             if cursor is None or (cursor[1] is None) is not (request.sort == "name"):
-                raise BadRequestError("after must be the next of an answer to the same query")
+                raise BadRequestError(
+                    "after must be the value of next from a response to the same query"
+                )
             after = _number(int(cursor[1] or 0)) + key_of(cursor[2])
         return cls(request.sort, is_descending, min(limit, MAX_PAGE), after)
 

@@ -106,7 +106,7 @@ class Question:
         if media_type is not None and "/" not in media_type:
             raise BadRequestError(f"type must be {', '.join(_KINDS)} or a media type like text/*")
         if request.size is not None and kind not in {None, Kind.FILE}:
-            raise BadRequestError("size chooses files: leave out size or type")
+            raise BadRequestError("size selects only files: omit size or type")
         media = Glob.parse(media_type.lower()) if media_type else None
         require_light([media] if media else [])
         among: dict[Fact, Between | None] = {fact: getattr(request, fact) for fact in FACTS}
