@@ -243,11 +243,11 @@ async def _answer(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
 async def _change(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
     """Execute a write unless it was already executed, and wait for other nodes."""
     refusal = await call.node.member.write_refusal()
-    heard = (one.name for one in endpoint.parameters if one.location == "header")
-    asked = IdempotentRequest(call.node, call.caller.owner, scope, heard)
-    if refusal is not None and endpoint.takes_bytes and not await asked.may_be_done():
+    header_names = (one.name for one in endpoint.parameters if one.location == "header")
+    idempotency = IdempotentRequest(call.node, call.caller.owner, scope, header_names)
+    if refusal is not None and endpoint.takes_bytes and not await idempotency.may_be_done():
         raise ReadOnlyError(refusal)  # reject before the file is uploaded
-    async with consistency.write_consistency(call, endpoint, asked) as confirmation:
+    async with consistency.write_consistency(call, endpoint, idempotency) as confirmation:
         intent = Intent(
             author=call.caller.mark,
             refusal=lambda path: refusal or call.node.member.write_refusal_at(path),
@@ -255,14 +255,14 @@ async def _change(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
             is_alike=lambda: not call.node.repository.policies.table.has_writers,
         )
         try:
-            response = await _handle(replace(call, idempotency=asked, intent=intent), endpoint)
-            await asked.store_response(response)
+            response = await _handle(replace(call, idempotency=idempotency, intent=intent), endpoint)
+            await idempotency.store_response(response)
         except (
             AlreadyExecutedError
         ) as before:  # raised by the handler, once it has the whole request
             response = await confirmation.repeated(before)
         finally:
-            asked.leave()
+            idempotency.leave()
         return await confirmation.confirmed(response)
 
 
@@ -297,10 +297,10 @@ class _Sender:
             if not is_forwarded(self._scope):  # otherwise the forwarding process adds them
                 if message["status"] == UnauthorizedError.status:
                     self._fields += challenges(self._scope)
-                told = message["headers"]
-                caching = _NO_STORE if self._is_url_secret or _NO_STORE in told else _PRIVATE
-                told = [field for field in told if field[0] != _CACHING]
-                message["headers"] = [*told, *self._fields, caching]
+                headers = message["headers"]
+                caching = _NO_STORE if self._is_url_secret or _NO_STORE in headers else _PRIVATE
+                headers = [field for field in headers if field[0] != _CACHING]
+                message["headers"] = [*headers, *self._fields, caching]
         elif not self._has_body:
             message["body"] = b""
         await self._send(message)
