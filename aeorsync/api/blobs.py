@@ -347,8 +347,8 @@ async def follow_recipes(call: Call) -> Json[RecipesReply]:
         async with ChunkReceiver(call, share) as receiver:
             for at in range(0, len(wanted), _GROUP):
                 group = wanted[at : at + _GROUP]
-                fair = [one for one in group if allowed.issuperset(one.bases)]
-                made = await bridge.run(_make, call.node.repository, fair)
+                permitted = [one for one in group if allowed.issuperset(one.bases)]
+                made = await bridge.run(_make, call.node.repository, permitted)
                 await receiver.add(list(made.values()))
                 refused += [one.id.hex() for one in group if one.id not in made]
         return json_response(RecipesReply(receiver.created + receiver.exists, refused))
