@@ -171,9 +171,9 @@ async def committed_here(call: Call) -> Json[CommitReply] | Response:
 
 async def _find(node: Node, owner: bytes, name: str) -> Answer | None:
     """Return the stored response to a caller's write, waiting for it if it is running."""
-    place = AnswerKey.of(owner, name)
-    await node.underway.over(place.name)
-    return await bridge.run(find_stored_response, node, place)
+    key = AnswerKey.of(owner, name)
+    await node.underway.over(key.name)
+    return await bridge.run(find_stored_response, node, key)
 
 
 # Reading the request
@@ -327,12 +327,12 @@ def to_batch(
         for item in request.deletes
     ]
     folders = [_folder(item) for item in request.folders]
-    places = [_place(node, caller, file, Op.CREATE, Op.UPDATE) for file in request.files]
+    targets = [_place(node, caller, file, Op.CREATE, Op.UPDATE) for file in request.files]
     links = [_link(node, caller, item) for item in request.links]
-    _check_names(deletes, folders, [*places, *((link.path, link.base) for link in links)])
+    _check_names(deletes, folders, [*targets, *((link.path, link.base) for link in links)])
     plans = chunks.plans
     changed = [
-        path for (path, base), plan in zip(places, plans, strict=True) if base and plan.chunks
+        path for (path, base), plan in zip(targets, plans, strict=True) if base and plan.chunks
     ]
     old = _old_contents(node.repository, [*(change.path for change in deletes), *changed])
     contents = node.repository.compose(plans, Known(chunks.hashes, old, denied))
@@ -340,7 +340,7 @@ def to_batch(
     files = [
         Put(path, _state(file, content, kind), base)
         for (path, base), file, content, kind in zip(
-            places, request.files, contents, kinds, strict=True
+            targets, request.files, contents, kinds, strict=True
         )
     ]
     return Batch(
@@ -475,17 +475,17 @@ def _plan(file: CommitFile) -> Plan:
 
 
 def _old_contents(
-    repository: Repository, places: Sequence[TreePath]
+    repository: Repository, targets: Sequence[TreePath]
 ) -> dict[tuple[int, bytes], Content]:
     """Return the contents of files that the commit deletes or changes, by depth and chunks.
 
     A moved file is deleted and written again with the same bytes, so its content is known here.
     """
     found: dict[tuple[int, bytes], Content] = {}
-    if not places:
+    if not targets:
         return found
     with repository.view() as view:
-        for path in places:
+        for path in targets:
             entry = view.live_entry(path)
             sight = None if entry is None else visible_versions(entry)
             for version in () if sight is None else (sight.winner, *sight.losers):
@@ -497,13 +497,13 @@ def _old_contents(
 
 def _kinds(repository: Repository, plans: Sequence[Plan], chunks: CommitChunks) -> list[str]:
     """Return the media type to store with each file."""
-    looks, unseen = dict(chunks.kinds), sorted(chunks.heads.difference(chunks.kinds))
+    detected, unseen = dict(chunks.kinds), sorted(chunks.heads.difference(chunks.kinds))
     for at in range(0, len(unseen), _HEADS):
         for name, data in plain_chunks(repository, unseen[at : at + _HEADS]).items():
-            looks[name] = media_types.type_of_bytes(data)
+            detected[name] = media_types.type_of_bytes(data)
     nothing = media_types.type_of_bytes(b"")
     return [
-        kind or (looks.get(plan.chunks[0], media_types.UNKNOWN) if plan.chunks else nothing)
+        kind or (detected.get(plan.chunks[0], media_types.UNKNOWN) if plan.chunks else nothing)
         for plan, kind in zip(plans, chunks.stated, strict=True)
     ]
 
@@ -578,8 +578,8 @@ class _Step:
         wanted = {to_key(TreePath(done.path)): False for done in reply.deletes}
         wanted |= {to_key(TreePath(done.path)): True for done in puts}
         # Records of replaced versions are not reported to clients.
-        told = [row for row in made.changes if not is_system_key(row.key)]
-        others = [row for row in told if wanted.get(row.key) is not bool(row.now)]
+        reported = [row for row in made.changes if not is_system_key(row.key)]
+        others = [row for row in reported if wanted.get(row.key) is not bool(row.now)]
         if any(row.was or row.now != Kind.DIRECTORY for row in others):
             return None
         return self._position(made.after), tuple(from_key(row.key) for row in others)
