@@ -177,15 +177,15 @@ async def listen(call: Call) -> Response:
     reserve_stream(call)
     permissions.require_login(call)
     query = Query.of(call)
-    wanted = _Filter.read(call)
-    if wanted.folder is not None and "*" in wanted.folder:
-        await bridge.run(_require_folder, call, wanted.folder)
+    event_filter = _Filter.read(call)
+    if event_filter.folder is not None and "*" in event_filter.folder:
+        await bridge.run(_require_folder, call, event_filter.folder)
     # Some `EventSource` libraries send the last event id as a parameter, in either spelling.
     stated = (query.text(name) for name in ("last_event_id", "lastEventId"))
     since = call.request.headers.get("last-event-id") or next(filter(None, stated), None)
-    position = None if since is None else await bridge.run(wanted.row, call.node.repository, since)
+    position = None if since is None else await bridge.run(event_filter.row, call.node.repository, since)
     past = min(query.integer("last", 0, 0) or 0, MAX_PAST) if position is None else 0
-    return EventStream(_stream(call, wanted, position, past), keepalive_interval(call))
+    return EventStream(_stream(call, event_filter, position, past), keepalive_interval(call))
 
 
 def _kind(text: str) -> str:
@@ -214,25 +214,25 @@ def _parse(text: str) -> tuple[int, int] | None:
 
 
 async def _stream(
-    call: Call, wanted: _Filter, position: int | None, past: int
+    call: Call, event_filter: _Filter, position: int | None, past: int
 ) -> AsyncGenerator[bytes, None]:
     # Listen first, then read the head, so that no commit between the two is missed.
     with call.node.bus.listen(limit=1) as listener:
         watch = StreamWatcher(call, listener)
-        reader = _Reader(call, wanted, position)
+        reader = _Reader(call, event_filter, position)
         yield reader.greeting()
         for event in [reader.reset()] if position == _LOST else await reader.past(past):
             yield event
-        while (turn := await watch.next_wakeup(waits=not reader.is_behind)) is not None:
+        while (wakeup := await watch.next_wakeup(waits=not reader.is_behind)) is not None:
             events = chain(await reader.news(), reader.cycles(), reader.bulletins())
             if not await watch.may_send():
                 return
             for event in events:
                 yield event
-            if turn.pulse is not None:
-                yield turn.pulse
-            if turn.beat is not None:
-                yield reader.beat(turn.beat)
+            if wakeup.pulse is not None:
+                yield wakeup.pulse
+            if wakeup.beat is not None:
+                yield reader.beat(wakeup.beat)
                 for event in await reader.figures():
                     yield event
 
@@ -240,10 +240,10 @@ async def _stream(
 class _Reader:
     """Produces the events for one client and tracks its position in the feed."""
 
-    def __init__(self, call: Call, wanted: _Filter, position: int | None) -> None:
+    def __init__(self, call: Call, event_filter: _Filter, position: int | None) -> None:
         node = self._node = call.node
         self._sees_all = call.caller.is_root and call.caller.access.is_everything
-        self._wanted = wanted
+        self._wanted = event_filter
         if node.bus not in _tellers:
             _tellers[node.bus] = Teller(node.repository, node.wall)
         self._teller = _tellers[node.bus]
@@ -269,10 +269,10 @@ class _Reader:
         """Return the last events before the client's position, oldest first, and the position."""
         if not count:
             return []
-        wanted, repository = self._wanted, self._node.repository
+        event_filter, repository = self._wanted, self._node.repository
 
         def read() -> list[bytes]:
-            found = read_past(repository, self._position, wanted.may_take, wanted.choose)
+            found = read_past(repository, self._position, event_filter.may_take, event_filter.choose)
             with closing(found):
                 return list(islice(found, count))
 
