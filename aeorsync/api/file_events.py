@@ -150,9 +150,9 @@ def print_place(seq: int, epoch: int) -> str:
     return f"{seq}-{epoch:x}"
 
 
-def wrap(kind: str, place: str, now_ms: int, payload: object) -> bytes:
+def wrap(kind: str, event_id: str, now_ms: int, payload: object) -> bytes:
     """Return the data of an event, on one line."""
-    return _encode(Envelope(place, kind, now_ms, "system", payload))
+    return _encode(Envelope(event_id, kind, now_ms, "system", payload))
 
 
 @dataclass(frozen=True)
@@ -189,7 +189,7 @@ class FileEvent:
         self,
         is_wanted: Callable[[TreePath], bool],
         may_know: Callable[[TreePath], bool],
-        place: str,
+        event_id: str,
         root_hash: str,
     ) -> bytes | None:
         """Return the event as JSON with only the selected paths, or None if none remain.
@@ -205,7 +205,7 @@ class FileEvent:
             and (entry.path not in self.inside or any(map(may_know, self.inside[entry.path])))
         )
         payload = Entries(chosen, root_hash)
-        return wrap(self.kind, place, self.now_ms, payload) if chosen else None
+        return wrap(self.kind, event_id, self.now_ms, payload) if chosen else None
 
 
 def _without_hidden_target(entry: EntryTold, is_wanted: Callable[[TreePath], bool]) -> EntryTold:
@@ -279,14 +279,14 @@ def read_past(
     Each path produces one event, with the time of its last change. ``choose`` returns an event as
     the client receives it, or None.
     """
-    told: set[bytes] = set()
+    seen: set[bytes] = set()
     with repository.view() as view:
         for stop in range(last, max(0, last - MAX_BACK), -PAGE_ROWS):
             after = max(0, stop - PAGE_ROWS)
             for row in reversed(repository.changes(after, stop - after)):
-                if row.key in told or not may_take(row):
+                if row.key in seen or not may_take(row):
                     continue
-                told.add(row.key)
+                seen.add(row.key)
                 entry = view.entry(row.key)
                 if entry is not None:
                     at_ms = visible_versions(entry).winner.updated
@@ -324,14 +324,14 @@ def _file_item(view: View, repository: Repository, row: Change) -> _RowItem | No
         target = msgspec.UNSET if move is None else move.target
         return _RowItem(row.seq, DELETED, EntryTold(path, _word(row.was), moved_to=target))
     entry = view.entry(row.key)
-    sight = None if entry is None else repository.shown(path, visible_versions(entry))
-    if sight is None or not sight.is_live:
+    visible = None if entry is None else repository.shown(path, visible_versions(entry))
+    if visible is None or not visible.is_live:
         return None  # deleted since; a later row produces that event
-    winner = sight.winner
+    winner = visible.winner
     inside: tuple[TreePath, ...] = ()
-    if winner.kind != Kind.DIRECTORY and not sight.losers:
+    if winner.kind != Kind.DIRECTORY and not visible.losers:
         inside = tuple(from_key(key) for key, _ in islice(view.walk(path), MAX_INSIDE))
-    is_conflict = bool(sight.losers or inside)
+    is_conflict = bool(visible.losers or inside)
     return _RowItem(row.seq, CREATED, _describe(path, winner), is_conflict, inside)
 
 
@@ -391,16 +391,16 @@ def tell(view: View, read: ReadContent, row: Change) -> list[tuple[str, VersionT
     if not is_record_key(row.key) or bool(row.was) == bool(row.now):
         return []
     entry = view.entry(row.key)
-    sight = None if entry is None else visible_versions(entry)
-    if sight is None or sight.is_live != bool(row.now):
+    visible = None if entry is None else visible_versions(entry)
+    if visible is None or visible.is_live != bool(row.now):
         return []  # it has changed since, and a later row makes that event
-    content, is_snapshot = sight.winner.content, row.key.startswith(_SNAPSHOTS)
+    content, is_snapshot = visible.winner.content, row.key.startswith(_SNAPSHOTS)
     one = read_record(content, read, Snapshot) if is_snapshot else read_record(content, read, Fork)
     if one is None:
         return []
     word = "snapshot" if is_snapshot else "fork"
     item = VersionTold(one.name, word, one.root, one.id, one.created_at)
-    if not sight.is_live:
+    if not visible.is_live:
         is_promoted = isinstance(one, Fork) and one.is_promoted
         return [("versions_promoted" if is_promoted else "versions_deleted", item)]
     events = [("versions_created", item)]
