@@ -129,15 +129,15 @@ class Forwarded(Response):
         sent = self._node.forwarder.send(self._address, scope["method"], path, fields, body)
         async with AsyncExitStack() as stack:
             try:
-                status, told, pieces = await stack.enter_async_context(sent)
+                status, headers, pieces = await stack.enter_async_context(sent)
             except UnavailableError:
                 self._node.caretaker.is_doubted.set()
                 if not self._is_for_pages:
                     raise
-                status, told, pieces = 200, [(b"content-type", _EVENTS.encode())], _silence()
+                status, headers, pieces = 200, [(b"content-type", _EVENTS.encode())], _silence()
             # A streaming response also ends when the client disconnects.
             answer = StreamingResponse(pieces, status)
-            answer.raw_headers = [*told]
+            answer.raw_headers = [*headers]
             await answer(scope, receive, send)
 
 
@@ -172,6 +172,6 @@ def _learn_origin(node: Node, scope: Scope) -> None:
 
 
 def _signed(node: Node, scheme: str, host: str) -> bytes:
-    told = f"{scheme} {host}".encode()
+    origin = f"{scheme} {host}".encode()
     key = blake3(node.seal_secret, derive_key_context=_CONTEXT).digest()
-    return told + b" " + blake3(told, key=key).hexdigest().encode()
+    return origin + b" " + blake3(origin, key=key).hexdigest().encode()
