@@ -252,35 +252,35 @@ class _Client:
         found = repository.differences(_root(start), end.root, to_key(question.folder))
         return takewhile(lambda change: not question.is_past(change[0]), found)
 
-    def _read(self, way: _Way) -> list[bytes]:
+    def _read(self, transition: _Way) -> list[bytes]:
         """Return the next events in one piece, because there may be very many."""
-        with self._steps.reading(*way.trees):
-            return [*filter(None, [b"".join(self._events(way))])]
+        with self._steps.reading(*transition.trees):
+            return [*filter(None, [b"".join(self._events(transition))])]
 
-    def _events(self, way: _Way) -> Iterator[bytes]:
+    def _events(self, transition: _Way) -> Iterator[bytes]:
         """Yield the events of the next changes; after the last, the client has the later tree."""
-        changes = list(islice(way.changes, ROWS))
+        changes = list(islice(transition.changes, ROWS))
         for change in changes:
-            event = self._event(way, *change)
+            event = self._event(transition, *change)
             if event is not None:
                 yield event
         if len(changes) < ROWS:
-            self._at, self._way = way.end, None
+            self._at, self._way = transition.end, None
 
-    def _event(self, way: _Way, key: bytes, old: bytes | None, new: bytes | None) -> bytes | None:
-        was, now = way.before.question.row(key, old), way.after.question.row(key, new)
+    def _event(self, transition: _Way, key: bytes, old: bytes | None, new: bytes | None) -> bytes | None:
+        was, now = transition.before.question.row(key, old), transition.after.question.row(key, new)
         payload: object
         if now is not None:
-            payload = item_of(self._node, now, way.after.question.access)
+            payload = item_of(self._node, now, transition.after.question.access)
             kind = "enter" if was is None else "update"
-            if was and payload == item_of(self._node, was, way.before.question.access):
+            if was and payload == item_of(self._node, was, transition.before.question.access):
                 return None
         elif was is not None:
             kind, payload = "leave", Left(was.path, was.kind)
         else:
             return None
-        way.told += 1
-        return self._print(kind, payload) if way.told > way.known else None
+        transition.told += 1
+        return self._print(kind, payload) if transition.told > transition.known else None
 
     def _print(self, kind: str, payload: object) -> bytes:
         mark = self.mark
@@ -315,9 +315,9 @@ class Steps:
     computed every `PACE_S`.
     """
 
-    def __init__(self, repository: Repository, told: PinnedViews) -> None:
+    def __init__(self, repository: Repository, pinned: PinnedViews) -> None:
         self._repository = repository
-        self._told = told
+        self._told = pinned
         self._turn = asyncio.Lock()
         self._steps: dict[bytes, Step] = {}  # by starting root hash
         self._newest: Head | None = None
