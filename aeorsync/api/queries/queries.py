@@ -228,10 +228,10 @@ def _sorted_keys(
     size = taken = 0
     for key, data in view.walk(question.folder):
         row = question.row(key, data)
-        if row is None or not first < (place := _number(page.value(row)) + key) < last:
+        if row is None or not first < (sort_key := _number(page.value(row)) + key) < last:
             continue
-        keys.append(place)
-        size += len(place) + _KEY_COST
+        keys.append(sort_key)
+        size += len(sort_key) + _KEY_COST
         if size <= taken:
             continue
         if taken >= MAX_SORTED and len(keys) > 2 * page.limit + 4:
