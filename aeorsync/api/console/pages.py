@@ -154,14 +154,14 @@ def _wait(reason: str) -> Response:
     return Response(_WAITING.format(escape(reason)), 503, fields, _TYPES["html"])
 
 
-def _send(file: _File, asked: dict[bytes, bytes]) -> Response:
+def _send(file: _File, headers: dict[bytes, bytes]) -> Response:
     # The ETag is weak because it also covers the compressed form.
     fields = {**FIELDS, "ETag": f"W/{print_etag(file.tag)}", "Vary": "Accept-Encoding"}
     if file.language is not None:
         fields |= {"Content-Language": file.language, "Vary": "Accept-Encoding, Accept-Language"}
-    if _is_known(file.tag, asked.get(b"if-none-match", b"").decode("latin-1")):
+    if _is_known(file.tag, headers.get(b"if-none-match", b"").decode("latin-1")):
         return Response(status_code=304, headers=fields)
-    if takes_gzip(asked.get(b"accept-encoding", b"").decode("latin-1")):
+    if takes_gzip(headers.get(b"accept-encoding", b"").decode("latin-1")):
         fields["Content-Encoding"] = "gzip"
         return Response(file.packed, 200, fields, file.media_type)
     return Response(file.body, 200, fields, file.media_type)
