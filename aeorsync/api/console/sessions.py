@@ -85,16 +85,16 @@ class Session(msgspec.Struct, frozen=True, kw_only=True):
 async def sign_in(call: Call) -> Json[Session]:
     """Sign a browser in. The response sets a cookie."""
     node = call.node
-    asked = await call.body(SignIn, limits.MAX_LOGIN_JSON)
+    request = await call.body(SignIn, limits.MAX_LOGIN_JSON)
     if node.is_open:
         return await _tell(call, Caller(ROOT))
-    if bool(asked.key) == bool(asked.link):
+    if bool(request.key) == bool(request.link):
         raise BadRequestError("a key is needed to sign in, or a link")
-    given = asked.key or asked.link
+    given = request.key or request.link
     if looks_like_code(given):
-        record = await redeem_code(call, given, asked.name)
+        record = await redeem_code(call, given, request.name)
     else:
-        record = await (check_key(call, given) if asked.key else _check_link(call, given))
+        record = await (check_key(call, given) if request.key else _check_link(call, given))
     token = await bridge.await_result(
         node.accounts.chains.begin(record.key_id, record.expires_at, in_browser=True)
     )
