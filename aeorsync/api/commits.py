@@ -128,7 +128,7 @@ async def commit(call: Call) -> Json[CommitReply]:
         changes = await (call.run_queued if caller.access.is_slow else bridge.run)(checking)
         stated = await bridge.run(_origins, node, request) if request.origins else []
         step = _Step(node, permissions.positions_of(call), request, changes, stated)
-        reply = await call.commit(lambda by: node.repository.commit(step.run, by), step.answered)
+        reply = await call.commit(lambda by: node.repository.commit(step.run, by), step.stored_response)
         return await bridge.run(step.placed, reply)
 
 
@@ -547,7 +547,7 @@ class _Step:
         self.response = json_response(self.reply)
         return outcome
 
-    def answered(self, _: Outcome) -> Json[CommitReply]:
+    def stored_response(self, _: Outcome) -> Json[CommitReply]:
         """Return the response without the position, which is stored for retries."""
         return self.response
 
