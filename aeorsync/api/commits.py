@@ -129,7 +129,7 @@ async def commit(call: Call) -> Json[CommitReply]:
         stated = await bridge.run(_origins, node, request) if request.origins else []
         step = _Step(node, permissions.positions_of(call), request, changes, stated)
         reply = await call.commit(lambda by: node.repository.commit(step.run, by), step.stored_response)
-        return await bridge.run(step.placed, reply)
+        return await bridge.run(step.add_position, reply)
 
 
 @routes.add("GET", "/blobs/commits/{op}", access=Access.USER, errors=(NotFoundError,))
@@ -551,7 +551,7 @@ class _Step:
         """Return the response without the position, which is stored for retries."""
         return self.response
 
-    def placed(self, response: Json[CommitReply]) -> Json[CommitReply]:
+    def add_position(self, response: Json[CommitReply]) -> Json[CommitReply]:
         """Return the response with the position, once the commit is durable. Blocking."""
         if self.reply is None or (end := self._end(self.reply)) is None:
             return response
