@@ -95,7 +95,7 @@ class _Filter:
         )
 
     @property
-    def hears_all(self) -> bool:
+    def is_unrestricted(self) -> bool:
         """Whether the caller has no rules."""
         return self.positions.access.is_everything
 
@@ -110,7 +110,7 @@ class _Filter:
     def may_take(self, row: Change) -> bool:
         """Whether the client may receive an event for this feed row."""
         if is_system_key(row.key):
-            return self.hears_all and self.folder in {None, ROOT}
+            return self.is_unrestricted and self.folder in {None, ROOT}
         kinds = (CREATED, CONFLICT) if row.now else (DELETED,)
         return any(map(self.takes, kinds)) and self.has(from_key(row.key))
 
@@ -118,7 +118,7 @@ class _Filter:
         """Return an event with only the client's paths, or None if there are none."""
         if not self.takes(news.kind):
             return None
-        if self.hears_all and self.folder in {None, ROOT}:
+        if self.is_unrestricted and self.folder in {None, ROOT}:
             return news.printed
         mark = self.mark(news.seq, news.epoch)
         root = "" if news.head is None else self.positions.at(news.head, news.epoch)
@@ -128,12 +128,12 @@ class _Filter:
     def mark(self, seq: int, epoch: int) -> str:
         """Return the event id for a row of the feed."""
         return (
-            print_place(seq, epoch) if self.hears_all else self.positions.encrypt_row(seq, epoch)
+            print_place(seq, epoch) if self.is_unrestricted else self.positions.encrypt_row(seq, epoch)
         )
 
     def row(self, repository: Repository, text: str) -> int:
         """Return the feed row of an event id, or `_LOST` if the stream cannot resume from it."""
-        place = _parse(text) if self.hears_all else self.positions.decrypt_row(text)
+        place = _parse(text) if self.is_unrestricted else self.positions.decrypt_row(text)
         if place is None:
             return _LOST
         seq, epoch = place
@@ -300,7 +300,7 @@ class _Reader:
     def cycles(self) -> list[bytes]:
         """Return events about the sync cycles that ended since the last call."""
         after, self._cycle = self._cycle, self._node.sync_stats.number
-        if after == self._cycle or not self._wanted.hears_all:
+        if after == self._cycle or not self._wanted.is_unrestricted:
             return []
         return [
             self._print(event.kind, event.at_ms, event.payload)
