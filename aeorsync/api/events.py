@@ -99,24 +99,24 @@ class _Filter:
         """Whether the caller has no rules."""
         return self.positions.access.is_everything
 
-    def takes(self, kind: str) -> bool:
+    def accepts(self, kind: str) -> bool:
         """Whether the client requested events of this type."""
         return self.kinds is None or kind in self.kinds
 
     def takes_pathless(self, kind: str) -> bool:
         """Whether the client requested events of this type, which has no path."""
-        return self.folder is None and self.takes(kind)
+        return self.folder is None and self.accepts(kind)
 
     def may_take(self, row: Change) -> bool:
         """Whether the client may receive an event for this feed row."""
         if is_system_key(row.key):
             return self.is_unrestricted and self.folder in {None, ROOT}
         kinds = (CREATED, CONFLICT) if row.now else (DELETED,)
-        return any(map(self.takes, kinds)) and self.has(from_key(row.key))
+        return any(map(self.accepts, kinds)) and self.has(from_key(row.key))
 
     def choose(self, news: FileEvent) -> bytes | None:
         """Return an event with only the client's paths, or None if there are none."""
-        if not self.takes(news.kind):
+        if not self.accepts(news.kind):
             return None
         if self.is_unrestricted and self.folder in {None, ROOT}:
             return news.printed
@@ -319,7 +319,7 @@ class _Reader:
     def _may_hear(self, one: Bulletin) -> bool:
         """Whether the client may receive a transient event. Pathless ones require full root."""
         if isinstance(one.payload, LinksUsed):
-            return self._wanted.takes(one.kind) and self._wanted.has(one.payload.links[0].path)
+            return self._wanted.accepts(one.kind) and self._wanted.has(one.payload.links[0].path)
         return self._sees_all and self._wanted.takes_pathless(one.kind)
 
     async def figures(self) -> list[bytes]:
