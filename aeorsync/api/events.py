@@ -103,7 +103,7 @@ class _Filter:
         """Whether the client requested events of this type."""
         return self.kinds is None or kind in self.kinds
 
-    def takes_pathless(self, kind: str) -> bool:
+    def accepts_pathless(self, kind: str) -> bool:
         """Whether the client requested events of this type, which has no path."""
         return self.folder is None and self.accepts(kind)
 
@@ -254,7 +254,7 @@ class _Reader:
 
     def greeting(self) -> bytes:
         """Return the first event, or a comment with the position if it is filtered out."""
-        if not self._wanted.takes_pathless("server_ready"):
+        if not self._wanted.accepts_pathless("server_ready"):
             return format_position(self._mark())
         now_ms, started_ms = self._node.wall.now_ms(), self._node.started_ms
         payload = {
@@ -305,7 +305,7 @@ class _Reader:
         return [
             self._print(event.kind, event.at_ms, event.payload)
             for event in self._node.sync_stats.events
-            if event.number > after and self._wanted.takes_pathless(event.kind)
+            if event.number > after and self._wanted.accepts_pathless(event.kind)
         ]
 
     def bulletins(self) -> list[bytes]:
@@ -320,11 +320,11 @@ class _Reader:
         """Whether the client may receive a transient event. Pathless ones require full root."""
         if isinstance(one.payload, LinksUsed):
             return self._wanted.accepts(one.kind) and self._wanted.has(one.payload.links[0].path)
-        return self._sees_all and self._wanted.takes_pathless(one.kind)
+        return self._sees_all and self._wanted.accepts_pathless(one.kind)
 
     async def figures(self) -> list[bytes]:
         """Return an event with the node's statistics, only for root without rules."""
-        if not (self._sees_all and self._wanted.takes_pathless("metrics")):
+        if not (self._sees_all and self._wanted.accepts_pathless("metrics")):
             return []
         figures = await recent_figures(self._node)
         return [self._print("metrics", self._node.wall.now_ms(), figures)]
@@ -340,7 +340,7 @@ class _Reader:
 
     def beat(self, beat: Heartbeat) -> bytes:
         """Return the heartbeat, or a comment with the position if it is filtered out."""
-        if not self._wanted.takes_pathless("heartbeat"):
+        if not self._wanted.accepts_pathless("heartbeat"):
             return format_position(self._mark())
         return self._print("heartbeat", beat.clock.construct_time, beat)
 
