@@ -313,10 +313,10 @@ class _Reader:
         found = self._node.bulletins.after(self._bulletin)
         self._bulletin = self._node.bulletins.number
         return [
-            self._print(one.kind, one.at_ms, one.payload) for one in found if self._may_hear(one)
+            self._print(one.kind, one.at_ms, one.payload) for one in found if self._may_receive(one)
         ]
 
-    def _may_hear(self, one: Bulletin) -> bool:
+    def _may_receive(self, one: Bulletin) -> bool:
         """Whether the client may receive a transient event. Pathless ones require full root."""
         if isinstance(one.payload, LinksUsed):
             return self._wanted.accepts(one.kind) and self._wanted.has(one.payload.links[0].path)
