@@ -263,7 +263,7 @@ class _Reader:
             "startup_time": started_ms,
             "uptime_ms": max(0, now_ms - started_ms),
         }
-        return self._print("server_ready", now_ms, payload)
+        return self._format("server_ready", now_ms, payload)
 
     async def past(self, count: int) -> list[bytes]:
         """Return the last events before the client's position, oldest first, and the position."""
@@ -303,7 +303,7 @@ class _Reader:
         if after == self._cycle or not self._wanted.is_unrestricted:
             return []
         return [
-            self._print(event.kind, event.at_ms, event.payload)
+            self._format(event.kind, event.at_ms, event.payload)
             for event in self._node.sync_stats.events
             if event.number > after and self._wanted.accepts_pathless(event.kind)
         ]
@@ -313,7 +313,7 @@ class _Reader:
         found = self._node.bulletins.after(self._bulletin)
         self._bulletin = self._node.bulletins.number
         return [
-            self._print(one.kind, one.at_ms, one.payload) for one in found if self._may_receive(one)
+            self._format(one.kind, one.at_ms, one.payload) for one in found if self._may_receive(one)
         ]
 
     def _may_receive(self, one: Bulletin) -> bool:
@@ -327,7 +327,7 @@ class _Reader:
         if not (self._sees_all and self._wanted.accepts_pathless("metrics")):
             return []
         figures = await recent_figures(self._node)
-        return [self._print("metrics", self._node.wall.now_ms(), figures)]
+        return [self._format("metrics", self._node.wall.now_ms(), figures)]
 
     def _mark(self) -> str:
         return self._wanted.mark(self._position, self._node.repository.epoch)
@@ -336,13 +336,13 @@ class _Reader:
         """Skip to the end of the feed and return a ``reset`` event, which no filter hides."""
         self._position = self._node.repository.head.seq
         reason = "events were missed that can no longer be told; list everything again"
-        return self._print("reset", self._node.wall.now_ms(), {"reason": reason})
+        return self._format("reset", self._node.wall.now_ms(), {"reason": reason})
 
     def beat(self, beat: Heartbeat) -> bytes:
         """Return the heartbeat, or a comment with the position if it is filtered out."""
         if not self._wanted.accepts_pathless("heartbeat"):
             return format_position(self._mark())
-        return self._print("heartbeat", beat.clock.construct_time, beat)
+        return self._format("heartbeat", beat.clock.construct_time, beat)
 
-    def _print(self, kind: str, now_ms: int, payload: object) -> bytes:
+    def _format(self, kind: str, now_ms: int, payload: object) -> bytes:
         return format_event(kind, wrap(kind, self._mark(), now_ms, payload), self._mark())
