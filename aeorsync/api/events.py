@@ -246,7 +246,7 @@ class _Reader:
         self._wanted = event_filter
         if node.bus not in _tellers:
             _tellers[node.bus] = Teller(node.repository, node.wall)
-        self._teller = _tellers[node.bus]
+        self._feed = _tellers[node.bus]
         self._cycle = node.sync_stats.number
         self._bulletin = node.bulletins.number
         # `_LOST` stays until the reset, so a client that has only the greeting is still lost.
@@ -291,7 +291,7 @@ class _Reader:
         """
         if not self.is_behind:
             return ()
-        page = await self._teller.page(self._position)
+        page = await self._feed.page(self._position)
         if page is None:
             return (self.reset(),)
         self._position = page.end
