@@ -119,7 +119,7 @@ class _Filter:
         if not self.accepts(news.kind):
             return None
         if self.is_unrestricted and self.folder in {None, ROOT}:
-            return news.printed
+            return news.serialized
         mark = self.mark(news.seq, news.epoch)
         root = "" if news.head is None else self.positions.at(news.head, news.epoch)
         data = news.chosen(self.has, self.positions.access.may_know, mark, root)

@@ -173,7 +173,7 @@ class FileEvent:
     head: Head | None = None  # the head after these changes; None if there are later ones
 
     @cached_property
-    def printed(self) -> bytes:
+    def serialized(self) -> bytes:
         """The serialized event, cached for all streams."""
         root = "" if self.head is None else self.head.root.hex()
         payload = Versions(self.versions) if self.versions else Entries(self.entries, root)
