@@ -122,7 +122,7 @@ class _Filter:
             return news.serialized
         mark = self.mark(news.seq, news.epoch)
         root = "" if news.head is None else self.positions.at(news.head, news.epoch)
-        data = news.chosen(self.has, self.positions.access.may_know, mark, root)
+        data = news.filtered(self.has, self.positions.access.may_know, mark, root)
         return None if data is None else format_event(news.kind, data, mark)
 
     def mark(self, seq: int, epoch: int) -> str:

@@ -185,7 +185,7 @@ class FileEvent:
         """The event id."""
         return print_place(self.seq, self.epoch)
 
-    def chosen(
+    def filtered(
         self,
         is_wanted: Callable[[TreePath], bool],
         may_know: Callable[[TreePath], bool],

@@ -147,5 +147,5 @@ def test_a_file_is_in_no_conflict_with_a_folder_of_which_all_is_hidden() -> None
     # Such a folder has no entry of its own, as those that AeorDB nodes make.
     inside = {"/a": ("/a/secret",), "/b": ("/b/secret", "/b/known")}
     news = FileEvent(1, 1, CONFLICT, 0, tuple(map(EntryTold, ("/a", "/b", "/c"))), inside=inside)
-    told = news.chosen(lambda _: True, lambda path: "secret" not in path, "1", "")
+    told = news.filtered(lambda _: True, lambda path: "secret" not in path, "1", "")
     assert [entry["path"] for entry in json.loads(told)["payload"]["entries"]] == ["/b", "/c"]
