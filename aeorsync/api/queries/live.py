@@ -158,34 +158,34 @@ class _Client:
         self._sight = _Sight(question, node.seal_secret)
         self._steps = _steps.setdefault(node.bus, Steps(node.repository, node.files.told))
         self._at: Head | None = None
-        self._way: _Way | None = None
+        self._transition: _Way | None = None
         self._is_ready = False
 
     @property
     def is_current(self) -> bool:
         """Whether the client has caught up and has received ``ready``."""
         root = self._node.repository.head.root
-        return self._is_ready and self._way is None and _root(self._at) == root
+        return self._is_ready and self._transition is None and _root(self._at) == root
 
     @property
     def mark(self) -> str:
         """The event id of the client's current position."""
-        if self._way is not None:
-            return f"{self._way.name}-{max(self._way.told, self._way.known)}"
+        if self._transition is not None:
+            return f"{self._transition.name}-{max(self._transition.told, self._transition.known)}"
         return f"{2 * self._sight.name(_root(self._at))}-0"
 
     def begin(self, last: str | None) -> list[bytes]:
         """Determine where the client resumes, and return the first events. Blocking."""
         present = self._steps.present()
         if last is None:
-            self._way = self._between(None, present)
+            self._transition = self._between(None, present)
             return []
         mark = _MARK.fullmatch(last)
         if mark is not None:
             start, end = self._find(mark[1]), self._find(mark[2])
             if end is not None and (start is not None or mark[1] == self._sight.name(EMPTY)):
-                self._way = self._between(start, end)
-                self._way.known = int(mark[3])
+                self._transition = self._between(start, end)
+                self._transition.known = int(mark[3])
                 return []
         return self._reset(present)
 
@@ -198,26 +198,26 @@ class _Client:
         if access.digest == before.question.access.digest:
             return
         at, self._at = self._at, None
-        if self._way is None and at is not None:
+        if self._transition is None and at is not None:
             everything = ((key, new, new) for key, _, new in self._differences(None, at))
             name = before.name(at.root) + self._sight.name(at.root)
-            self._way = _Way(at, (at,), everything, before, self._sight, name)
+            self._transition = _Way(at, (at,), everything, before, self._sight, name)
         else:
-            self._way = None
+            self._transition = None
 
     async def news(self) -> Iterable[bytes]:
         """Return the next events, which may be none."""
         try:
-            if self._way is None and self._at is not None:
+            if self._transition is None and self._at is not None:
                 step = await self._steps.after(self._at)
                 if step is None:
                     return self._ready()
-                self._way = self._between(self._at, step.head, step.changes)
-            if self._way is None:
+                self._transition = self._between(self._at, step.head, step.changes)
+            if self._transition is None:
                 return self._reset(await bridge.run(self._steps.present))
-            if not self._way.trees:
-                return self._events(self._way)
-            return await self._node.limits.walks.run(partial(self._read, self._way), self._owner)
+            if not self._transition.trees:
+                return self._events(self._transition)
+            return await self._node.limits.walks.run(partial(self._read, self._transition), self._owner)
         except LostTreeError:
             return self._reset(await bridge.run(self._steps.present))
         except OverloadedError:
@@ -234,7 +234,7 @@ class _Client:
         return [self._print("ready", {})]
 
     def _reset(self, present: Head) -> list[bytes]:
-        self._way, self._is_ready = self._between(None, present), False
+        self._transition, self._is_ready = self._between(None, present), False
         reason = "what changed since can no longer be told; forget everything, it comes anew"
         return [self._print("reset", {"reason": reason})]
 
@@ -265,7 +265,7 @@ class _Client:
             if event is not None:
                 yield event
         if len(changes) < ROWS:
-            self._at, self._way = transition.end, None
+            self._at, self._transition = transition.end, None
 
     def _event(self, transition: _Way, key: bytes, old: bytes | None, new: bytes | None) -> bytes | None:
         was, now = transition.before.question.row(key, old), transition.after.question.row(key, new)
