@@ -155,7 +155,7 @@ class _Client:
     def __init__(self, node: Node, question: Question, owner: bytes = b"") -> None:
         self._node = node
         self._owner = owner
-        self._sight = _Sight(question, node.seal_secret)
+        self._scope = _Sight(question, node.seal_secret)
         self._steps = _steps.setdefault(node.bus, Steps(node.repository, node.files.told))
         self._at: Head | None = None
         self._transition: _Way | None = None
@@ -172,7 +172,7 @@ class _Client:
         """The event id of the client's current position."""
         if self._transition is not None:
             return f"{self._transition.name}-{max(self._transition.told, self._transition.known)}"
-        return f"{2 * self._sight.name(_root(self._at))}-0"
+        return f"{2 * self._scope.name(_root(self._at))}-0"
 
     def begin(self, last: str | None) -> list[bytes]:
         """Determine where the client resumes, and return the first events. Blocking."""
@@ -183,7 +183,7 @@ class _Client:
         mark = _MARK.fullmatch(last)
         if mark is not None:
             start, end = self._find(mark[1]), self._find(mark[2])
-            if end is not None and (start is not None or mark[1] == self._sight.name(EMPTY)):
+            if end is not None and (start is not None or mark[1] == self._scope.name(EMPTY)):
                 self._transition = self._between(start, end)
                 self._transition.known = int(mark[3])
                 return []
@@ -191,17 +191,17 @@ class _Client:
 
     def follow(self, access: Access) -> None:
         """Continue under the caller's new rules, if they have changed."""
-        before = self._sight
+        before = self._scope
         if access is before.question.access:
             return
-        self._sight = replace(before, question=replace(before.question, access=access))
+        self._scope = replace(before, question=replace(before.question, access=access))
         if access.digest == before.question.access.digest:
             return
         at, self._at = self._at, None
         if self._transition is None and at is not None:
             everything = ((key, new, new) for key, _, new in self._differences(None, at))
-            name = before.name(at.root) + self._sight.name(at.root)
-            self._transition = _Way(at, (at,), everything, before, self._sight, name)
+            name = before.name(at.root) + self._scope.name(at.root)
+            self._transition = _Way(at, (at,), everything, before, self._scope, name)
         else:
             self._transition = None
 
@@ -225,7 +225,7 @@ class _Client:
             return ()
 
     def _find(self, name: str) -> Head | None:
-        return self._node.files.told.find(lambda root: self._sight.name(root) == name)
+        return self._node.files.told.find(lambda root: self._scope.name(root) == name)
 
     def _ready(self) -> list[bytes]:
         if self._is_ready:
@@ -244,11 +244,11 @@ class _Client:
         """Return the transition between two trees, using ``changes`` if they are known."""
         trees = tuple(head for head in (start, end) if head is not None and changes is None)
         found = self._differences(start, end) if changes is None else iter(changes)
-        name = self._sight.name(_root(start)) + self._sight.name(end.root)
-        return _Way(end, trees, found, self._sight, self._sight, name)
+        name = self._scope.name(_root(start)) + self._scope.name(end.root)
+        return _Way(end, trees, found, self._scope, self._scope, name)
 
     def _differences(self, start: Head | None, end: Head) -> Iterator[Changed]:
-        question, repository = self._sight.question, self._node.repository
+        question, repository = self._scope.question, self._node.repository
         found = repository.differences(_root(start), end.root, to_key(question.folder))
         return takewhile(lambda change: not question.is_past(change[0]), found)
 
