@@ -231,12 +231,12 @@ class _Client:
         if self._is_ready:
             return []
         self._is_ready = True
-        return [self._print("ready", {})]
+        return [self._format("ready", {})]
 
     def _reset(self, present: Head) -> list[bytes]:
         self._transition, self._is_ready = self._between(None, present), False
         reason = "what changed since can no longer be told; forget everything, it comes anew"
-        return [self._print("reset", {"reason": reason})]
+        return [self._format("reset", {"reason": reason})]
 
     def _between(
         self, start: Head | None, end: Head, changes: list[Changed] | None = None
@@ -280,9 +280,9 @@ class _Client:
         else:
             return None
         transition.told += 1
-        return self._print(kind, payload) if transition.told > transition.known else None
+        return self._format(kind, payload) if transition.told > transition.known else None
 
-    def _print(self, kind: str, payload: object) -> bytes:
+    def _format(self, kind: str, payload: object) -> bytes:
         mark = self.mark
         return format_event(kind, wrap(kind, mark, self._node.wall.now_ms(), payload), mark)
 
