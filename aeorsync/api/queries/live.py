@@ -317,7 +317,7 @@ class Steps:
 
     def __init__(self, repository: Repository, pinned: PinnedViews) -> None:
         self._repository = repository
-        self._told = pinned
+        self._pinned = pinned
         self._turn = asyncio.Lock()
         self._steps: dict[bytes, Step] = {}  # by starting root hash
         self._newest: Head | None = None
@@ -326,7 +326,7 @@ class Steps:
     def present(self) -> Head:
         """Return the current head, and retain its tree from now on. Blocking."""
         view = self._repository.view()
-        self._told.put(view)
+        self._pinned.put(view)
         return view.head
 
     async def after(self, at: Head) -> Step | None:
@@ -335,11 +335,11 @@ class Steps:
         Raises:
             LostTreeError: The tree is no longer retained.
         """
-        if self._repository.head.root == at.root and self._told.touch(at):
+        if self._repository.head.root == at.root and self._pinned.touch(at):
             return None
         async with self._turn:
             step = self._steps.get(at.root)
-            if step is None or step.head.seq <= at.seq or not self._told.touch(step.head):
+            if step is None or step.head.seq <= at.seq or not self._pinned.touch(step.head):
                 step = await self._make(at)
                 self._steps.pop(at.root, None)
                 self._steps[at.root] = step
@@ -349,7 +349,7 @@ class Steps:
 
     async def _make(self, at: Head) -> Step:
         newest = self._newest
-        if newest is None or newest.seq <= at.seq or not self._told.touch(newest):
+        if newest is None or newest.seq <= at.seq or not self._pinned.touch(newest):
             clock = asyncio.get_running_loop().time
             await asyncio.sleep(self._next_look - clock())
             newest = self._newest = await bridge.run(self.present)
@@ -376,7 +376,7 @@ class Steps:
             raise
 
     def _keep(self, heads: tuple[Head, ...]) -> None:
-        if not all(map(self._told.touch, heads)):
+        if not all(map(self._pinned.touch, heads)):
             raise LostTreeError
 
 
