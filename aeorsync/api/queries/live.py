@@ -318,7 +318,7 @@ class Steps:
     def __init__(self, repository: Repository, pinned: PinnedViews) -> None:
         self._repository = repository
         self._pinned = pinned
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._steps: dict[bytes, Step] = {}  # by starting root hash
         self._newest: Head | None = None
         self._next_look = 0.0
@@ -337,7 +337,7 @@ class Steps:
         """
         if self._repository.head.root == at.root and self._pinned.touch(at):
             return None
-        async with self._turn:
+        async with self._lock:
             step = self._steps.get(at.root)
             if step is None or step.head.seq <= at.seq or not self._pinned.touch(step.head):
                 step = await self._make(at)
