@@ -321,7 +321,7 @@ class Steps:
         self._lock = asyncio.Lock()
         self._steps: dict[bytes, Step] = {}  # by starting root hash
         self._newest: Head | None = None
-        self._next_look = 0.0
+        self._next_step_at = 0.0
 
     def present(self) -> Head:
         """Return the current head, and retain its tree from now on. Blocking."""
@@ -351,9 +351,9 @@ class Steps:
         newest = self._newest
         if newest is None or newest.seq <= at.seq or not self._pinned.touch(newest):
             clock = asyncio.get_running_loop().time
-            await asyncio.sleep(self._next_look - clock())
+            await asyncio.sleep(self._next_step_at - clock())
             newest = self._newest = await bridge.run(self.present)
-            self._next_look = clock() + PACE_S
+            self._next_step_at = clock() + PACE_S
         return await bridge.run(self._compare, at, newest)
 
     def _compare(self, at: Head, newest: Head) -> Step:
