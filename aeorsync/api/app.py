@@ -188,7 +188,7 @@ class App:
                 return response
         call = await self._identify(node, match, scope, receive, stack)
         try:
-            return await _answer(call, match.endpoint, scope)
+            return await _dispatch(call, match.endpoint, scope)
         except LostChunkError as error:
             response = repaired(node, scope)
             if response is None and node.repository.placement.is_limited:
@@ -230,7 +230,7 @@ class App:
             return None
 
 
-async def _answer(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
+async def _dispatch(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
     """Return the handler's response once the requested consistency level is met."""
     if ID in endpoint.parameters:
         return await _change(call, endpoint, scope)
