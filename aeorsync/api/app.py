@@ -233,14 +233,14 @@ class App:
 async def _dispatch(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
     """Return the handler's response once the requested consistency level is met."""
     if ID in endpoint.parameters:
-        return await _change(call, endpoint, scope)
+        return await _dispatch_write(call, endpoint, scope)
     if READ_CONSISTENCY_PARAMETERS[0] in endpoint.parameters:
         async with consistency.read_consistency(call):
             return await _handle(call, endpoint)
     return await _handle(call, endpoint)
 
 
-async def _change(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
+async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
     """Execute a write unless it was already executed, and wait for other nodes."""
     refusal = await call.node.member.write_refusal()
     header_names = (one.name for one in endpoint.parameters if one.location == "header")
