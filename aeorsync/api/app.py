@@ -160,7 +160,7 @@ class App:
             node = self._gate.node
             lacks_packs = node is not None and node.repository.placement.has_lost
             error = problems.translate_error(raised, lacks_packs=lacks_packs)
-            _report(error, scope, sender)
+            _log_unexpected_error(error, scope, sender)
             if error is not raised:
                 _log.warning("request refused", reason=str(raised))
             if scope.get(problems.SILENT) and isinstance(error, BadRequestError):
@@ -329,7 +329,7 @@ def _request_id(scope: Scope) -> bytes:
     return str(randomness.uuid()).encode()
 
 
-def _report(error: Exception, scope: Scope, sender: _Sender) -> None:
+def _log_unexpected_error(error: Exception, scope: Scope, sender: _Sender) -> None:
     if problems.is_expected(error):
         return
     _log.error(
