@@ -291,7 +291,7 @@ def _should_be_here(node: Node, name: bytes) -> bool:
     takes_bytes=True,
     media=(FRAMES_TYPE,),
 )
-async def tell_parts(call: Call) -> Response:
+async def describe_parts(call: Call) -> Response:
     """Get the hashes of the parts of chunks, for computing deltas."""
     permissions.require_login(call)
     with call.node.limits.budget.share(call.caller.payer) as share:
