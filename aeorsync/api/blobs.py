@@ -138,12 +138,12 @@ async def check(call: Call) -> Json[CheckReply] | Response:
         if call.request.headers.get("content-type", "").startswith(IDS_TYPE):
             share.take(2 * len(body))  # each parsed id is a separate object
             ids = list(dict.fromkeys(await bridge.run(parse_ids, body)))
-            held = await _hold(call, set(ids))
+            held = await _pin_chunks(call, set(ids))
             needed = b"".join(name for name in ids if name not in held)
             return Response(needed, media_type=IDS_TYPE)
         share.take_parsed(body)
         names = await bridge.run(_names, call, body)
-        held = await _hold(call, set(names.values()))
+        held = await _pin_chunks(call, set(names.values()))
         have = [text for text, name in names.items() if name in held]
         return json_response(
             CheckReply(have, [text for text, name in names.items() if name not in held])
@@ -154,7 +154,7 @@ def _names(call: Call, body: bytes) -> dict[str, bytes]:
     return {text: parse_hash(text) for text in call.parse(body, CheckRequest).hashes}
 
 
-async def _hold(call: Call, wanted: set[bytes]) -> set[bytes]:
+async def _pin_chunks(call: Call, wanted: set[bytes]) -> set[bytes]:
     """Pin the stored chunks that the caller may use for a day, and return them."""
     node, caller = call.node, call.caller
     usable = await node.files.chunk_access.usable(caller.owner, caller.access, wanted)
