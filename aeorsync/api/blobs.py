@@ -348,7 +348,7 @@ async def follow_recipes(call: Call) -> Json[RecipesReply]:
             for at in range(0, len(wanted), _GROUP):
                 group = wanted[at : at + _GROUP]
                 permitted = [one for one in group if allowed.issuperset(one.bases)]
-                made = await bridge.run(_make, call.node.repository, permitted)
+                made = await bridge.run(_build_chunks, call.node.repository, permitted)
                 await receiver.add(list(made.values()))
                 refused += [one.id.hex() for one in group if one.id not in made]
         return json_response(RecipesReply(receiver.created + receiver.exists, refused))
@@ -365,7 +365,7 @@ def _read_recipes(body: bytes) -> list[Delta]:
     return [parse_recipe(frame.payload) for frame in frames[1:-1]]
 
 
-def _make(repository: Repository, wanted: Sequence[Delta]) -> dict[bytes, StoredChunk]:
+def _build_chunks(repository: Repository, wanted: Sequence[Delta]) -> dict[bytes, StoredChunk]:
     """Build chunks from recipes and return them by id, omitting those that fail."""
     found = {}
     for recipe in wanted:
