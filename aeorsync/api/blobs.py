@@ -412,7 +412,7 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
     headers = call.headers()
     check_body(headers)
     body, share, chunker = UploadBody(call, headers), call.share, Chunker()
-    _require_short(body.size)
+    _check_stretch_size(body.size)
     await bridge.run(call.node.repository.store.room.require, body.size)
     share.take(UPLOAD_COST)
     names: list[str] = []
@@ -423,13 +423,13 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
             chunks = await bridge.run(_cut, chunker, piece, is_last and body.is_ended)
             share.give(len(piece))
             size += sum(len(chunk.data) for chunk in chunks)
-            _require_short(size)
+            _check_stretch_size(size)
             names += [chunk.id.hex() for chunk in chunks]
             await receiver.add(chunks)
     return json_response(StretchReply(names, size))
 
 
-def _require_short(size: int) -> None:
+def _check_stretch_size(size: int) -> None:
     if size > MAX_STRETCH:
         raise TooLargeError(f"a stretch has at most {MAX_STRETCH} bytes; send shorter ones")
 
