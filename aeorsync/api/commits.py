@@ -323,11 +323,11 @@ def to_batch(
         AeorError: A change is invalid. ``path`` in the details identifies it.
     """
     deletes = [
-        Delete(*_place(node, caller, item, Op.DELETE), item.folder, item.confirmed)
+        Delete(*_path_and_base(node, caller, item, Op.DELETE), item.folder, item.confirmed)
         for item in request.deletes
     ]
     folders = [_folder(item) for item in request.folders]
-    targets = [_place(node, caller, file, Op.CREATE, Op.UPDATE) for file in request.files]
+    targets = [_path_and_base(node, caller, file, Op.CREATE, Op.UPDATE) for file in request.files]
     links = [_link(node, caller, item) for item in request.links]
     _check_names(deletes, folders, [*targets, *((link.path, link.base) for link in links)])
     plans = chunks.plans
@@ -377,7 +377,7 @@ def _require_few(count: int) -> None:
         raise TooLargeError(f"one commit makes at most {limits.MAX_COMMIT} changes")
 
 
-def _place(
+def _path_and_base(
     node: Node, caller: Caller, item: CommitFile | CommitLink | CommitDelete, *ops: Op
 ) -> tuple[TreePath, Vector | None]:
     """Return the path of a change, and the versions that the client had seen there."""
@@ -415,7 +415,7 @@ def _state(file: CommitFile, content: Content, kind: str) -> FileState:
 
 
 def _link(node: Node, caller: Caller, item: CommitLink) -> Put:
-    path, base = _place(node, caller, item, Op.CREATE, Op.UPDATE)
+    path, base = _path_and_base(node, caller, item, Op.CREATE, Op.UPDATE)
     with error_path(item.path):
         content = check_target(path, item.target)
         return Put(path, LinkState(item.target, content, _time(item.mtime_ns)), base)
