@@ -203,8 +203,8 @@ class CommitChunks:
         made = len(request.folders) + len(request.files) + len(request.links)
         if not (count := len(request.deletes) + made):
             raise BadRequestError("there is nothing to commit")
-        _require_few(count)
-        _require_few(len(request.origins))
+        _check_change_count(count)
+        _check_change_count(len(request.origins))
         for file in request.files:
             try:
                 plan, kind = _plan(file), _stated_kind(file)
@@ -288,7 +288,7 @@ def _count(header: bytes) -> int:
 
 
 def _parse_header(frame: Frame, chunks: CommitChunks) -> CommitRequest:
-    _require_few(_count(frame.payload))
+    _check_change_count(_count(frame.payload))
     try:
         request = _decode(frame.payload)
     except UNREADABLE:
@@ -372,7 +372,7 @@ def _origins(node: Node, request: CommitRequest) -> list[Origin]:
     return list(found.values())
 
 
-def _require_few(count: int) -> None:
+def _check_change_count(count: int) -> None:
     if count > limits.MAX_COMMIT:
         raise TooLargeError(f"one commit makes at most {limits.MAX_COMMIT} changes")
 
