@@ -362,7 +362,7 @@ def _origins(node: Node, request: CommitRequest) -> list[Origin]:
             path = _parsed(item.path)
             source = None if item.source is None else _parsed(item.source)
             if path in found or source in sources or source == path:
-                raise _twice(path)
+                raise _duplicate_path_error(path)
             base = None
             if source is not None:
                 sources.add(source)
@@ -439,17 +439,17 @@ def _check_names(
     gone: set[TreePath] = set()
     for change in deletes:
         if change.path in gone:
-            raise _twice(change.path)
+            raise _duplicate_path_error(change.path)
         gone.add(change.path)
     made: dict[TreePath, set[Vector | None]] = {folder.path: {None} for folder in folders}
     for path, base in puts:
         bases = made.setdefault(path, set())
         if bases and (base is None or base in bases or None in bases):
-            raise _twice(path)
+            raise _duplicate_path_error(path)
         bases.add(base)
 
 
-def _twice(path: TreePath) -> BadRequestError:
+def _duplicate_path_error(path: TreePath) -> BadRequestError:
     error = BadRequestError(f"{path} is listed twice; nothing was changed")
     error.details["path"] = path
     return error
