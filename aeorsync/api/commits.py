@@ -115,7 +115,7 @@ async def commit(call: Call) -> Json[CommitReply]:
             body = await call.bytes(limits.MAX_BLOBS_JSON, share.take)
             share.take_parsed(body)
             request = await bridge.run(_parse_json, call, body, chunks)
-            _name(call, request, body)
+            _identify_request(call, request, body)
         await call.stop_if_repeated()
         denied = chunks.awaited
         if denied:
@@ -237,7 +237,7 @@ async def _framed(call: Call, share: Share, chunks: CommitChunks) -> CommitReque
     first, rest = await _first(batches)
     share.take(_UNPACKED * len(first.payload))
     request = await bridge.run(_parse_header, first, chunks)
-    _name(call, request, first.payload)
+    _identify_request(call, request, first.payload)
     async with ChunkReceiver(call, share, chunks.note, flushes=False) as receiver:
         await receiver.take(rest)
         async for frames in batches:
@@ -245,7 +245,7 @@ async def _framed(call: Call, share: Share, chunks: CommitChunks) -> CommitReque
     return request
 
 
-def _name(call: Call, request: CommitRequest, body: bytes) -> None:
+def _identify_request(call: Call, request: CommitRequest, body: bytes) -> None:
     """Use ``op`` as the idempotency key if there is none, and add the body to the digest."""
     if call.idempotency is not None:
         call.idempotency.name(request.op)
