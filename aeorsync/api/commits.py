@@ -336,7 +336,7 @@ def to_batch(
     ]
     old = _old_contents(node.repository, [*(change.path for change in deletes), *changed])
     contents = node.repository.compose(plans, Known(chunks.hashes, old, denied))
-    kinds = _kinds(node.repository, plans, chunks)
+    kinds = _media_types(node.repository, plans, chunks)
     files = [
         Put(path, _state(file, content, kind), base)
         for (path, base), file, content, kind in zip(
@@ -495,7 +495,7 @@ def _old_contents(
     return found
 
 
-def _kinds(repository: Repository, plans: Sequence[Plan], chunks: CommitChunks) -> list[str]:
+def _media_types(repository: Repository, plans: Sequence[Plan], chunks: CommitChunks) -> list[str]:
     """Return the media type to store with each file."""
     detected, unseen = dict(chunks.kinds), sorted(chunks.heads.difference(chunks.kinds))
     for at in range(0, len(unseen), _HEADS):
