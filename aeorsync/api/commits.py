@@ -127,7 +127,7 @@ async def commit(call: Call) -> Json[CommitReply]:
         checking = partial(to_batch, node, caller, request, chunks, denied)
         changes = await (call.run_queued if caller.access.is_slow else bridge.run)(checking)
         stated = await bridge.run(_origins, node, request) if request.origins else []
-        step = _Step(node, permissions.positions_of(call), request, changes, stated)
+        step = _CommitOperation(node, permissions.positions_of(call), request, changes, stated)
         reply = await call.commit(lambda by: node.repository.commit(step.run, by), step.stored_response)
         return await bridge.run(step.add_position, reply)
 
@@ -518,7 +518,7 @@ def _stated_kind(file: CommitFile) -> str | None:
 
 
 @dataclass(slots=True)
-class _Step:
+class _CommitOperation:
     """One commit, and the client's position in the change feed after it.
 
     A client that follows the feed sends its position with the commit. If the commit was applied to
