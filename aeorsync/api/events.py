@@ -69,7 +69,7 @@ MAX_PAST = 500
 """Maximum number of past events that a client may request."""
 _LOST = -1
 """Stands for a position that is not in the feed."""
-_tellers: WeakKeyDictionary[Bus[Committed], Teller] = WeakKeyDictionary()
+_feed_readers: WeakKeyDictionary[Bus[Committed], Teller] = WeakKeyDictionary()
 
 routes = Routes()
 
@@ -244,9 +244,9 @@ class _Reader:
         node = self._node = call.node
         self._sees_all = call.caller.is_root and call.caller.access.is_everything
         self._wanted = event_filter
-        if node.bus not in _tellers:
-            _tellers[node.bus] = Teller(node.repository, node.wall)
-        self._feed = _tellers[node.bus]
+        if node.bus not in _feed_readers:
+            _feed_readers[node.bus] = Teller(node.repository, node.wall)
+        self._feed = _feed_readers[node.bus]
         self._cycle = node.sync_stats.number
         self._bulletin = node.bulletins.number
         # `_LOST` stays until the reset, so a client that has only the greeting is still lost.
