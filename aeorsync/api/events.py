@@ -32,7 +32,7 @@ from aeorsync.api.file_events import (
     DELETED,
     FileEvent,
     Teller,
-    print_place,
+    format_event_id,
     read_past,
     wrap,
 )
@@ -128,7 +128,7 @@ class _Filter:
     def mark(self, seq: int, epoch: int) -> str:
         """Return the event id for a row of the feed."""
         return (
-            print_place(seq, epoch) if self.is_unrestricted else self.positions.encrypt_row(seq, epoch)
+            format_event_id(seq, epoch) if self.is_unrestricted else self.positions.encrypt_row(seq, epoch)
         )
 
     def row(self, repository: Repository, text: str) -> int:

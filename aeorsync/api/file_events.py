@@ -145,7 +145,7 @@ class Envelope(msgspec.Struct, frozen=True):
     payload: object
 
 
-def print_place(seq: int, epoch: int) -> str:
+def format_event_id(seq: int, epoch: int) -> str:
     """Return the event id for a row of the feed and the epoch in which it was numbered."""
     return f"{seq}-{epoch:x}"
 
@@ -183,7 +183,7 @@ class FileEvent:
     @property
     def place(self) -> str:
         """The event id."""
-        return print_place(self.seq, self.epoch)
+        return format_event_id(self.seq, self.epoch)
 
     def filtered(
         self,
