@@ -34,7 +34,7 @@ from aeorsync.api.file_events import (
     Teller,
     format_event_id,
     read_past,
-    wrap,
+    encode_envelope,
 )
 from aeorsync.api.operations.stats import recent_figures
 from aeorsync.api.request import permissions
@@ -345,4 +345,4 @@ class _Reader:
         return self._format("heartbeat", beat.clock.construct_time, beat)
 
     def _format(self, kind: str, now_ms: int, payload: object) -> bytes:
-        return format_event(kind, wrap(kind, self._mark(), now_ms, payload), self._mark())
+        return format_event(kind, encode_envelope(kind, self._mark(), now_ms, payload), self._mark())

@@ -150,7 +150,7 @@ def format_event_id(seq: int, epoch: int) -> str:
     return f"{seq}-{epoch:x}"
 
 
-def wrap(kind: str, event_id: str, now_ms: int, payload: object) -> bytes:
+def encode_envelope(kind: str, event_id: str, now_ms: int, payload: object) -> bytes:
     """Return the data of an event, on one line."""
     return _encode(Envelope(event_id, kind, now_ms, "system", payload))
 
@@ -177,7 +177,7 @@ class FileEvent:
         """The serialized event, cached for all streams."""
         root = "" if self.head is None else self.head.root.hex()
         payload = Versions(self.versions) if self.versions else Entries(self.entries, root)
-        data = wrap(self.kind, self.place, self.now_ms, payload)
+        data = encode_envelope(self.kind, self.place, self.now_ms, payload)
         return format_event(self.kind, data, self.place)
 
     @property
@@ -205,7 +205,7 @@ class FileEvent:
             and (entry.path not in self.inside or any(map(may_know, self.inside[entry.path])))
         )
         payload = Entries(chosen, root_hash)
-        return wrap(self.kind, event_id, self.now_ms, payload) if chosen else None
+        return encode_envelope(self.kind, event_id, self.now_ms, payload) if chosen else None
 
 
 def _without_hidden_target(entry: EntryTold, is_wanted: Callable[[TreePath], bool]) -> EntryTold:

@@ -36,7 +36,7 @@ import msgspec
 from blake3 import blake3
 from starlette.responses import Response
 
-from aeorsync.api.file_events import wrap
+from aeorsync.api.file_events import encode_envelope
 from aeorsync.api.files.listing import item_of
 from aeorsync.api.queries.questions import Question
 from aeorsync.api.state.node import Node
@@ -284,7 +284,7 @@ class _Client:
 
     def _format(self, kind: str, payload: object) -> bytes:
         mark = self.mark
-        return format_event(kind, wrap(kind, mark, self._node.wall.now_ms(), payload), mark)
+        return format_event(kind, encode_envelope(kind, mark, self._node.wall.now_ms(), payload), mark)
 
 
 def _root(head: Head | None) -> bytes:
