@@ -31,7 +31,7 @@ from aeorsync.api.file_events import (
     CREATED,
     DELETED,
     FileEvent,
-    Teller,
+    SharedFeedReader,
     format_event_id,
     read_past,
     encode_envelope,
@@ -69,7 +69,7 @@ MAX_PAST = 500
 """Maximum number of past events that a client may request."""
 _LOST = -1
 """Stands for a position that is not in the feed."""
-_feed_readers: WeakKeyDictionary[Bus[Committed], Teller] = WeakKeyDictionary()
+_feed_readers: WeakKeyDictionary[Bus[Committed], SharedFeedReader] = WeakKeyDictionary()
 
 routes = Routes()
 
@@ -245,7 +245,7 @@ class _Reader:
         self._sees_all = call.caller.is_root and call.caller.access.is_everything
         self._wanted = event_filter
         if node.bus not in _feed_readers:
-            _feed_readers[node.bus] = Teller(node.repository, node.wall)
+            _feed_readers[node.bus] = SharedFeedReader(node.repository, node.wall)
         self._feed = _feed_readers[node.bus]
         self._cycle = node.sync_stats.number
         self._bulletin = node.bulletins.number

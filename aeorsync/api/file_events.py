@@ -225,7 +225,7 @@ class Page:
     end: int  # the last row that was read
 
 
-class Teller:
+class SharedFeedReader:
     """Reads the feed for all streams of a node, once for all streams at the same position."""
 
     def __init__(self, repository: Repository, wall: WallClock) -> None:

@@ -387,7 +387,7 @@ async def test_all_streams_share_one_reading_and_one_making_of_figures(there: Se
 async def test_pages_that_are_held_for_others_have_a_bound(rows: int, held: int) -> None:
     read = patch.object(file_events, "read_page", lambda _, after, __: Page([], after + rows))
     with closing(memory_repository()) as repository, read:
-        teller = file_events.Teller(repository, FakeClock())
+        teller = file_events.SharedFeedReader(repository, FakeClock())
         for after in range(70):
             await teller.page(after)
     assert list(teller._pages) == list(range(70 - held, 70))
