@@ -309,7 +309,7 @@ class _RowItem:
 
 def _row_items(view: View, repository: Repository, row: Change) -> Iterator[_RowItem]:
     if is_system_key(row.key):
-        for kind, version in tell(view, repository.read, row):
+        for kind, version in version_events(view, repository.read, row):
             yield _RowItem(row.seq, kind, None, version=version)
     elif (item := _file_item(view, repository, row)) is not None:
         yield item
@@ -386,7 +386,7 @@ def _word(kind: int) -> str:
 # Snapshots and forks
 
 
-def tell(view: View, read: ReadContent, row: Change) -> list[tuple[str, VersionTold]]:
+def version_events(view: View, read: ReadContent, row: Change) -> list[tuple[str, VersionTold]]:
     """Return the events for a row of the feed, each as its type and its snapshot or fork."""
     if not is_record_key(row.key) or bool(row.was) == bool(row.now):
         return []
