@@ -348,7 +348,7 @@ def _describe(path: TreePath, version: Version) -> EntryTold:
     )
 
 
-def _short(items: Iterable[_RowItem]) -> Iterator[list[_RowItem]]:
+def _split_by_size(items: Iterable[_RowItem]) -> Iterator[list[_RowItem]]:
     """Yield items in groups, each of which fits into the line of an event."""
     group: list[_RowItem] = []
     size = 0
@@ -364,7 +364,7 @@ def _short(items: Iterable[_RowItem]) -> Iterator[list[_RowItem]]:
 
 def _group(found: Iterable[_RowItem], after: int, now_ms: int, epoch: int) -> Iterator[FileEvent]:
     same = (group for _, group in groupby(found, lambda item: item.kind))
-    groups = [group for items in same for group in _short(items)]
+    groups = [group for items in same for group in _split_by_size(items)]
     for at, items in enumerate(groups):
         entries = tuple(item.entry for item in items if item.entry is not None)
         versions = tuple(item.version for item in items if item.version is not None)
