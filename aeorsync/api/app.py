@@ -68,7 +68,7 @@ from aeorsync.api.files import (
     uploads,
     zip_download,
 )
-from aeorsync.api.forwarding import forwarded, repaired
+from aeorsync.api.forwarding import forward_if_needed, repaired
 from aeorsync.api.operations import gc_endpoint, health, metrics, stats, tasks
 from aeorsync.api.public_links import addresses, link_uploads
 from aeorsync.api.queries import queries
@@ -183,7 +183,7 @@ class App:
             return self._gate.respond(self._find_endpoint(scope))
         match = self._router.find(scope["method"], scope["raw_path"], scope["query_string"])
         if node.repository.store.is_shared:
-            response = await forwarded(node, match.endpoint, scope)
+            response = await forward_if_needed(node, match.endpoint, scope)
             if response is not None:
                 return response
         call = await self._identify(node, match, scope, receive, stack)

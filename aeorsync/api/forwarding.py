@@ -59,7 +59,7 @@ _SILENCE_S: Final = 2.0
 _CONTEXT: Final = "aeorsync 2026 forwarded requests v1"
 
 
-async def forwarded(node: Node, endpoint: Endpoint, scope: Scope) -> Response | None:
+async def forward_if_needed(node: Node, endpoint: Endpoint, scope: Scope) -> Response | None:
     """Return the leader's response, or None if this process can handle the request.
 
     In the latter case, this process has caught up with all requests that any process has
