@@ -68,7 +68,7 @@ from aeorsync.api.files import (
     uploads,
     zip_download,
 )
-from aeorsync.api.forwarding import forward_if_needed, repaired
+from aeorsync.api.forwarding import forward_if_needed, forward_for_repair
 from aeorsync.api.operations import gc_endpoint, health, metrics, stats, tasks
 from aeorsync.api.public_links import addresses, link_uploads
 from aeorsync.api.queries import queries
@@ -190,7 +190,7 @@ class App:
         try:
             return await _dispatch(call, match.endpoint, scope)
         except LostChunkError as error:
-            response = repaired(node, scope)
+            response = forward_for_repair(node, scope)
             if response is None and node.repository.placement.is_limited:
                 text = (
                     "no node that can be reached has all of this; try again when others are back"

@@ -91,7 +91,7 @@ async def _address(node: Node, endpoint: Endpoint, scope: Scope) -> str | None:
     return address
 
 
-def repaired(node: Node, scope: Scope) -> Response | None:
+def forward_for_repair(node: Node, scope: Scope) -> Response | None:
     """Forward a read that hit a lost chunk to the leader, which can fetch it from peers.
 
     Returns None if this process is the leader or the request is not a read.
