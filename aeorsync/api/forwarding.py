@@ -77,7 +77,7 @@ async def forward_if_needed(node: Node, endpoint: Endpoint, scope: Scope) -> Res
         raise
     if address is None:
         return None
-    return Forwarded(node, address, is_for_pages=endpoint.is_for_pages)
+    return ForwardedResponse(node, address, is_for_pages=endpoint.is_for_pages)
 
 
 async def _address(node: Node, endpoint: Endpoint, scope: Scope) -> str | None:
@@ -99,7 +99,7 @@ def forward_for_repair(node: Node, scope: Scope) -> Response | None:
     address = node.caretaker.address
     if address is None or scope["method"] not in {"GET", "HEAD"}:
         return None
-    return Forwarded(node, address)
+    return ForwardedResponse(node, address)
 
 
 def _is_for_caretaker(node: Node, endpoint: Endpoint, scope: Scope) -> bool:
@@ -111,7 +111,7 @@ def _is_for_caretaker(node: Node, endpoint: Endpoint, scope: Scope) -> bool:
     return b"consistency=" in query and Query(query).text("consistency") is not None
 
 
-class Forwarded(Response):
+class ForwardedResponse(Response):
     """A response that is proxied from the leader."""
 
     def __init__(self, node: Node, address: str, *, is_for_pages: bool = False) -> None:
