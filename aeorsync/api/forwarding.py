@@ -84,7 +84,7 @@ async def _address(node: Node, endpoint: Endpoint, scope: Scope) -> str | None:
     """Return the leader's address, or None if this process can handle the request."""
     await node.caretaker.catch_up()
     address = node.caretaker.address
-    if address is None or not _is_for_caretaker(node, endpoint, scope):
+    if address is None or not _needs_leader(node, endpoint, scope):
         return None
     if is_forwarded(scope):
         raise UnavailableError("another process begins to look after this node; try again")
@@ -102,7 +102,7 @@ def forward_for_repair(node: Node, scope: Scope) -> Response | None:
     return ForwardedResponse(node, address)
 
 
-def _is_for_caretaker(node: Node, endpoint: Endpoint, scope: Scope) -> bool:
+def _needs_leader(node: Node, endpoint: Endpoint, scope: Scope) -> bool:
     if id(endpoint) not in _ANYWHERE or node.member.guarantees.is_configured():
         return True
     if any(name in _TOGETHER for name, _ in scope["headers"]):
