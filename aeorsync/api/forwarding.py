@@ -73,7 +73,7 @@ async def forward_if_needed(node: Node, endpoint: Endpoint, scope: Scope) -> Res
         address = await _address(node, endpoint, scope)
     except UnavailableError:
         if endpoint.is_for_pages:
-            return StreamingResponse(_silence(), media_type=_EVENTS)
+            return StreamingResponse(_empty_stream(), media_type=_EVENTS)
         raise
     if address is None:
         return None
@@ -134,14 +134,14 @@ class ForwardedResponse(Response):
                 self._node.caretaker.is_doubted.set()
                 if not self._is_for_pages:
                     raise
-                status, headers, pieces = 200, [(b"content-type", _EVENTS.encode())], _silence()
+                status, headers, pieces = 200, [(b"content-type", _EVENTS.encode())], _empty_stream()
             # A streaming response also ends when the client disconnects.
             answer = StreamingResponse(pieces, status)
             answer.raw_headers = [*headers]
             await answer(scope, receive, send)
 
 
-async def _silence() -> AsyncIterator[bytes]:
+async def _empty_stream() -> AsyncIterator[bytes]:
     """Yield an empty event stream that ends shortly.
 
     An `EventSource` reconnects when a stream ends, but never after an error response.
