@@ -17,7 +17,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from aeorsync.api.given_up import have_here, kept_now, with_given_up
+from aeorsync.api.given_up import have_here, kept_now, with_discarded_versions
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import BY_NAME, Paging
 from aeorsync.api.request.parameters import Query
@@ -262,7 +262,7 @@ def pick_decision(
         return resolve(draft, path, pick or "winner", access), []
 
     def decide(draft: Draft) -> DecisionResult:
-        (version, copies), kept = with_given_up(draft, path, pick_one, access)
+        (version, copies), kept = with_discarded_versions(draft, path, pick_one, access)
         return DecisionResult(version, kept, _conflict_copies(copies))
 
     return decide
@@ -273,7 +273,7 @@ def discard_decision(call: Call, path: TreePath, version_id: str) -> Decision:
 
     def decide(draft: Draft) -> DecisionResult:
         _require_manual_policy(call, draft, path)
-        version, kept = with_given_up(
+        version, kept = with_discarded_versions(
             draft, path, lambda draft: give_up(draft, path, version_id), call.caller.access
         )
         sight = draft.live(path)

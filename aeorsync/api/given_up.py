@@ -23,7 +23,7 @@ T = TypeVar("T")
 _BATCH = 200
 
 
-def with_given_up(
+def with_discarded_versions(
     draft: Draft, path: TreePath, operation: Callable[[Draft], T], access: Access
 ) -> tuple[T, list[Kept]]:
     """Run an operation in the writer thread and return the versions that it discards.

@@ -18,7 +18,7 @@ from typing import Final, Protocol, TypeAlias
 from msgspec import UNSET
 
 from aeorsync.api.bodies import media_types
-from aeorsync.api.given_up import with_given_up
+from aeorsync.api.given_up import with_discarded_versions
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.chunk_access import identity_of
@@ -265,7 +265,7 @@ async def store(
     head, get_content = await receive_file(call, body)
     operation = _operation(call, request, around, get_content, request.media_type(head))
     whole = partial(
-        with_given_up, path=request.path, operation=operation, access=call.caller.access
+        with_discarded_versions, path=request.path, operation=operation, access=call.caller.access
     )
     await call.stop_if_repeated()
     return await call.commit(
