@@ -17,7 +17,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from aeorsync.api.given_up import have_here, kept_now, with_discarded_versions
+from aeorsync.api.given_up import have_here, retained_versions, with_discarded_versions
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import BY_NAME, Paging
 from aeorsync.api.request.parameters import Query
@@ -310,7 +310,7 @@ async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision
         resolving = None if entry is None else entry.version(version_id)
         gone = [] if resolving is None or not access.may(path, Op.READ) else [resolving]
         return DecisionResult(
-            version, kept_now(draft, path, gone), _conflict_copies(copies), resolved=False
+            version, retained_versions(draft, path, gone), _conflict_copies(copies), resolved=False
         )
 
     return decide

@@ -36,10 +36,10 @@ def with_discarded_versions(
     after = draft.entry(key)
     if before is None or after is None or not access.may(path, Op.READ):
         return done, []
-    return done, kept_now(draft, path, given_up(before, after))
+    return done, retained_versions(draft, path, given_up(before, after))
 
 
-def kept_now(draft: Draft, path: TreePath, gone: Iterable[Version]) -> list[Kept]:
+def retained_versions(draft: Draft, path: TreePath, gone: Iterable[Version]) -> list[Kept]:
     """Return the replaced versions that the current operation retains for a restore."""
     return [
         kept(path, PastVersion(one, draft.now_ms, "given up"))

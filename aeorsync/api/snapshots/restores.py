@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.api.given_up import bring_here, bytes_not_here, have_here, kept_now
+from aeorsync.api.given_up import bring_here, bytes_not_here, have_here, retained_versions
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import key_of
 from aeorsync.api.web.endpoint import Call, Json, json_response
@@ -140,7 +140,7 @@ async def restore_past_version(
     def operation(draft: Draft) -> list[Kept] | None:
         require(draft)
         replaced = restore.bring_back(draft, path, version, access)
-        return None if replaced is None else kept_now(draft, path, replaced)
+        return None if replaced is None else retained_versions(draft, path, replaced)
 
     return await call.commit(
         lambda by: node.repository.commit(operation, by),

@@ -14,7 +14,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 from starlette.responses import Response
 
-from aeorsync.api.given_up import have_here, kept_now
+from aeorsync.api.given_up import have_here, retained_versions
 from aeorsync.api.request import permissions, revision
 from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.request.positions import FeedPositions
@@ -386,7 +386,7 @@ async def _restore(
             changed=restored.changed,
             from_snapshot=from_snapshot,
             from_version=from_version,
-            kept=kept_now(draft, path, restored.replaced),
+            kept=retained_versions(draft, path, restored.replaced),
             private=[*restored.private] or UNSET,
         )
 
