@@ -42,7 +42,7 @@ def with_discarded_versions(
 def retained_versions(draft: Draft, path: TreePath, gone: Iterable[Version]) -> list[Kept]:
     """Return the replaced versions that the current operation retains for a restore."""
     return [
-        kept(path, PastVersion(one, draft.now_ms, "given up"))
+        describe_past_version(path, PastVersion(one, draft.now_ms, "given up"))
         for one in gone
         if _is_kept(draft, to_key(path), one)
     ]
@@ -53,7 +53,7 @@ def _is_kept(draft: Draft, key: bytes, version: Version) -> bool:
     return any(place is not None and draft.entry(place) is not None for place in places)
 
 
-def kept(path: TreePath, found: PastVersion) -> Kept:
+def describe_past_version(path: TreePath, found: PastVersion) -> Kept:
     """Return the description of a past version, and how to restore it."""
     version = found.version
     return Kept(

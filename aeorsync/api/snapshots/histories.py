@@ -3,7 +3,7 @@
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.api.given_up import kept, missing_chunks
+from aeorsync.api.given_up import describe_past_version, missing_chunks
 from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import AFTER, Paging
 from aeorsync.api.request.parameters import Query
@@ -166,7 +166,7 @@ def _kept(call: Call, one: PastVersion) -> Kept:
     node, version = call.node, one.version
     is_missing = version.kind == Kind.FILE and bool(missing_chunks(node, version.content))
     return msgspec.structs.replace(
-        kept(call.path, one),
+        describe_past_version(call.path, one),
         author=node.files.authors.of(version),
         content_missing=is_missing or UNSET,
     )
