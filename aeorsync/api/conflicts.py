@@ -17,7 +17,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from aeorsync.api.given_up import have_here, retained_versions, with_discarded_versions
+from aeorsync.api.given_up import require_contents, retained_versions, with_discarded_versions
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import BY_NAME, Paging
 from aeorsync.api.request.parameters import Query
@@ -299,7 +299,7 @@ async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision
     if known is None:
         raise unknown
     files = [side for side in known.sides if side.kind == Kind.FILE and not side.deleted]
-    await have_here(node, lambda: [file.content for file in files])
+    await require_contents(node, lambda: [file.content for file in files])
 
     def decide(draft: Draft) -> DecisionResult:
         if not access.may(path, Op.UPDATE):

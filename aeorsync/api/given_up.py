@@ -69,7 +69,7 @@ def describe_past_version(path: TreePath, found: PastVersion) -> Kept:
     )
 
 
-async def have_here(node: Node, find: Callable[[], Iterable[Content]]) -> None:
+async def require_contents(node: Node, find: Callable[[], Iterable[Content]]) -> None:
     """Fetch the contents that ``find`` returns, and fail if any are unavailable."""
     if await bring_here(node, find):
         raise bytes_not_here()

@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.api.given_up import bring_here, bytes_not_here, have_here, retained_versions
+from aeorsync.api.given_up import bring_here, bytes_not_here, require_contents, retained_versions
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import key_of
 from aeorsync.api.web.endpoint import Call, Json, json_response
@@ -134,7 +134,7 @@ async def restore_past_version(
     if version is None:
         return None
     if version.kind == Kind.FILE:
-        await have_here(node, lambda: [version.content])
+        await require_contents(node, lambda: [version.content])
     require = precondition_check(call)
 
     def operation(draft: Draft) -> list[Kept] | None:

@@ -14,7 +14,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 from starlette.responses import Response
 
-from aeorsync.api.given_up import have_here, retained_versions
+from aeorsync.api.given_up import require_contents, retained_versions
 from aeorsync.api.request import permissions, revision
 from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.request.positions import FeedPositions
@@ -349,7 +349,7 @@ def _one_of(**fields: str | None) -> tuple[str, str]:
 async def _restore_from(
     call: Call, path: TreePath, trees: tuple[bytes, bytes], **source: str
 ) -> Json[RestoredPathReply]:
-    await have_here(call.node, lambda: restore.contents_at(call.node.repository, path, trees))
+    await require_contents(call.node, lambda: restore.contents_at(call.node.repository, path, trees))
     size = await bridge.run(_size, call.node, path, trees)
     restoring = partial(restore.restore_path, path=path, trees=trees)
     return await _restore(call, restoring, size, **source)
@@ -360,7 +360,7 @@ async def _restore_version(call: Call, path: TreePath, version_id: str) -> Json[
     if found is None or found[0].deleted:
         raise NotFoundError(f"{path} has no version {version_id} that could be brought back")
     version, snapshot = found
-    await have_here(call.node, lambda: [version.content])
+    await require_contents(call.node, lambda: [version.content])
     restoring = partial(restore.restore_version, path=path, version=version)
     name = UNSET if snapshot is None else snapshot.name
     return await _restore(call, restoring, version.content.size, name, version_id)
@@ -404,7 +404,7 @@ async def fetch_snapshot(node: Node, text: str) -> Snapshot:
     """Find a snapshot by id, name or root hash, and fetch all data that a restore needs."""
     snapshot = await bridge.run(revision.find_snapshot, node, text)
     root = snapshot.trees[0]
-    await have_here(node, lambda: restore.contents_of_tree(node.repository, root))
+    await require_contents(node, lambda: restore.contents_of_tree(node.repository, root))
     return snapshot
 
 
