@@ -71,11 +71,11 @@ def describe_past_version(path: TreePath, found: PastVersion) -> Kept:
 
 async def require_contents(node: Node, find: Callable[[], Iterable[Content]]) -> None:
     """Fetch the contents that ``find`` returns, and fail if any are unavailable."""
-    if await bring_here(node, find):
+    if await fetch_missing_contents(node, find):
         raise bytes_not_here()
 
 
-async def bring_here(node: Node, find: Callable[[], Iterable[Content]]) -> list[Content]:
+async def fetch_missing_contents(node: Node, find: Callable[[], Iterable[Content]]) -> list[Content]:
     """Fetch missing contents from peers. Return those that no reachable node has."""
     missing = await bridge.run(lambda: list(_lacking(node, find())))
     if missing:

@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.api.given_up import bring_here, bytes_not_here, require_contents, retained_versions
+from aeorsync.api.given_up import fetch_missing_contents, bytes_not_here, require_contents, retained_versions
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import key_of
 from aeorsync.api.web.endpoint import Call, Json, json_response
@@ -201,7 +201,7 @@ async def restore_at(
     around, found, private = await call.run_queued(look)
     files = [was.content for one in found for was in one.versions if was.kind == Kind.FILE]
     is_checked = check_content or not is_dry
-    absent = frozenset(await bring_here(node, lambda: files) if is_checked else ())
+    absent = frozenset(await fetch_missing_contents(node, lambda: files) if is_checked else ())
     is_all_missing = bool(absent) and absent.issuperset(files)
 
     def plan() -> tuple[list[Then], list[Then]]:
