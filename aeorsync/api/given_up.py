@@ -72,7 +72,7 @@ def describe_past_version(path: TreePath, found: PastVersion) -> Kept:
 async def require_contents(node: Node, find: Callable[[], Iterable[Content]]) -> None:
     """Fetch the contents that ``find`` returns, and fail if any are unavailable."""
     if await fetch_missing_contents(node, find):
-        raise bytes_not_here()
+        raise content_unavailable_error()
 
 
 async def fetch_missing_contents(node: Node, find: Callable[[], Iterable[Content]]) -> list[Content]:
@@ -101,7 +101,7 @@ def missing_chunks(node: Node, content: Content) -> list[bytes]:
         return [*error.chunks]
 
 
-def bytes_not_here() -> UnavailableError:
+def content_unavailable_error() -> UnavailableError:
     """Return the error for a restore whose content no reachable node has."""
     return UnavailableError(
         "no node that can be reached has the content to restore. If a node is away, try again"

@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.api.given_up import fetch_missing_contents, bytes_not_here, require_contents, retained_versions
+from aeorsync.api.given_up import fetch_missing_contents, content_unavailable_error, require_contents, retained_versions
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import key_of
 from aeorsync.api.web.endpoint import Call, Json, json_response
@@ -228,7 +228,7 @@ async def restore_at(
 
         return json_response(await call.run_queued(preview))
     if is_all_missing:
-        raise bytes_not_here()
+        raise content_unavailable_error()
     require = precondition_check(call)
 
     def operation(draft: Draft) -> tuple[list[Then], int]:
