@@ -74,7 +74,7 @@ class Cleaned(msgspec.Struct, frozen=True):
     keys_cleaned: int
 
 
-def announce(node: Node, kind: str, payload: object) -> None:
+def publish_event(node: Node, kind: str, payload: object) -> None:
     """Send an event to all event streams. Call it only in the event loop."""
     node.bulletins.post(kind, node.wall.now_ms(), payload)
     # An empty commit only wakes the streams, which then read the transient events.
@@ -86,7 +86,7 @@ def announce_placement(node: Node, digest: str, moves: Moves) -> None:
     placement = node.repository.placement
     away = {"failed": sorted(placement.failed), "leaving": sorted(placement.leaving)}
     facts = {"digest": digest, "is_complete": moves.is_complete, "lacking": moves.lacking}
-    announce(node, "placement_changed", {**facts, **away})
+    publish_event(node, "placement_changed", {**facts, **away})
 
 
 async def collect(
@@ -99,12 +99,12 @@ async def collect(
     dry_run = how.dry_run
     began = node.wall.monotonic()
     if not dry_run:
-        announce(node, "gc_started", {"dry_run": False})
+        publish_event(node, "gc_started", {"dry_run": False})
     released = await node.member.holdings.release()
     run = partial(node.files.collector.run, **msgspec.structs.asdict(how), released=released)
     found = await bridge.run(run, progress=progress, check=check)
     if not dry_run:
-        announce(node, "gc_completed", summary(found, how, node.wall.monotonic() - began))
+        publish_event(node, "gc_completed", summary(found, how, node.wall.monotonic() - began))
     return found
 
 
@@ -205,6 +205,6 @@ async def open_board(node: Node) -> None:
         words = {"pending": "created", "running": "started"}
         kind = f"tasks_{words.get(task.status, task.status)}"
         item = {"id": task.id, "task_type": task.task_type, "status": task.status}
-        announce(node, kind, {"tasks": [item]})
+        publish_event(node, kind, {"tasks": [item]})
 
     node.tasks.open(book, cron, node.wall, tell)

@@ -25,7 +25,7 @@ from urllib.parse import quote
 from blake3 import blake3
 
 from aeorsync.api.accounts.public_links import link_state
-from aeorsync.api.operations.jobs import announce
+from aeorsync.api.operations.jobs import publish_event
 from aeorsync.api.request import credentials
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.bulletins import LINKS_USED, LinksUsed, LinkUsed
@@ -210,4 +210,4 @@ async def count_download(visit: Visit) -> None:
 def publish_link_use(visit: Visit, action: Literal["download", "hand_in"], path: TreePath) -> None:
     """Publish an event about the use of a link."""
     used = LinkUsed(visit.key.key_id, visit.key.label, action, path)
-    announce(visit.call.node, LINKS_USED, LinksUsed((used,)))
+    publish_event(visit.call.node, LINKS_USED, LinksUsed((used,)))

@@ -19,7 +19,7 @@ from starlette.requests import ClientDisconnect
 from starlette.responses import Response, StreamingResponse
 
 from aeorsync.api.bodies.sending import GeneratedBody, gather, streamed
-from aeorsync.api.operations.jobs import announce
+from aeorsync.api.operations.jobs import publish_event
 from aeorsync.api.request import revision
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.snapshots.snapshots import commit_alone, fetch_snapshot
@@ -229,7 +229,7 @@ async def import_(call: Call) -> Json[ImportReply]:
         version_hash=found.header.root.hex(),
         head_promoted=found.changed > 0,
     )
-    announce(call.node, "imports_completed", reply)
+    publish_event(call.node, "imports_completed", reply)
     return json_response(reply)
 
 
