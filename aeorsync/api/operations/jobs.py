@@ -129,7 +129,7 @@ async def clean_up(node: Node) -> Cleaned:
     return Cleaned(sessions, links_cleaned=0, snapshots_pruned=pruned, keys_cleaned=keys)
 
 
-async def look_for_damage(node: Node, control: Control) -> dict[str, Any]:
+async def verify_and_repair(node: Node, control: Control) -> dict[str, Any]:
     """Read all chunks and tree nodes, and fetch what is damaged or missing from peers."""
     found = await bridge.run(scrub, node.repository, control.tell, control.check)
     lost = found.damaged_chunks
@@ -173,7 +173,7 @@ JOBS: Final[dict[str, tuple[type[msgspec.Struct], _Job]]] = {
     "gc": (GcArgs, _gc),
     "cleanup": (NoArgs, _cleanup),
     "snapshot": (NoArgs, _snapshot),
-    "verify": (NoArgs, lambda node, _args, control: look_for_damage(node, control)),
+    "verify": (NoArgs, lambda node, _args, control: verify_and_repair(node, control)),
     "reindex": (ReindexArgs, _reindex),
 }
 

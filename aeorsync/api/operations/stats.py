@@ -12,7 +12,7 @@ from weakref import WeakKeyDictionary
 import msgspec
 
 from aeorsync import __version__
-from aeorsync.api.operations.jobs import look_for_damage
+from aeorsync.api.operations.jobs import verify_and_repair
 from aeorsync.api.request import permissions
 from aeorsync.api.state.data_disk import disk_status, disk_use
 from aeorsync.api.state.node import Node
@@ -233,7 +233,7 @@ async def mend(call: Call) -> Json[MendReply]:
     """Check the store for damage and repair it from peers."""
     node = call.node
     began = node.wall.monotonic()
-    found: dict[str, Any] = await look_for_damage(node, Control(node.wall.monotonic))
+    found: dict[str, Any] = await verify_and_repair(node, Control(node.wall.monotonic))
     repaired = await node.member.repair(None)
     root = node.repository.head.root.hex()
     peers = RepairReply(results=repaired.results, skipped=repaired.skipped, root_hash=root)
