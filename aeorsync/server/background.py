@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
-from aeorsync.api.operations.jobs import announce_placement, open_board, runner
+from aeorsync.api.operations.jobs import announce_placement, open_task_queue, runner
 from aeorsync.api.state.node import Node
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.version_cleanup import purge_regularly
@@ -109,7 +109,7 @@ class Background:
         await node.member.start()
         await carry_out_join(DataFolder(self.settings.data), node.member, self.data, node.bus)
         await node.member.add_peers(self.settings.peers)
-        await open_board(node)
+        await open_task_queue(node)
         node.member.keeper.on_change = partial(announce_placement, node)
         supervisor.start("tasks", partial(node.tasks.serve, runner(node)))
         supervisor.start("timetable", keeping_time(node))

@@ -196,7 +196,7 @@ def runner(node: Node) -> Run:
     return run
 
 
-async def open_board(node: Node) -> None:
+async def open_task_queue(node: Node) -> None:
     """Load the tasks and the schedule of a node, and start accepting tasks."""
     book = await bridge.run(TaskBook, node.repository, node.wall.now_ms())
     cron = await bridge.run(CronBook, node.repository)

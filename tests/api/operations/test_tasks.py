@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from aeorsync.api.operations import jobs
-from aeorsync.api.operations.jobs import open_board, runner
+from aeorsync.api.operations.jobs import open_task_queue, runner
 from aeorsync.errors import FullError
 from aeorsync.runtime import resources
 from aeorsync.runtime.concurrency.supervisor import Supervisor
@@ -28,7 +28,7 @@ HOUR = 3_600_000
 @pytest.fixture
 def call(call: Browser, loop: asyncio.Runner) -> Iterator[Browser]:
     """A node that does its tasks."""
-    call.run(open_board(call.here.node))
+    call.run(open_task_queue(call.here.node))
     supervisor = Supervisor(base=0.001, cap=0.01)
     serve = partial(call.here.node.tasks.serve, runner(call.here.node))
     loop.get_loop().call_soon(supervisor.start, "tasks", serve)
@@ -166,7 +166,7 @@ def test_the_timetable_can_be_changed_and_stays_so(call: Browser) -> None:
         assert call.json("DELETE", f"/system/cron/{name}") == {"id": name, "deleted": True}
     for method in ("DELETE", "PATCH"):
         assert call.status(method, "/system/cron/gc", json={}) == 404
-    call.run(open_board(call.here.node))
+    call.run(open_task_queue(call.here.node))
     listed = call.json("GET", "/system/cron")["items"]
     assert [one["id"] for one in listed] == ["cleanup", "nightly"]
 

@@ -18,7 +18,7 @@ from typing import Any, Final
 import httpx
 import msgspec
 
-from aeorsync.api.operations.jobs import open_board, runner
+from aeorsync.api.operations.jobs import open_task_queue, runner
 from aeorsync.api.web import openapi
 from aeorsync.cluster.member import Member
 from aeorsync.core.auth.api_keys import KeyRule
@@ -90,7 +90,7 @@ async def _node(folder: Path) -> Any:
         )
         object.__setattr__(outer.node, "member", member)
         await member.start()
-        await open_board(outer.node)
+        await open_task_queue(outer.node)
         board = asyncio.create_task(outer.node.tasks.serve(runner(outer.node)))
         try:
             yield outer
