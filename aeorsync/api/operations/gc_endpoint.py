@@ -2,7 +2,7 @@
 
 import msgspec
 
-from aeorsync.api.operations.jobs import GcArgs, collect, summary
+from aeorsync.api.operations.jobs import GcArgs, collect, gc_summary
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, json_response
 from aeorsync.errors import BusyError, CorruptError
@@ -72,7 +72,7 @@ async def gc(call: Call) -> Json[GcReply]:
     began = wall.monotonic()
     found = await collect(call.node, how)
     reply = GcReply(
-        **summary(found, how, wall.monotonic() - began),
+        **gc_summary(found, how, wall.monotonic() - began),
         garbage_chunks=found.chunks,
         garbage_nodes=found.nodes,
         freed_bytes=found.freed_bytes,

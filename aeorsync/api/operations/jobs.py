@@ -104,11 +104,11 @@ async def collect(
     run = partial(node.files.collector.run, **msgspec.structs.asdict(how), released=released)
     found = await bridge.run(run, progress=progress, check=check)
     if not dry_run:
-        publish_event(node, "gc_completed", summary(found, how, node.wall.monotonic() - began))
+        publish_event(node, "gc_completed", gc_summary(found, how, node.wall.monotonic() - began))
     return found
 
 
-def summary(found: Collected, how: GcArgs, seconds: float) -> dict[str, Any]:
+def gc_summary(found: Collected, how: GcArgs, seconds: float) -> dict[str, Any]:
     """Return the collection statistics shared by the event and the response."""
     return {
         "versions_scanned": found.versions,
