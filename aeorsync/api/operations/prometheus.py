@@ -89,10 +89,10 @@ def render(counters: Counters, facts: Facts, repository: Repository, wall: WallC
         _gauge("room_bytes", "Bytes still available for files.", repository.store.room.spare()),
         *_counted(counters),
     )
-    return generate_latest(_Once(families))
+    return generate_latest(_StaticCollector(families))
 
 
-class _Once(Collector):
+class _StaticCollector(Collector):
     """A collector that returns previously collected metrics."""
 
     def __init__(self, families: Iterable[Metric]) -> None:
