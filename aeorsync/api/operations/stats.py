@@ -153,10 +153,10 @@ _recent: "WeakKeyDictionary[Bus[Committed], tuple[float, asyncio.Task[StatsReply
 async def show(call: Call) -> Json[StatsReply]:
     """Get the statistics of the node."""
     permissions.require_node_access(call)
-    return json_response(await figures(call.node))
+    return json_response(await collect_stats(call.node))
 
 
-async def figures(node: Node) -> StatsReply:
+async def collect_stats(node: Node) -> StatsReply:
     """Collect the statistics of the node."""
     # Only the event loop may read these.
     cycles, peers = list(node.sync_stats.sums.values()), node.member.peers()
@@ -224,7 +224,7 @@ async def recent_figures(node: Node) -> StatsReply:
     made = _recent.get(node.bus)
     if made is None or not 0 <= now - made[0] < _RECENT_S:
         # Cache the task, not its result, because all streams request it at the same moment.
-        made = _recent[node.bus] = now, asyncio.create_task(figures(node))
+        made = _recent[node.bus] = now, asyncio.create_task(collect_stats(node))
     return await asyncio.shield(made[1])
 
 
