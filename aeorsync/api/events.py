@@ -36,7 +36,7 @@ from aeorsync.api.file_events import (
     read_past,
     encode_envelope,
 )
-from aeorsync.api.operations.stats import recent_figures
+from aeorsync.api.operations.stats import recent_stats
 from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPositions
@@ -326,7 +326,7 @@ class _Reader:
         """Return an event with the node's statistics, only for root without rules."""
         if not (self._sees_all and self._wanted.accepts_pathless("metrics")):
             return []
-        figures = await recent_figures(self._node)
+        figures = await recent_stats(self._node)
         return [self._format("metrics", self._node.wall.now_ms(), figures)]
 
     def _mark(self) -> str:

@@ -379,7 +379,7 @@ async def test_all_streams_share_one_reading_and_one_making_of_figures(there: Se
         await asyncio.gather(*listeners)
     assert (read.call_count, node.bus in events._feed_readers) == (1, True)
     with patch.object(stats, "collect_stats", wraps=stats.collect_stats) as made:
-        got = await asyncio.gather(*(stats.recent_figures(node) for _ in range(20)))
+        got = await asyncio.gather(*(stats.recent_stats(node) for _ in range(20)))
     assert (made.call_count, all(one is got[0] for one in got)) == (1, True)
 
 

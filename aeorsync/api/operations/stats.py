@@ -218,7 +218,7 @@ async def collect_stats(node: Node) -> StatsReply:
     return await bridge.run(read)
 
 
-async def recent_figures(node: Node) -> StatsReply:
+async def recent_stats(node: Node) -> StatsReply:
     """Return statistics that may be a few seconds old, shared by all event streams."""
     now = node.wall.monotonic()
     made = _recent.get(node.bus)
