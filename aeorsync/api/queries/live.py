@@ -135,7 +135,7 @@ class _Sight:
 
 
 @dataclass(slots=True)
-class _Way:
+class _Transition:
     """The transition of a client from one tree to a later one."""
 
     end: Head  # the later tree
@@ -158,7 +158,7 @@ class _Client:
         self._scope = _Sight(question, node.seal_secret)
         self._steps = _steps.setdefault(node.bus, Steps(node.repository, node.files.told))
         self._at: Head | None = None
-        self._transition: _Way | None = None
+        self._transition: _Transition | None = None
         self._is_ready = False
 
     @property
@@ -201,7 +201,7 @@ class _Client:
         if self._transition is None and at is not None:
             everything = ((key, new, new) for key, _, new in self._differences(None, at))
             name = before.name(at.root) + self._scope.name(at.root)
-            self._transition = _Way(at, (at,), everything, before, self._scope, name)
+            self._transition = _Transition(at, (at,), everything, before, self._scope, name)
         else:
             self._transition = None
 
@@ -240,24 +240,24 @@ class _Client:
 
     def _between(
         self, start: Head | None, end: Head, changes: list[Changed] | None = None
-    ) -> _Way:
+    ) -> _Transition:
         """Return the transition between two trees, using ``changes`` if they are known."""
         trees = tuple(head for head in (start, end) if head is not None and changes is None)
         found = self._differences(start, end) if changes is None else iter(changes)
         name = self._scope.name(_root(start)) + self._scope.name(end.root)
-        return _Way(end, trees, found, self._scope, self._scope, name)
+        return _Transition(end, trees, found, self._scope, self._scope, name)
 
     def _differences(self, start: Head | None, end: Head) -> Iterator[Changed]:
         question, repository = self._scope.question, self._node.repository
         found = repository.differences(_root(start), end.root, to_key(question.folder))
         return takewhile(lambda change: not question.is_past(change[0]), found)
 
-    def _read(self, transition: _Way) -> list[bytes]:
+    def _read(self, transition: _Transition) -> list[bytes]:
         """Return the next events in one piece, because there may be very many."""
         with self._steps.reading(*transition.trees):
             return [*filter(None, [b"".join(self._events(transition))])]
 
-    def _events(self, transition: _Way) -> Iterator[bytes]:
+    def _events(self, transition: _Transition) -> Iterator[bytes]:
         """Yield the events of the next changes; after the last, the client has the later tree."""
         changes = list(islice(transition.changes, ROWS))
         for change in changes:
@@ -267,7 +267,7 @@ class _Client:
         if len(changes) < ROWS:
             self._at, self._transition = transition.end, None
 
-    def _event(self, transition: _Way, key: bytes, old: bytes | None, new: bytes | None) -> bytes | None:
+    def _event(self, transition: _Transition, key: bytes, old: bytes | None, new: bytes | None) -> bytes | None:
         was, now = transition.before.question.row(key, old), transition.after.question.row(key, new)
         payload: object
         if now is not None:
