@@ -118,7 +118,7 @@ async def _stream(call: Call, question: Question, last: str | None) -> AsyncGene
 
 
 @dataclass(frozen=True)
-class _Sight:
+class _QueryScope:
     """A client's query, with the secret from which its tree names are derived."""
 
     question: Question
@@ -142,8 +142,8 @@ class _Transition:
     # The trees that must be read. Empty if all differences have already been read.
     trees: tuple[Head, ...]
     changes: Iterator[Changed]  # the differences that are not processed yet
-    before: _Sight  # the query and permissions at the start
-    after: _Sight  # the current query and permissions
+    before: _QueryScope  # the query and permissions at the start
+    after: _QueryScope  # the current query and permissions
     name: str  # names both trees in event ids
     told: int = 0  # number of events generated
     known: int = 0  # number of events that the client had when it reconnected
@@ -155,7 +155,7 @@ class _Client:
     def __init__(self, node: Node, question: Question, owner: bytes = b"") -> None:
         self._node = node
         self._owner = owner
-        self._scope = _Sight(question, node.seal_secret)
+        self._scope = _QueryScope(question, node.seal_secret)
         self._steps = _steps.setdefault(node.bus, Steps(node.repository, node.files.told))
         self._at: Head | None = None
         self._transition: _Transition | None = None
