@@ -156,7 +156,7 @@ class _Client:
         self._node = node
         self._owner = owner
         self._scope = _QueryScope(question, node.seal_secret)
-        self._steps = _steps.setdefault(node.bus, Steps(node.repository, node.files.told))
+        self._steps = _steps.setdefault(node.bus, SharedTreeDiffs(node.repository, node.files.told))
         self._at: Head | None = None
         self._transition: _Transition | None = None
         self._is_ready = False
@@ -306,7 +306,7 @@ class Step:
     changes: list[Changed] | None  # None if there are too many to cache
 
 
-class Steps:
+class SharedTreeDiffs:
     """Diffs consecutive trees once for all streams. Used on a single event loop.
 
     Each commit creates a new tree. The first stream to request a step diffs the newest tree
@@ -380,4 +380,4 @@ class Steps:
             raise LostTreeError
 
 
-_steps: WeakKeyDictionary[Bus[Committed], Steps] = WeakKeyDictionary()
+_steps: WeakKeyDictionary[Bus[Committed], SharedTreeDiffs] = WeakKeyDictionary()

@@ -231,9 +231,9 @@ async def test_a_thousand_streams_compare_two_trees_once(
         while not client.is_current:
             list(await client.news())
     compared = []
-    compare = live.Steps._compare
+    compare = live.SharedTreeDiffs._compare
     monkeypatch.setattr(
-        live.Steps, "_compare", lambda *heads: compared.append(1) or compare(*heads)
+        live.SharedTreeDiffs, "_compare", lambda *heads: compared.append(1) or compare(*heads)
     )
     for at in range(3):
         await write(there, f"/{at}")
