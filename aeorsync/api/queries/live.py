@@ -38,7 +38,7 @@ from starlette.responses import Response
 
 from aeorsync.api.file_events import encode_envelope
 from aeorsync.api.files.listing import item_of
-from aeorsync.api.queries.questions import Question
+from aeorsync.api.queries.questions import FileQuery
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call
 from aeorsync.api.web.sse import (
@@ -85,7 +85,7 @@ class Left(msgspec.Struct, frozen=True):
     entry_type: int
 
 
-def listen(call: Call, question: Question, last: str | None) -> Response:
+def listen(call: Call, question: FileQuery, last: str | None) -> Response:
     """Open the stream of a query; ``last`` is the id of the client's last event, if any."""
     if not call.node.is_present:
         raise BadRequestError(
@@ -95,7 +95,7 @@ def listen(call: Call, question: Question, last: str | None) -> Response:
     return EventStream(_stream(call, question, last), keepalive_interval(call))
 
 
-async def _stream(call: Call, question: Question, last: str | None) -> AsyncGenerator[bytes, None]:
+async def _stream(call: Call, question: FileQuery, last: str | None) -> AsyncGenerator[bytes, None]:
     # Listen first, then read the head, so that no commit between the two is missed.
     with call.node.bus.listen(limit=1) as listener:
         watch = StreamWatcher(call, listener, follows=True)
@@ -121,7 +121,7 @@ async def _stream(call: Call, question: Question, last: str | None) -> AsyncGene
 class _QueryScope:
     """A client's query, with the secret from which its tree names are derived."""
 
-    question: Question
+    question: FileQuery
     secret: bytes
 
     @cached_property
@@ -152,7 +152,7 @@ class _Transition:
 class _Client:
     """Produces the events for one client and tracks its position."""
 
-    def __init__(self, node: Node, question: Question, owner: bytes = b"") -> None:
+    def __init__(self, node: Node, question: FileQuery, owner: bytes = b"") -> None:
         self._node = node
         self._owner = owner
         self._scope = _QueryScope(question, node.seal_secret)

@@ -23,7 +23,7 @@ from starlette.responses import Response
 from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import SHORT, item_of
 from aeorsync.api.queries import live
-from aeorsync.api.queries.questions import FACTS, QueryRequest, Question
+from aeorsync.api.queries.questions import FACTS, QueryRequest, FileQuery
 from aeorsync.api.request.paging import ROWS, Paging, key_of, limit_rows, page_response
 from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.files import MAX_SORTED
@@ -87,7 +87,7 @@ async def query(call: Call) -> Json[Listing] | Response:
     is_live = _EVENTS in call.request.headers.get("accept", "")
     last = call.request.headers.get("last-event-id") or None if is_live else None
     folder = await bridge.run(_folder, call, request.path, is_known=last is not None)
-    question = Question.read(request, folder, call.caller.access)
+    question = FileQuery.read(request, folder, call.caller.access)
     if is_live:
         paging = request.sort, request.order, request.limit, request.after
         if paging != ("name", "asc", None, None):
@@ -187,7 +187,7 @@ def _number(value: int) -> bytes:
     return (value + _SIGN).to_bytes(_VALUE, "big")
 
 
-def _page_by_name(node: Node, question: Question, page: _Page, share: Share) -> Response:
+def _page_by_name(node: Node, question: FileQuery, page: _Page, share: Share) -> Response:
     paging = Paging("", page.limit)
     start = page.after[_VALUE:]
 
@@ -203,7 +203,7 @@ def _page_by_name(node: Node, question: Question, page: _Page, share: Share) -> 
         return page_response(node, view, make, page.limit + SHORT, (share, question.access))
 
 
-def _sorted_page(node: Node, question: Question, page: _Page, share: Share) -> Listing:
+def _sorted_page(node: Node, question: FileQuery, page: _Page, share: Share) -> Listing:
     with node.tree.view() as view:
         name = question.digest + page.sort.encode() + view.mark(question.folder)
         keys = page.choose(node.files.sorted_folders.get(name) or [])
@@ -220,7 +220,7 @@ def _sorted_page(node: Node, question: Question, page: _Page, share: Share) -> L
 
 
 def _sorted_keys(
-    view: View, question: Question, page: _Page, share: Share
+    view: View, question: FileQuery, page: _Page, share: Share
 ) -> tuple[list[bytes], int]:
     """Return the sorted keys of the matches and their size. Large results are windowed."""
     keys = [_START, _END]
@@ -246,5 +246,5 @@ def _sorted_keys(
     return keys, size
 
 
-def _items(node: Node, question: Question, rows: list[Child]) -> list[Item]:
+def _items(node: Node, question: FileQuery, rows: list[Child]) -> list[Item]:
     return [item_of(node, row, question.access) for row in rows]

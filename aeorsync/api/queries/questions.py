@@ -80,7 +80,7 @@ class QueryRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class FileQuery:
     """A parsed query, with the permissions of its caller."""
 
     folder: TreePath

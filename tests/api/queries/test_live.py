@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from aeorsync.api.queries import live
-from aeorsync.api.queries.questions import QueryRequest, Question
+from aeorsync.api.queries.questions import QueryRequest, FileQuery
 from aeorsync.api.web import sse
 from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.core.auth.api_keys import KeyRule
@@ -330,9 +330,9 @@ async def test_a_folder_that_is_gone_leaves_and_its_client_can_come_back(there: 
 PATHS = [f"/{top}/{name}" for top in ("in", "in/deep", "out") for name in "abc"]
 
 
-def question(**asked: object) -> Question:
+def question(**asked: object) -> FileQuery:
     request = msgspec.convert(asked, QueryRequest)
-    return Question.read(request, TreePath(request.path), EVERYTHING)
+    return FileQuery.read(request, TreePath(request.path), EVERYTHING)
 
 
 def parsed(events: list[bytes]) -> list[tuple[str, str, Any]]:
