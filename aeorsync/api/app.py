@@ -68,7 +68,7 @@ from aeorsync.api.files import (
     uploads,
     zip_download,
 )
-from aeorsync.api.forwarding import forward_if_needed, forward_for_repair
+from aeorsync.api.forwarding import forward_for_repair, forward_if_needed
 from aeorsync.api.operations import gc_endpoint, health, metrics, stats, tasks
 from aeorsync.api.public_links import addresses, link_uploads
 from aeorsync.api.queries import queries
@@ -255,7 +255,9 @@ async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Respo
             is_alike=lambda: not call.node.repository.policies.table.has_writers,
         )
         try:
-            response = await _handle(replace(call, idempotency=idempotency, intent=intent), endpoint)
+            response = await _handle(
+                replace(call, idempotency=idempotency, intent=intent), endpoint
+            )
             await idempotency.store_response(response)
         except (
             AlreadyExecutedError

@@ -128,7 +128,9 @@ async def commit(call: Call) -> Json[CommitReply]:
         changes = await (call.run_queued if caller.access.is_slow else bridge.run)(checking)
         stated = await bridge.run(_origins, node, request) if request.origins else []
         step = _CommitOperation(node, permissions.positions_of(call), request, changes, stated)
-        reply = await call.commit(lambda by: node.repository.commit(step.run, by), step.stored_response)
+        reply = await call.commit(
+            lambda by: node.repository.commit(step.run, by), step.stored_response
+        )
         return await bridge.run(step.add_position, reply)
 
 

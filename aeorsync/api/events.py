@@ -32,9 +32,9 @@ from aeorsync.api.file_events import (
     DELETED,
     FileEvent,
     SharedFeedReader,
+    encode_envelope,
     format_event_id,
     read_past,
-    encode_envelope,
 )
 from aeorsync.api.operations.stats import recent_stats
 from aeorsync.api.request import permissions
@@ -128,7 +128,9 @@ class _Filter:
     def mark(self, seq: int, epoch: int) -> str:
         """Return the event id for a row of the feed."""
         return (
-            format_event_id(seq, epoch) if self.is_unrestricted else self.positions.encrypt_row(seq, epoch)
+            format_event_id(seq, epoch)
+            if self.is_unrestricted
+            else self.positions.encrypt_row(seq, epoch)
         )
 
     def row(self, repository: Repository, text: str) -> int:
@@ -183,7 +185,9 @@ async def listen(call: Call) -> Response:
     # Some `EventSource` libraries send the last event id as a parameter, in either spelling.
     stated = (query.text(name) for name in ("last_event_id", "lastEventId"))
     since = call.request.headers.get("last-event-id") or next(filter(None, stated), None)
-    position = None if since is None else await bridge.run(event_filter.row, call.node.repository, since)
+    position = (
+        None if since is None else await bridge.run(event_filter.row, call.node.repository, since)
+    )
     past = min(query.integer("last", 0, 0) or 0, MAX_PAST) if position is None else 0
     return EventStream(_stream(call, event_filter, position, past), keepalive_interval(call))
 
@@ -272,7 +276,9 @@ class _Reader:
         event_filter, repository = self._wanted, self._node.repository
 
         def read() -> list[bytes]:
-            found = read_past(repository, self._position, event_filter.may_take, event_filter.choose)
+            found = read_past(
+                repository, self._position, event_filter.may_take, event_filter.choose
+            )
             with closing(found):
                 return list(islice(found, count))
 
@@ -313,7 +319,9 @@ class _Reader:
         found = self._node.bulletins.after(self._bulletin)
         self._bulletin = self._node.bulletins.number
         return [
-            self._format(one.kind, one.at_ms, one.payload) for one in found if self._may_receive(one)
+            self._format(one.kind, one.at_ms, one.payload)
+            for one in found
+            if self._may_receive(one)
         ]
 
     def _may_receive(self, one: Bulletin) -> bool:
@@ -345,4 +353,6 @@ class _Reader:
         return self._format("heartbeat", beat.clock.construct_time, beat)
 
     def _format(self, kind: str, now_ms: int, payload: object) -> bytes:
-        return format_event(kind, encode_envelope(kind, self._mark(), now_ms, payload), self._mark())
+        return format_event(
+            kind, encode_envelope(kind, self._mark(), now_ms, payload), self._mark()
+        )

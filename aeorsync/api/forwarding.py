@@ -134,7 +134,11 @@ class ForwardedResponse(Response):
                 self._node.caretaker.is_doubted.set()
                 if not self._is_for_pages:
                     raise
-                status, headers, pieces = 200, [(b"content-type", _EVENTS.encode())], _empty_stream()
+                status, headers, pieces = (
+                    200,
+                    [(b"content-type", _EVENTS.encode())],
+                    _empty_stream(),
+                )
             # A streaming response also ends when the client disconnects.
             answer = StreamingResponse(pieces, status)
             answer.raw_headers = [*headers]

@@ -75,7 +75,9 @@ async def require_contents(node: Node, find: Callable[[], Iterable[Content]]) ->
         raise content_unavailable_error()
 
 
-async def fetch_missing_contents(node: Node, find: Callable[[], Iterable[Content]]) -> list[Content]:
+async def fetch_missing_contents(
+    node: Node, find: Callable[[], Iterable[Content]]
+) -> list[Content]:
     """Fetch missing contents from peers. Return those that no reachable node has."""
     missing = await bridge.run(lambda: list(_lacking(node, find())))
     if missing:

@@ -87,7 +87,7 @@ async def sign_in(call: Call) -> Json[Session]:
     node = call.node
     request = await call.body(SignIn, limits.MAX_LOGIN_JSON)
     if node.is_open:
-        return await _tell(call, Caller(ROOT))
+        return await _session_response(call, Caller(ROOT))
     if bool(request.key) == bool(request.link):
         raise BadRequestError("a key is needed to sign in, or a link")
     given = request.key or request.link
@@ -102,7 +102,7 @@ async def sign_in(call: Call) -> Json[Session]:
     if access is None:
         raise UnauthorizedError("The user of this API key was deactivated or deleted")
     caller = Caller(record.user_id, key_id=record.key_id, access=access)
-    reply = await _tell(call, caller)
+    reply = await _session_response(call, caller)
     reply.headers["Set-Cookie"] = format_cookie(call.request.scope, token.text)
     return reply
 
@@ -126,7 +126,7 @@ async def show_session(call: Call) -> Json[Session | None]:
     """Get the current session, or null if no one is signed in."""
     if call.caller is ANONYMOUS:
         return json_response(None, headers=NO_STORE)
-    reply = await _tell(call, call.caller)
+    reply = await _session_response(call, call.caller)
     if call.caller.session is not None:
         # Renew the cookie's lifetime.
         reply.headers["Set-Cookie"] = format_cookie(call.request.scope, call.caller.session.text)
@@ -141,7 +141,7 @@ async def sign_out(call: Call) -> Response:
     return Response(status_code=204, headers={"Set-Cookie": format_cookie(call.request.scope, "")})
 
 
-async def _tell(call: Call, caller: Caller) -> Json[Session]:
+async def _session_response(call: Call, caller: Caller) -> Json[Session]:
     accounts, key_id = call.node.accounts, caller.key_id
     key = None if key_id is None else await bridge.run(accounts.by_id, key_id)
     reply = Session(

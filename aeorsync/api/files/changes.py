@@ -136,7 +136,9 @@ async def prepare_delete(
         return kind
 
     await snapshot_before_delete(call, path)
-    whole = partial(with_discarded_versions, path=path, operation=operation, access=call.caller.access)
+    whole = partial(
+        with_discarded_versions, path=path, operation=operation, access=call.caller.access
+    )
     return await prepare_if_large(call, path, whole)
 
 

@@ -95,7 +95,9 @@ def listen(call: Call, question: FileQuery, last: str | None) -> Response:
     return EventStream(_stream(call, question, last), keepalive_interval(call))
 
 
-async def _stream(call: Call, question: FileQuery, last: str | None) -> AsyncGenerator[bytes, None]:
+async def _stream(
+    call: Call, question: FileQuery, last: str | None
+) -> AsyncGenerator[bytes, None]:
     # Listen first, then read the head, so that no commit between the two is missed.
     with call.node.bus.listen(limit=1) as listener:
         watch = StreamWatcher(call, listener, follows=True)
@@ -156,7 +158,9 @@ class _Client:
         self._node = node
         self._owner = owner
         self._scope = _QueryScope(question, node.seal_secret)
-        self._steps = _steps.setdefault(node.bus, SharedTreeDiffs(node.repository, node.files.told))
+        self._steps = _steps.setdefault(
+            node.bus, SharedTreeDiffs(node.repository, node.files.told)
+        )
         self._at: Head | None = None
         self._transition: _Transition | None = None
         self._is_ready = False
@@ -217,7 +221,9 @@ class _Client:
                 return self._reset(await bridge.run(self._steps.present))
             if not self._transition.trees:
                 return self._events(self._transition)
-            return await self._node.limits.walks.run(partial(self._read, self._transition), self._owner)
+            return await self._node.limits.walks.run(
+                partial(self._read, self._transition), self._owner
+            )
         except LostTreeError:
             return self._reset(await bridge.run(self._steps.present))
         except OverloadedError:
@@ -267,8 +273,13 @@ class _Client:
         if len(changes) < ROWS:
             self._at, self._transition = transition.end, None
 
-    def _event(self, transition: _Transition, key: bytes, old: bytes | None, new: bytes | None) -> bytes | None:
-        was, now = transition.before.question.row(key, old), transition.after.question.row(key, new)
+    def _event(
+        self, transition: _Transition, key: bytes, old: bytes | None, new: bytes | None
+    ) -> bytes | None:
+        was, now = (
+            transition.before.question.row(key, old),
+            transition.after.question.row(key, new),
+        )
         payload: object
         if now is not None:
             payload = item_of(self._node, now, transition.after.question.access)
@@ -284,7 +295,9 @@ class _Client:
 
     def _format(self, kind: str, payload: object) -> bytes:
         mark = self.mark
-        return format_event(kind, encode_envelope(kind, mark, self._node.wall.now_ms(), payload), mark)
+        return format_event(
+            kind, encode_envelope(kind, mark, self._node.wall.now_ms(), payload), mark
+        )
 
 
 def _root(head: Head | None) -> bytes:

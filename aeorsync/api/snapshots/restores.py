@@ -12,7 +12,12 @@ from typing import Final
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.api.given_up import fetch_missing_contents, content_unavailable_error, require_contents, retained_versions
+from aeorsync.api.given_up import (
+    content_unavailable_error,
+    fetch_missing_contents,
+    require_contents,
+    retained_versions,
+)
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import key_of
 from aeorsync.api.web.endpoint import Call, Json, json_response

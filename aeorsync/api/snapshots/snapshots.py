@@ -349,7 +349,9 @@ def _one_of(**fields: str | None) -> tuple[str, str]:
 async def _restore_from(
     call: Call, path: TreePath, trees: tuple[bytes, bytes], **source: str
 ) -> Json[RestoredPathReply]:
-    await require_contents(call.node, lambda: restore.contents_at(call.node.repository, path, trees))
+    await require_contents(
+        call.node, lambda: restore.contents_at(call.node.repository, path, trees)
+    )
     size = await bridge.run(_size, call.node, path, trees)
     restoring = partial(restore.restore_path, path=path, trees=trees)
     return await _restore(call, restoring, size, **source)
