@@ -17,7 +17,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from aeorsync.api.given_up import require_contents, retained_versions, with_discarded_versions
+from aeorsync.api.past_versions import require_contents, retained_versions, with_discarded_versions
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import BY_NAME, Paging
 from aeorsync.api.request.parameters import Query

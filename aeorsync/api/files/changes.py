@@ -15,7 +15,7 @@ from msgspec import UNSET
 from aeorsync.api.files import json_patch
 from aeorsync.api.files.change_groups import Extent, in_groups, prepare_if_large, result_or_error
 from aeorsync.api.files.uploads import CONDITIONS, MODE_FIELD, MTIME_FIELD
-from aeorsync.api.given_up import with_discarded_versions
+from aeorsync.api.past_versions import with_discarded_versions
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import (

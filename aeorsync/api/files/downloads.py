@@ -23,7 +23,7 @@ from aeorsync.api.bodies.sending import (
 from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import PARAMETERS, Options, list_folder
 from aeorsync.api.files.resolve import ResolvedEntry
-from aeorsync.api.given_up import missing_chunks
+from aeorsync.api.past_versions import missing_chunks
 from aeorsync.api.request import etag_headers
 from aeorsync.api.request.etag_headers import (
     RANGE_HEADERS,

@@ -18,7 +18,7 @@ from typing import Final, Protocol, TypeAlias
 from msgspec import UNSET
 
 from aeorsync.api.bodies import media_types
-from aeorsync.api.given_up import with_discarded_versions
+from aeorsync.api.past_versions import with_discarded_versions
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.chunk_access import identity_of

@@ -3,7 +3,7 @@
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.api.given_up import describe_past_version, missing_chunks
+from aeorsync.api.past_versions import describe_past_version, missing_chunks
 from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import AFTER, Paging
 from aeorsync.api.request.parameters import Query

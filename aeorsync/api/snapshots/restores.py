@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.api.given_up import (
+from aeorsync.api.past_versions import (
     content_unavailable_error,
     fetch_missing_contents,
     require_contents,

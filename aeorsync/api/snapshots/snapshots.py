@@ -14,7 +14,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 from starlette.responses import Response
 
-from aeorsync.api.given_up import require_contents, retained_versions
+from aeorsync.api.past_versions import require_contents, retained_versions
 from aeorsync.api.request import permissions, revision
 from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.request.positions import FeedPositions
