@@ -38,7 +38,7 @@ from starlette.responses import Response
 
 from aeorsync.api.file_events import encode_envelope
 from aeorsync.api.files.listing import item_of
-from aeorsync.api.queries.questions import FileQuery
+from aeorsync.api.queries.matching import FileQuery
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call
 from aeorsync.api.web.sse import (

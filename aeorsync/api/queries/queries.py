@@ -23,7 +23,7 @@ from starlette.responses import Response
 from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import SHORT, item_of
 from aeorsync.api.queries import live
-from aeorsync.api.queries.questions import FACTS, FileQuery, QueryRequest
+from aeorsync.api.queries.matching import FACTS, FileQuery, QueryRequest
 from aeorsync.api.request.paging import ROWS, Paging, key_of, limit_rows, page_response
 from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.state.files import MAX_SORTED

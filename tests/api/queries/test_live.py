@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from aeorsync.api.queries import live
-from aeorsync.api.queries.questions import FileQuery, QueryRequest
+from aeorsync.api.queries.matching import FileQuery, QueryRequest
 from aeorsync.api.web import sse
 from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.core.auth.api_keys import KeyRule
