@@ -61,7 +61,7 @@ def test_a_running_node_joins_or_is_brought_into_a_cluster(
         again = run("cluster", "push", "config", c.url, "--join-token", c.key or "")
         assert b"in this cluster" in again.stdout
         done = run("cluster", "peer", "set-role", str(c.node_id), "readonly")
-        assert b"only takes" in done.stdout
+        assert b"only receives changes" in done.stdout
         assert b"read-only copy" in run("cluster", "status").stdout
         run("cluster", "peer", "set-role", str(c.node_id), "reader", code=2)
         run("cluster", "remove", str(c.node_id), code=2)
@@ -80,7 +80,7 @@ def test_a_running_node_joins_a_cluster_with_certificates_of_its_own(
         assert "nothing was changed" in refused
         run(*join, *here, "--fingerprint", a.fingerprint or "")
         assert b"2 nodes" in run("cluster", "status", *b.asking).stdout
-        assert b"say which one" in run("cluster", "join", b.url, *here, code=2).stderr
+        assert b"cannot join itself" in run("cluster", "join", b.url, *here, code=2).stderr
 
 
 def test_status_shows_the_node_its_peers_and_its_conflicts(run: Run, nodes: Pair) -> None:

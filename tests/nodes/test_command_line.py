@@ -211,7 +211,7 @@ def test_what_two_people_made_has_no_common_beginning(run: Run, node: NodeProces
     for text in (b"one", b"two"):
         node.ask("PUT", "/files/made/x", content=text, headers={"X-AeorSync-Base": '""'})
     told_why = run("conflicts", "diff", "/made/x", "--from", "base", code=Exit.NOT_FOUND).stderr
-    assert b"what /made/x was before is not kept" in told_why
+    assert b"base version of /made/x is not kept" in told_why
     run("conflicts", "resolve", "/made/x", "--pick", "winner")
 
 

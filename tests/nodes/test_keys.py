@@ -183,7 +183,7 @@ def test_a_root_key_is_made_by_who_means_it(run: Run, environment: dict[str, str
 
     # Scripts go on working, and are told what they made.
     done = run("keys", "create")
-    assert b"may do whatever yours may" in done.stdout
+    assert b"has the same permissions as your key" in done.stdout
     assert b"aeorsync keys create NAME --write /that/folder" in done.stdout
     assert b"warning: " in done.stderr
 

@@ -64,7 +64,7 @@ def test_the_text_of_yesterday_is_found_compared_and_brought_back(run: Run) -> N
     back = run("restore", path, "--at", "yesterday")
     assert b"is back, as it was written yesterday" in back.stdout
     assert run("cat", path).stdout == b"first\nof yesterday\n"
-    assert b"is what it was" in run("cat", path, "--at", "yesterday").stderr
+    assert b"is unchanged since then" in run("cat", path, "--at", "yesterday").stderr
     run(*command_in(back))
     assert run("cat", path).stdout == b"first\nof now\n"
 
@@ -207,7 +207,7 @@ def test_a_folder_that_was_deleted_comes_back_by_one_command(run: Run) -> None:
     assert run("cat", "/whole/sub/b").stdout == b"sub/b"
     run("rm", "-r", "/whole", "--yes")
     run("put", "-", "/whole/new", give=b"made since")
-    assert b"back in /whole: 3 paths" in run("restore", "/whole").stdout
+    assert b"restored in /whole: 3 paths" in run("restore", "/whole").stdout
     assert run("cat", "/whole/new").stdout == b"made since"
 
 

@@ -31,7 +31,7 @@ def test_a_link_opens_every_node(tmp_path: Path, node: NodeProcess, run: Run) ->
         wait_until(lambda: b"handed_in" in curl("-T", "-", place, data=b"mine"))
         wait_until(lambda: client.get("/files/inbox/a.txt").content == b"mine")
 
-        assert b"1 public link went along" in run("mv", "/docs", "/old").stdout
+        assert b"1 public link updated" in run("mv", "/docs", "/old").stdout
         wait_until(lambda: curl("-u", ":sesame", file) == b"Monday")
         items = told(run("share", "--list", "--json"))["items"]
         shown = [(one["path"], one["url"], one["state"]) for one in items]
@@ -64,7 +64,7 @@ def test_the_last_downloads_of_many_are_known_to_other_nodes_and_after_a_restart
 
 def test_who_shares_by_a_local_address_is_told_how_others_come(run: Run) -> None:
     said = run("share", "/").stdout
-    assert b"It works only on this machine. For others, put its name or address in" in said
+    assert b"It works only on this machine. To share it, replace the host" in said
 
 
 def test_what_is_not_there_is_not_shared(run: Run) -> None:

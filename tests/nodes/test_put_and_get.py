@@ -70,7 +70,7 @@ def test_who_meant_a_folder_inside_of_another_is_told(run, here, base):
     run("put", "many", f"{base}/many")
     run("get", f"{base}/many", "-o", "back/many")
     for command in (("put", "many", f"{base}/"), ("get", f"{base}/many", "-o", "back/")):
-        assert b"note: what is in many went to " in run(*command).stderr
+        assert b"note: the contents of many went directly into " in run(*command).stderr
     assert b"note" not in run("put", "back", base).stderr
 
 
@@ -125,7 +125,9 @@ def test_a_large_file_goes_on_in_the_middle_after_ctrl_c(here, environment, wire
             wait_until(lambda: wire.passed + wire.returned - before > FILM // 2)
             process.send_signal(signal.SIGINT)
         _, said = process.communicate(timeout=60)
-        assert (process.returncode, b"goes on from there" in said) == (130 * stops, stops), said
+        assert (process.returncode, b"same command to resume" in said) == (130 * stops, stops), (
+            said
+        )
         return wire.passed + wire.returned - before
 
     for command in (("put", "many", base), ("get", base, "-o", "back")):

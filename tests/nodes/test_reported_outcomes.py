@@ -109,7 +109,10 @@ def test_no_diverged_paths_does_not_claim_that_other_nodes_have_everything(
 ) -> None:
     pause(node, linked, is_paused=True)
     node.put("/only-here")
-    assert run("policies", "diverged").stdout == b"No policy keeps any change on this node.\n"
+    assert (
+        run("policies", "diverged").stdout
+        == b"No changes on this node are held back by a policy.\n"
+    )
 
 
 def test_revoking_a_certificate_does_not_warn_of_the_node_that_it_shuts_out(

@@ -525,7 +525,7 @@ def test_an_offline_client_counts_only_paths_that_have_changed(
         for name in ("one", "two"):
             (laptop.root / name).write_text(name)
         wait_until(lambda: laptop.note()["waiting"] >= 2)
-        assert "2 paths not equal" in status_text(laptop, Exit.NODE_UNREACHABLE)
+        assert "2 paths not synced" in status_text(laptop, Exit.NODE_UNREACHABLE)
 
 
 def test_the_command_that_status_recommends_for_conflicts_lists_them(

@@ -126,7 +126,7 @@ def test_what_nobody_may_give_to_new_nodes_is_named_with_the_node_that_had_it_la
 
 def test_conflicts_are_told_with_the_command_that_lists_them() -> None:
     text = seen([peer(2)], [member(1), member(2)], conflict_count=1)
-    assert "1 conflict to decide" in text
+    assert "1 conflict to resolve" in text
     assert "aeorsync conflicts list" in text
 
 

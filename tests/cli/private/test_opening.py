@@ -131,7 +131,7 @@ def test_a_purge_of_the_root_takes_only_the_past_of_the_sign(run, client, root, 
     client.put(root, b"plain", content_type="text/plain")
     version = client.stat(root).version
     client.snapshot("before-the-purge")
-    assert b"the past of the sign" in run("purge", root, "-y").stdout
+    assert b"the history of the marker file" in run("purge", root, "-y").stdout
     assert version not in {one.id for one in client.history(root).versions}
     assert (client.read(root), contents(diary)) == (SIGN, {"a": b"a"})
 
