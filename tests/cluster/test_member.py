@@ -300,7 +300,7 @@ async def test_a_trigger_does_not_wait_for_ever(
     async with network.member(B) as member:
         peer.hang.add("/sync/diff")
         [result] = (await member.trigger()).results
-        assert (result.ok, result.error) == (False, "no end after 0.05 s")
+        assert (result.ok, result.error) == (False, "timed out after 0.05 s")
 
 
 async def test_a_trigger_asks_no_peer_from_which_nothing_is_pulled(

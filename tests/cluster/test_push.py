@@ -307,7 +307,7 @@ def test_a_receiver_that_changes_its_mind_all_the_time_ends_the_push(
         put(ours, f"/f{i}", bytes([i]))
     fickle = count()
     peer.reply = lambda reply: replace(reply, sync_paths=(f"/{next(fickle)}",))
-    with pytest.raises(UnavailableError, match="forgets"):
+    with pytest.raises(UnavailableError, match="losing track"):
         pushed(ours, peer)
     assert peer.count("/sync/offer") < 15
 

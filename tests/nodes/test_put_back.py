@@ -107,7 +107,7 @@ def test_a_new_node_need_not_wait_for_one_that_was_alone_for_long(tmp_path: Path
         a.start()
         a.post("/sync/absence", files="keep")  # the other one is gone for good
         with a.admit(tmp_path / "new", *SHORT) as new:
-            assert "alone for long" not in new.log
+            assert "alone for a long time" not in new.log
             wait_until(lambda: new.read("/kept"))
 
 

@@ -430,9 +430,9 @@ def _describe_pending(pending_state: Return) -> str:
     paths = ", ".join(pending_state.examples[:3]) + (", ..." if pending_state.files > 3 else "")  # noqa: PLR2004
     noun = "file" if pending_state.files == 1 else "files"
     return (
-        f"{away}, and has {pending_state.files} {noun} that the others deleted ({paths}). Syncing is "
-        "paused until you decide: aeorsync peers decide delete (delete them here, too) or "
-        "aeorsync peers decide keep (bring them back on all nodes)"
+        f"{away}, and has {pending_state.files} {noun} that the others deleted ({paths}). "
+        "Syncing is paused until you decide: aeorsync peers decide delete (delete them here, too) "
+        "or aeorsync peers decide keep (bring them back on all nodes)"
     )
 
 

@@ -210,7 +210,7 @@ async def test_nobody_takes_what_this_node_may_not_write_so_no_majority_can_hold
 ) -> None:
     ours.policies.change(parse("/theirs"), {"writers": (2,)}).result(30)
     await cluster.begin(3, 2, 3)
-    with pytest.raises(QuorumError, match="no other node can be reached for it"):
+    with pytest.raises(QuorumError, match="no other node can be reached;"):
         await cluster.write("quorum", "/theirs/a")
     await cluster.tell(2, await cluster.write())
     assert await cluster.holders() == {1, 2}

@@ -162,7 +162,7 @@ async def test_nothing_is_pulled_in_the_direction_push_and_who_waits_is_told(
     async with linked(ours, peer, interval=0.01, direction=Direction.PUSH) as link:
         await until(lambda: link.is_active and peer.listeners)
         peer.tell()
-        with pytest.raises(ConflictError, match="direction push"):
+        with pytest.raises(ConflictError, match="only pushes"):
             await link.wait_for_pull()
         await asyncio.sleep(0.03)
         assert peer.asked("/sync/diff") == []

@@ -65,7 +65,7 @@ def test_a_token_is_used_as_it_is_and_who_knows_no_clock_probe_is_an_aeordb_node
 @pytest.mark.parametrize("secret", ["pässword", "a\r\nb: c", "\ud800"])
 def test_a_password_that_can_be_no_key_is_not_sent(secret: str) -> None:
     cluster = Cluster(join=welcome())
-    with pytest.raises(StartupError, match="is no API key") as caught:
+    with pytest.raises(StartupError, match="is not an API key") as caught:
         run(join("http://a", secret, US, cluster.dial))
     assert (caught.value.exit_code, cluster.requests) == (REFUSED, [])
 

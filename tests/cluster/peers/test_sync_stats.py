@@ -85,7 +85,7 @@ async def test_a_cycle_that_is_broken_off_has_failed_and_no_row_stays_behind() -
     rows = stats.history.rows()
     assert rows
     assert {row.status for row in rows} == {"failed"}
-    assert "broken off" in (rows[0].error or "")
+    assert "interrupted" in (rows[0].error or "")
     assert not stats.events
 
 

@@ -234,7 +234,7 @@ def test_a_cursor_that_leads_nowhere_ends_the_cycle(
     peer.page_size = 1
     first = peer._diff({})
     peer.frames = lambda _, __: first
-    with pytest.raises(BadRequestError, match="leads nowhere"):
+    with pytest.raises(BadRequestError, match="invalid cursor"):
         cycle(ours, peer)
 
 

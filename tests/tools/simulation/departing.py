@@ -33,7 +33,7 @@ class Unheard:
         there = frozenset(node_id for node_id, is_removed in known if not is_removed)
         return Voters(self._node.id, there, {})
 
-    async def spread(self, *_: object) -> None:
+    async def wait_for_majority(self, *_: object) -> None:
         raise QuorumError("nobody has said how far it is")
 
 

@@ -103,7 +103,7 @@ class Member(Link):
         if 2 - self.node_id not in self._servers.closed:
             await super().trigger()
 
-    def silenced(self) -> list[PeerClient]:
+    def dial_restricted_peers(self) -> list[PeerClient]:
         """The other node, if it may not write everywhere."""
         rights = self.rights
         hosts = [
