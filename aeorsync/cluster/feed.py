@@ -1,13 +1,12 @@
-"""Tells a reader what changed on this node: first a listing of all entries, then the feed.
+"""Reports this node's changes to a reader: first a listing of all entries, then the feed.
 
 A reader is a peer that pulls or is pushed to, or a client that follows the changes. `walk` yields
-the entries that it gets, each with the cursor from which it can go on. For a peer, `read_page`
-collects them up to `PAGE_ITEMS` or `PAGE_BYTES`.
+the reader's entries, each with the cursor from which the reader can resume. For a peer,
+`read_page` collects them up to `PAGE_ITEMS` or `PAGE_BYTES`.
 
-All rows of the feed about one path, between two positions, make up a *span*. A reader may have to
-be told that something is gone. An exact reader is known to have the state at the beginning of the
-span. A reader of pages may have received any state in between, so it is told that each of them is
-gone:
+All rows of the feed about one path, between two positions, form a *span*. An exact reader is known
+to have the state at the beginning of the span. A reader of pages may have received any
+intermediate state, so each of those states is reported as gone:
 
     first      then             now        exact reader                 reader of pages
     -----      ----             ---        ------------                 ---------------

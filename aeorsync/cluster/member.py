@@ -1,18 +1,19 @@
-"""Runs this node's part in the cluster; the API and the server talk to `Member` only.
+"""Runs this node's part in the cluster; the API and the server use only `Member`.
 
-A *link* is this node's configured connection to one peer. `Member` creates everything that
-replication needs, starts and stops it, and offers what a person or a peer may ask of the links:
+A *link* is this node's configured connection to one peer, called a peer connection in the manual.
+`Member` creates, starts and stops the replication components, and exposes the operations that
+users and peers request:
 
-    links/      keeps each link connected and decides when to pull, push and repair
+    links/      keeps each link connected, and schedules pulls, pushes and repairs
     feed.py     reads this node's changes, page by page, for the peers that pull them
-    pull/       takes over what a peer has and this node lacks
+    pull/       downloads and merges the changes that this node lacks
     push.py     sends changes to a peer that cannot reach this node
-    repair.py   compares Merkle trees; snapshot_trees.py completes those of snapshots
-    members/    which nodes belong to the cluster, and when tombstones may be forgotten
-    peers/      the records that are kept of links, their settings and figures
-    placement/  brings content to the nodes where it belongs, and lends it to the others
-    acknowledgements/   who has what was written here, and who waits for that
-    source.py   brings content that is not here from the nearest node that has it
+    repair.py   compares Merkle trees; snapshot_trees.py fetches those of snapshots
+    members/    tracks cluster membership, and decides when tombstones may be dropped
+    peers/      stores the settings and statistics of links
+    placement/  moves content to the nodes that should store it
+    acknowledgements/   tracks which peers have each write, and the clients that wait for them
+    source.py   fetches missing content from the nearest node that has it
 """
 
 import asyncio

@@ -1,20 +1,20 @@
 """Pushes changes to a peer that cannot reach this node, and receives such pushes.
 
-    read      read what changed here since the peer's last receipt         a page of the feed
-    offer     send the page; the peer names the chunks it lacks            one round trip or more
-    send      send these chunks, several batches at the same time
-    offer     send the page again: now the peer applies it
-    record    store how far the peer is, last, so that repeating any step is harmless
+    read      read the local changes since the peer's last receipt         a page of the feed
+    offer     send the page; the peer lists the chunks that it lacks       one round trip or more
+    send      upload those chunks, several batches at a time
+    offer     send the page again; the peer now applies it
+    record    store the peer's position last, so that any step can be repeated
 
-The receiver treats an *offer* like a page that it pulled: the same functions plan it, invalid
-entries are refused one by one, and the others are applied in one commit that names the sender as
-their origin, so that they are not sent back. Between two offers, it only remembers which chunks it
-requested from each peer. It accepts no others, since no entry would ever refer to them. Sending
-anything twice is harmless.
+The receiver treats an *offer* like a page that it pulled. The same functions plan it, and invalid
+entries are rejected individually. The other entries are applied in one commit that names the
+sender as their origin, so that they are not sent back. Between two offers, the receiver remembers
+only which chunks it requested from each peer. It accepts no other chunks, because no entry would
+ever refer to them. Sending anything twice is harmless.
 
-A refused entry becomes a problem in the sender's report, and the position is not recorded past it.
-Each answer has a *receipt*. A peer that does not recognise its own receipt was restored from an
-older copy, and is offered everything.
+A rejected entry becomes a problem in the sender's report, and the position is not recorded past
+it. Each response has a *receipt*. A peer that does not recognize its own receipt was restored from
+an older copy, and is offered everything again.
 """
 
 from collections import deque

@@ -1,20 +1,20 @@
-"""Compares the trees of this node with those of a peer, and takes over what this node lacks.
+"""Compares this node's Merkle trees with a peer's, and merges the missing entries.
 
-    roots      exchange them; if they are equal, nothing is left to do
+    roots      exchange the roots; if they are equal, the repair is done
     descend    request the tree nodes that differ, level by level (`core.tree.diff`)
-    heal       merge the entries that differ, like a page of a pull (`cluster.pull.cycle`)
+    apply      merge the entries that differ, like a page of a pull (`cluster.pull.cycle`)
 
-This repairs what the feed cannot tell: a feed that was cut, a database restored from an older
-copy, a bug. It costs O(differences * height) tree nodes in about as many
-exchanges as the trees have levels, and no more memory than one answer.
+A repair finds the differences that the feed misses: after a truncated feed, a database restored
+from an older copy, or a bug. It costs O(differences * height) tree nodes, in about as many round
+trips as the trees have levels, and needs no more memory than one response.
 
-The peer may write meanwhile and drop a tree node before this node has requested it. The
-differences below that tree node are then not seen, so the descent begins again at the peer's
-present roots; differences that were repaired before no longer show up. A tree node that is missing
-from this node's *own* tree is requested as well: where the trees are equal, the peer has it.
+The peer may write in the meantime, and drop a tree node before this node has requested it. The
+differences below that tree node are then missed, so the descent restarts from the peer's current
+roots. Differences that were already repaired no longer appear. A tree node that is missing from
+this node's *own* tree is also requested, because the peer has it wherever the trees are equal.
 
-If the peer lacks entries of this node, it is asked to run a repair itself. Over a link with
-filters, entries that do not match are skipped.
+If the peer lacks entries of this node, it is asked to run its own repair. On a link with filters,
+entries that do not match are skipped.
 """
 
 import asyncio

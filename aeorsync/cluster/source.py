@@ -1,20 +1,20 @@
-"""Brings content to this node that is not here, from the nearest node that has it.
+"""Fetches content that is missing on this node from the nearest node that has it.
 
-    a chunk that was damaged or lost here    is read from the disk once more, which may have failed
-                                             for a while only; then it is fetched, checked, stored
-    a chunk that belongs on other nodes      is borrowed: it is in memory while somebody reads it,
-                                             and never stored (`storage.content.borrowed`)
+    a chunk that was damaged or lost    is read from the disk again, in case the error was
+                                        transient; otherwise it is fetched, verified and stored
+    a chunk that belongs on other       is borrowed: it stays in memory while a client reads it,
+    nodes                               and is never stored (`storage.content.borrowed`)
 
-The nearest node is asked first, or the one that sent the last chunks. A node that does not have
-them says so at once; one that is silent for `STALL_S` is not waited for: the next is asked beside
-it. No node that is asked asks others. Otherwise two that both lack a chunk would ask each other
-for ever.
+The first request goes to the node that sent the last chunks, or else to the nearest node. A node
+that lacks the chunks responds immediately. If a node sends nothing for `STALL_S`, the next node is
+queried in parallel. Nodes do not forward these requests, because two nodes that both lack a chunk
+would query each other forever.
 
-While the first chunks are read, those that the reader needs next are on their way, so that it
-never waits for an answer to begin.
+While the first chunks are read, the following chunks are prefetched, so that the reader never
+waits for a response to start.
 
-What a peer has just told of comes from that peer instead (`cluster.pull`): it has the files, can
-send deltas, and its link counts them.
+The files of a change that a peer has just reported come from that peer instead (`cluster.pull`).
+It has the files and can send deltas, and the transfer counts toward its link.
 """
 
 import asyncio

@@ -1,12 +1,13 @@
-"""Lets clients wait until enough nodes hold what they wrote.
+"""Lets clients wait until enough nodes have their writes.
 
-    begin      before anything is written: refuse if too few nodes can be reached
-    check      in the writer thread, once the edit is made: the same again, for its paths
-    note       in the writer thread, once it is durable here: its position in the feed
-    wait       until enough voters are past that position, or the time is over
+    begin      before anything is written: reject the request if too few nodes are reachable
+    check      in the writer thread, after the edit: the same check for the edited paths
+    note       in the writer thread, once the edit is durable: record its position in the feed
+    wait       wait until enough voters are past that position, or until the timeout
 
-Nothing is sent for one write. Peers say how far they are (`cluster.acknowledgements.voters`),
-which releases all writers at once whose positions they have passed.
+No message is sent for an individual write. Peers report their positions
+(`cluster.acknowledgements.voters`), and one report releases all writers whose positions it has
+passed.
 """
 
 import asyncio
@@ -69,7 +70,10 @@ class WaitingWriter:
 
 
 class Writers:
-    """All requests that wait for other nodes. Belongs to the event loop, except `require_quorum`."""
+    """All requests that wait for other nodes.
+
+    Belongs to the event loop, except for `require_quorum`.
+    """
 
     def __init__(
         self,

@@ -1,32 +1,32 @@
-"""Decides when a link pushes and when it repairs. Both loops run beside its pulls.
+"""Schedules the pushes and repairs of a link. Both loops run alongside its pulls.
 
-Only a peer that accepts changes and does not pull them itself needs pushes. A push runs
+Only a peer that accepts changes and does not pull them itself needs pushes. A push runs:
 
-    a person asks      at once, even if the peer pulls
-    interval           `GRACE_S` after the link became active, then every interval, unless the
-                       peer has pulled meanwhile; an empty offer asks whether it does by now
-    local commit       at once, if the peer did not pull when it was last asked
-    after a failure    after a pause that grows with each failure
+    user request       immediately, even if the peer pulls
+    interval           `GRACE_S` after the link became active, then at every interval, unless
+                       the peer has pulled since; an empty offer checks whether it pulls now
+    local commit       immediately, if the peer did not pull at the last check
+    after a failure    with exponential backoff
 
-A failed push does not end the connection, since pulling may still work.
+A failed push does not close the connection, because pulling may still work.
 
-A repair compares the peer's trees with this node's, and takes over what differs:
+A repair compares the peer's trees with this node's, and merges the differences:
 
-    reason           pause since the last run
-    ------           ------------------------
-    a person asks    none; the repair then runs as fast as possible
-    the peer asks    `ASKED_PAUSE_S`; the peer found something that this node lacks
-    doubt            `MISMATCH_PAUSE_S`; nothing changes, the peer has sent everything, and the
-                     trees still differ
+    trigger          pause since the last run
+    -------          ------------------------
+    user request     none; the repair then runs at full speed
+    peer request     `ASKED_PAUSE_S`; the peer found something that this node lacks
+    mismatch         `MISMATCH_PAUSE_S`; nothing changes and the peer has sent everything, but
+                     the trees still differ
     routine          `ROUTINE_S`
 
-The pause before a run that no person waits for doubles after each run that failed, or that changed
-nothing in spite of doubt or the peer's wish. So two peers that can never become equal, since one
-takes nothing from the other, cost little. A link with filters repairs only on request, since its
-trees are not meant to be equal. If the connection breaks during a run, the reasons for it are kept
-and the run is repeated.
+The pause before a background repair doubles after each run that failed, or that changed nothing
+despite a mismatch or a peer request. Two peers that can never converge, because one accepts
+nothing from the other, therefore cause little load. A link with filters is repaired only on
+request, because its trees are not meant to be equal. If the connection breaks during a run, the
+triggers are kept and the run is repeated.
 
-In both, a person who asks waits for a whole run that begins afterwards (`Waiters`).
+In both loops, a user's request waits for a complete run that starts after it (`Waiters`).
 """
 
 import asyncio

@@ -1,21 +1,20 @@
-"""Makes the links follow the members: nodes of a mesh link to each other by themselves.
+"""Keeps the links consistent with the membership: mesh nodes link up automatically.
 
-    a member was removed                      its link goes
-    its certificate was revoked               its link ends, until it shows a newer one
-    a member of this node's part              it gets a link once it answers at an address that is
-    (`core.replication.topology`)             known here or to a peer, with its own node id
-    it is no longer of this part, or          the link goes, if the mesh made it
-    one of the two is explicit
-    all nodes that this one is linked to      it gets a link to the one with the lowest id of those
-    are leaving, and it is explicit           of its part that stay, so that the rest of a star
-                                              meets again
+    a member was removed                      its link is removed
+    its certificate was revoked               its link disconnects until it has a newer one
+    a member is in this node's group          it gets a link once it responds with its own node id
+    (`core.replication.topology`)             at an address that this node or a peer knows
+    it left that group, or either node        its link is removed, if the mesh created it
+    has an explicit topology
+    this node has an explicit topology,       it links to the remaining node of its group with the
+    and all of its peers are leaving          lowest id, so that the rest of a star reconnects
 
-Nodes of the first release say nothing about themselves, so they keep the links that they have.
+Nodes of the first release publish no metadata, so they keep their existing links.
 
-A link that a person removed stays away until somebody adds it again, on either node: a peer that
-removed its link says so, and greets this node when it has one again. A node that joins a cluster
-takes all files from one peer first. Then the others link to it, and hardly anything is left to
-compare.
+A link that a user removed is not recreated until a user adds it again on either node. A peer
+notifies this node when it removes its link, and when it has one again. A node that joins a cluster
+first downloads all files from one peer. The other nodes link to it afterwards, when little is left
+to compare.
 """
 
 import asyncio

@@ -1,21 +1,21 @@
 """Adds, changes, moves and removes the links of this node.
 
-A link leads to a node, not to an address. Its cursor, receipt and filters belong to that node; its
-address is only where the node answered last. So when a link connects, the node id in the answer
-decides what happens:
+A link belongs to a node, not to an address. Its cursor, receipt and filters belong to that node,
+and its address is only where the node last responded. When a link connects, the node id in the
+response therefore decides what happens:
 
-    the address of a link is answered by    then
-    ------------------------------------    ----
+    node that responds at the address       result
+    ---------------------------------       ------
     the node of the link                    the link is connected
     the node of another link                that other link gets this address, unless it is active
-    a member without a link                 it gets a link of its own, with default settings,
-                                            unless a filter or a removed link divides the two
-    any other node                          nothing is exchanged
+    a member without a link                 it gets its own link with default settings, unless a
+                                            filter or a removed link separates the two nodes
+    any other node                          nothing is synced
 
-A link that no node has answered yet takes the first node that does. If that node has a link
-already, the two become one: it gets the new address and the settings of the new link.
+A link that has never had a response adopts the first node that responds. If that node already has
+a link, the two are merged: the existing link gets the address and settings of the new one.
 
-If the node of a link does not answer, `PeerDiscovery` looks for its new address.
+If the node of a link does not respond, `PeerDiscovery` searches for its new address.
 """
 
 import asyncio

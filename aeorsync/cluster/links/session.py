@@ -1,24 +1,23 @@
 """Keeps a link connected, and runs each connection to an aeorsync node until it breaks.
 
-    disconnected    find out who answers; on failure wait, longer each time, look for the node's
-                    new address, and try again
-    honeymoon       compare the clocks until they agree; no data moves
-    active          exchange files until the clocks disagree or the connection breaks
+    disconnected    identify the node; on failure, back off, search for its new address and retry
+    honeymoon       compare the clocks until they agree; no data is transferred
+    active          sync files until the clocks disagree or the connection breaks
 
-`core.replication.peer_state` decides which state follows. Each link has a task of its own, so a
-peer that does not respond delays no other.
+`core.replication.peer_state` defines the transitions. Each link has its own task, so an
+unresponsive peer delays no other.
 
-While a link is active, these tasks of its `NodeSession` run at the same time:
+While a link is active, its `NodeSession` runs these tasks concurrently:
 
-    listen       reads the peer's event stream; each event that reports news causes a pull
-    relay        pulls news that the peer has from others, if these do not bring it themselves
-    pull         pulls at news, and at every sync interval
-    greet        tells the peer that this node is there, so that it need not sit out a pause
-    push         sends what the peer does not pull by itself (`cluster.links.loops`)
-    repair       compares the trees when they should be equal and are not (`loops`, too)
-    rewrite      gives new stamps to versions from the future, once (`rewrite_once`)
-    notes        tells the peer how the cycles went, and how far this node is (`CycleReporter`)
-    calibrate    sends clock probes with heartbeats; if the clocks no longer agree, all tasks end
+    listen       reads the peer's event stream; each change notification triggers a pull
+    relay        pulls changes that the peer got from other nodes, unless they arrive directly
+    pull         pulls after each notification, and at every sync interval
+    greet        notifies the peer that this node is online, so that it ends its backoff
+    push         sends the changes that the peer does not pull (`cluster.links.loops`)
+    repair       compares the trees when they differ unexpectedly (also in `loops`)
+    rewrite      gives new timestamps to versions from the future, once (`rewrite_once`)
+    report       sends cycle results and acknowledgements to the peer (`CycleReporter`)
+    calibrate    sends clock probes on heartbeats; if the clocks disagree, all tasks end
 """
 
 import asyncio

@@ -1,14 +1,16 @@
-"""Keeps the status of one link: its state, the results of its cycles, whether the peer is there.
+"""Tracks the status of one link: its state, its cycle results and the peer's presence.
 
-Signs of life of a peer, and when the next one is due:
+These events count as heartbeats of a peer:
 
-    bytes on its event stream       as the stream promises (`wire.headers.PULSE`), else with the
-                                    next heartbeat event
-    it answers, before that         after `ANSWER_S`
-    a versionless peer answers      after `SILENT_PULLS` sync intervals: it is asked once in each,
-                                    and sends nothing by itself
-    it calls, but cannot be         after `CALL_S`: it compares clocks at every heartbeat event of
-    reached from here               this node
+    event                           next heartbeat is due
+    -----                           ---------------------
+    bytes on its event stream       at the stream's announced interval (`wire.headers.PULSE`),
+                                    or else with the next heartbeat event
+    a response, before the stream   after `ANSWER_S`
+    a versionless peer's response   after `SILENT_PULLS` sync intervals: it is polled once per
+                                    interval, and sends nothing by itself
+    a request from an unreachable   after `CALL_S`: it compares clocks at every heartbeat event of
+    peer                            this node
 """
 
 import asyncio

@@ -1,29 +1,30 @@
-"""Decides which paths another node gets from this one, and which this one takes from it.
+"""Decides which paths this node sends to another node, and which it accepts from it.
 
-The filters of a link apply in both directions, and the sending node enforces them. A node gets the
-paths that pass the filters of all links that may lead to it:
+The filters of a link apply in both directions, and the sending node enforces them. A node receives
+the paths that match the filters of all links that may lead to it:
 
-    the node that asks          links whose filters apply
-    ------------------          -------------------------
-    has a link                  this link, and older ones that no node has answered yet: they may
-                                lead to the same node by another address
-    has no link                 all links that no node has answered yet; without any, it gets
-                                everything
+    requesting node             links whose filters apply
+    ---------------             -------------------------
+    has a link                  that link, and older links that have never had a response: they
+                                may lead to the same node at another address
+    has no link                 all links that have never had a response; if there are none, it
+                                receives everything
 
-A cursor is marked with the filters that applied. If they change, the cursor is no longer valid, so
-a node that may get more also gets what was hidden before. Every node gets the system namespace,
-except for snapshots and forks (`cluster.feed.is_wanted`).
+A cursor carries a fingerprint of the filters that applied. If the filters change, the cursor
+becomes invalid, so a node with wider filters also receives what was hidden before. Every node
+receives the system namespace, except for snapshots and forks (`cluster.feed.is_wanted`).
 
-`WriteRights` narrows that further, to where nodes may write (`core.write_rights`):
+`WriteRights` narrows the scope further, to the paths that nodes may write (`core.write_rights`):
 
-    this node pulls from a peer     it takes what its link lets pass, where the peer may write
-    a peer pulls from this node     it is given what the link lets pass, where this node may write
+    this node pulls from a peer     it accepts the paths of the link that the peer may write
+    a peer pulls from this node     it receives the paths of the link that this node may write
     this node pushes to a peer      the same
 
-Both ends do this, each by itself. So a node older than policies is given nothing that may not come
-from here, and what it sends is not taken where it may not write. The system namespace always
-passes, as with every filter. The stored link stays as it is: it is narrowed for each cycle, so its
-cursor is no longer valid once the rights have changed, and what was left out is listed again.
+Both ends enforce this independently. A node from a release without policies therefore receives
+nothing that this node may not write, and its own changes are rejected where it may not write. As
+with every filter, the system namespace always passes. The stored link is not modified, but is
+narrowed for each cycle. Its cursor therefore becomes invalid when the rights change, and the
+omitted entries are listed again.
 """
 
 from collections.abc import Callable, Mapping, Sequence

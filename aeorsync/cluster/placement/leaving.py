@@ -247,7 +247,7 @@ class Departure:
         return digest
 
     async def _check_new_trees(self) -> None:
-        """Find out whether new snapshots are complete here; until then `_snapshot_roots` omits them."""
+        """Check whether new snapshots are complete, so that `_snapshot_roots` includes them."""
         roots = {*await bridge.run(kept_roots, self._repository)}
         if not roots.issubset(self._checked_roots):
             await self._trees.complete()
