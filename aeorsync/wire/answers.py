@@ -1,7 +1,7 @@
-"""Answers of `/files`, `/versions` and `/search` that the client library hands out as they come.
+"""Responses of `/files`, `/versions` and `/search` that the client library returns as is.
 
-The defaults are for reading: older nodes and AeorDB leave fields out. Where the protocol has
-another name for a shape, or puts a field such as ``restored`` before it, the API has a subclass.
+The defaults apply when reading, because older nodes and AeorDB omit fields. If the protocol has
+another name for a type, or adds a leading field such as ``restored``, the API defines a subclass.
 Times are milliseconds since the Unix epoch.
 """
 
@@ -13,19 +13,19 @@ _FILE: Final = 2
 
 
 class Copied(msgspec.Struct, frozen=True):
-    """What was copied, and for each source that was not, why."""
+    """The paths that were copied, and an error for each source that was not."""
 
     copied: list[str]
     errors: list[str] = []
 
 
 class Trashed(msgspec.Struct, frozen=True, kw_only=True):
-    """Something that was deleted and may be restored.
+    """A deleted entry in the trash, which can be restored.
 
     Attributes:
-        reason: ``deleted``, or ``moved`` if it is only the old name of something.
-        size: Bytes; 0 for a folder.
-        moved_to: Where it was moved; None if it was deleted.
+        reason: ``deleted``, or ``moved`` if the entry is only the old name of a moved entry.
+        size: The size in bytes; 0 for a folder.
+        moved_to: The new path; None if the entry was deleted.
     """
 
     path: str
@@ -38,15 +38,15 @@ class Trashed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Undeleted(msgspec.Struct, frozen=True, kw_only=True):
-    """What is back. An older server names no ``paths``.
+    """The result of restoring from the trash. An older server sends no ``paths``.
 
     Attributes:
-        path: Where.
-        changed: How many paths are back.
-        paths: Of a folder, the first 10 000 of them, each folder before what is in it.
-        missing: Paths whose bytes are on no node that can be reached.
-        taken: Paths that did not come back, as something made since is in their place.
-        private: Private folders that are there, so that nothing came back in them.
+        path: The restored path.
+        changed: The number of restored paths.
+        paths: For a folder, the first 10 000 restored paths, each folder before its contents.
+        missing: The paths whose contents are not on any reachable node.
+        taken: The paths that were not restored because a newer entry is in their place.
+        private: The existing private folders, in which nothing was restored.
     """
 
     path: str
@@ -58,14 +58,14 @@ class Undeleted(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Difference(msgspec.Struct, frozen=True, kw_only=True):
-    """A path that is not what it was.
+    """A path that differs between two states.
 
     Attributes:
-        path: Where.
+        path: The changed path.
         change_type: ``added``, ``modified`` or ``deleted``.
-        entry_type: 2 file, 3 folder, 8 symlink: what is there now, or what was deleted.
-        content_type: Media type of a file, if known.
-        size: Bytes.
+        entry_type: The type of the current or deleted entry: 2 file, 3 folder, 8 symlink.
+        content_type: The media type of a file, if known.
+        size: The size in bytes.
     """
 
     path: str
@@ -76,15 +76,16 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Promoted(msgspec.Struct, frozen=True, kw_only=True):
-    """What a fork brought when it was applied.
+    """The result of applying a fork.
 
     Attributes:
-        name: Of the fork.
-        changed: Paths it had changed.
-        conflicts: Those of them that the tree had changed too; both states are kept.
-        auto_snapshot: Name of the snapshot made before; None when the fork had changed nothing.
-        private: Private folders that it had changed. They stay as they are, and the fork stays
-            with these changes until it is abandoned.
+        name: The name of the fork.
+        changed: The number of paths that the fork had changed.
+        conflicts: The number of those paths that had also changed in the main tree. Both states
+            are kept.
+        auto_snapshot: The name of the snapshot taken beforehand; None if the fork had no changes.
+        private: The private folders that the fork had changed. They are not modified, and the fork
+            keeps these changes until it is abandoned.
     """
 
     name: str
@@ -95,18 +96,19 @@ class Promoted(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MomentChange(msgspec.Struct, frozen=True, kw_only=True):
-    """A path that was different at a moment.
+    """A path that was different at a given point in time.
 
     Attributes:
-        path: Which.
-        change: ``back``: it was there, and is not. ``older``: it was another version. ``gone``: it
-            came later.
-        version: Id of the version it was; None when ``gone``.
-        size: Bytes of that version.
-        written_at: When that was written, in milliseconds since the Unix epoch.
-        kind: What it was: ``file``, ``symlink`` or ``directory``; None when ``gone``.
-        was_at: Where it was, if it has been moved since: the version is read there.
-        others: Ids of the versions that were in conflict with it, best first.
+        path: The changed path.
+        change: ``back`` if the path existed then and does not now, ``older`` if it had another
+            version, or ``gone`` if it was created later.
+        version: The id of the version at that time; None for ``gone``.
+        size: The size of that version in bytes.
+        written_at: When that version was written, in milliseconds since the Unix epoch.
+        kind: ``file``, ``symlink`` or ``directory``; None for ``gone``.
+        was_at: The former path, if the entry has been moved since. The version is read from that
+            path.
+        others: The ids of the versions that were in conflict with it, highest ranked first.
     """
 
     path: str
@@ -123,9 +125,9 @@ class Unanswered(msgspec.Struct, frozen=True):
     """A node that did not take part in a search.
 
     Attributes:
-        node_id: Which.
-        name: What it calls itself; None when unknown.
-        reason: Why, in a sentence.
+        node_id: The node's id.
+        name: The node's name; None if unknown.
+        reason: A sentence that gives the reason.
     """
 
     node_id: int

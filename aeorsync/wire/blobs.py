@@ -1,16 +1,16 @@
 """The bodies of ``/blobs/*``, shared by both ends of a connection.
 
-They have the fields of AeorDB, and some of our own. A commit may also come in frames
+They have AeorDB's fields and some extensions. A commit may also be sent in frames
 (`wire.framing`), together with its chunks:
 
     POST /blobs/commit   HEADER `CommitRequest` as msgpack, CHUNK..., END
     POST /blobs/chunks   HEADER {}, CHUNK..., END
 
-A check may also come as joined raw ids; the answer then has the ids of the chunks to send.
+A check may also be sent as concatenated raw ids. The response then has the ids of the chunks to
+upload.
 
-Hashes are hex. ``mtime_ns`` is nanoseconds since the Unix epoch. A ``base`` is the ETag, with its
-quotes, of the file that was edited, or ``""`` if there was none; None stands for whatever is at
-the path now.
+Hashes are hex. ``mtime_ns`` is nanoseconds since the Unix epoch. A ``base`` is the quoted ETag of
+the file that was edited, or ``""`` if there was none. None means the current version at the path.
 """
 
 from typing import Annotated, Literal
@@ -20,23 +20,24 @@ import msgspec
 HASH_ALGORITHM = "blake3_256"
 CHUNK_PREFIX = "chunk:"
 MAX_OP = 64
-"""Characters, at most, of the ``op`` of a commit."""
+"""Maximum number of characters in the ``op`` of a commit."""
 
 
 class ConfigReply(msgspec.Struct, frozen=True):
-    """Who the server is, and how chunks are named.
+    """The server's identity, chunk format and supported features.
 
     Attributes:
-        hash_algorithm: Its name.
-        chunk_size: Bytes a chunk has at most.
-        chunk_hash_prefix: What is hashed before its bytes.
-        deltas: Whether it knows deltas.
-        packed: Whether chunks may be named by raw ids in `POST /blobs/check`, and by ``chunk_ids``
-            in a commit.
-        cluster: Names the cluster of the server, whatever its address; empty from old servers.
-        formerly: What the cluster was called before its signing key was replaced.
-        remembers: Whether a write that is sent again under its ``Idempotency-Key`` gets its first
-            answer.
+        hash_algorithm: The name of the hash algorithm.
+        chunk_size: The maximum size of a chunk in bytes.
+        chunk_hash_prefix: The prefix that is hashed before the bytes of a chunk.
+        deltas: Whether the server supports deltas.
+        packed: Whether chunks may be identified by raw ids in `POST /blobs/check`, and by
+            ``chunk_ids`` in a commit.
+        cluster: The name of the server's cluster, independent of its address; empty from old
+            servers.
+        formerly: The names that the cluster had before its signing key was replaced.
+        remembers: Whether a write that is retried with the same ``Idempotency-Key`` gets its
+            original response.
         origins: Whether a commit may have ``origins``.
         exact_modes: Whether the files of a commit may have ``exact_mode``.
         confirmations: Whether the deletions of a commit may have ``confirmed``.
@@ -56,21 +57,21 @@ class ConfigReply(msgspec.Struct, frozen=True):
 
 
 class CheckRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Chunks that the caller has.
+    """A request to check which chunks the server already has.
 
     Attributes:
-        hashes: Their names, hex.
+        hashes: The hex ids of the caller's chunks.
     """
 
     hashes: list[str]
 
 
 class CheckReply(msgspec.Struct, frozen=True):
-    """Which chunks have to be sent.
+    """The chunks that the server has, and those that must be uploaded.
 
     Attributes:
-        have: These are here and stay for a day, whatever is collected.
-        needed: These have to be sent.
+        have: The stored chunks. Garbage collection keeps them for a day.
+        needed: The chunks that must be uploaded.
     """
 
     have: list[str]
@@ -78,10 +79,10 @@ class CheckReply(msgspec.Struct, frozen=True):
 
 
 class StoredReply(msgspec.Struct, frozen=True):
-    """One chunk is stored.
+    """The result of uploading one chunk.
 
     Attributes:
-        status: Whether it was new.
+        status: Whether the chunk was new.
     """
 
     status: Literal["created", "exists"]
@@ -89,11 +90,11 @@ class StoredReply(msgspec.Struct, frozen=True):
 
 
 class BatchReply(msgspec.Struct, frozen=True):
-    """Many chunks are stored.
+    """The result of uploading a batch of chunks.
 
     Attributes:
-        created: How many were new.
-        exists: How many were here.
+        created: The number of new chunks.
+        exists: The number of chunks that were already stored.
     """
 
     created: int
@@ -103,22 +104,24 @@ class BatchReply(msgspec.Struct, frozen=True):
 class CommitFile(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True
 ):
-    """A file to make of stored chunks.
+    """A file to create from uploaded chunks.
 
     Attributes:
-        path: Where.
-        chunks: Its chunks in file order, repeats allowed; none makes an empty file.
-        chunk_hashes: Another name for ``chunks``.
-        chunk_ids: The same, as raw ids, joined; in JSON in base64. Only one of the three is given.
-        content_type: Media type; guessed when absent.
-        content_hash: BLAKE3 of the whole file; checked.
-        size: Bytes; checked.
-        base: ETag of what was edited, empty for nothing; absent for whatever is there.
-        mtime_ns: When its content changed; now, when absent.
-        executable: Whether it may be run; kept, when absent.
-        mode: Permission bits of the original, three octal digits: the file is closed to whoever
-            may not read that.
-        exact_mode: Whether ``mode`` also opens a file that was closed.
+        path: The path of the file.
+        chunks: The chunks in file order, with repeats allowed. An empty list creates an empty
+            file.
+        chunk_hashes: An alias of ``chunks``.
+        chunk_ids: The chunks as concatenated raw ids, base64 in JSON. Only one of these three
+            fields may be set.
+        content_type: The media type; guessed if absent.
+        content_hash: The BLAKE3 hash of the whole file, which the server verifies.
+        size: The size in bytes, which the server verifies.
+        base: The ETag of the edited version; empty for a new file, absent for the current version.
+        mtime_ns: The modification time; the current time if absent.
+        executable: Whether the file is executable; unchanged if absent.
+        mode: The permission bits of the original, as three octal digits. Classes of users that may
+            not read the original are denied read access to the file.
+        exact_mode: Whether ``mode`` also lifts the existing read restrictions of the file.
     """
 
     path: str
@@ -138,10 +141,10 @@ class CommitFile(
 class CommitLink(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True
 ):
-    """A symbolic link to make.
+    """A symbolic link to create.
 
     Attributes:
-        base: ETag of what was edited, as of files.
+        base: The ETag of the edited version, as for files.
     """
 
     path: str
@@ -153,10 +156,10 @@ class CommitLink(
 class CommitFolder(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True
 ):
-    """A folder to make, with those above it; harmless where it exists.
+    """A folder to create, with its parents. An existing folder is not an error.
 
     Attributes:
-        mode: Permission bits, as of files.
+        mode: The permission bits, as for files.
     """
 
     path: str
@@ -167,15 +170,15 @@ class CommitFolder(
 class CommitDelete(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True
 ):
-    """Something to delete: a file, a link, or a folder that is empty by then.
+    """A file, symlink or folder to delete. A folder must be empty by then.
 
-    What is not there any more is no error. A version that ``base`` had not seen stays.
+    A path that no longer exists is not an error. A version that ``base`` does not cover is kept.
 
     Attributes:
-        path: Where.
-        base: ETag of what is deleted; absent for whatever is there.
-        folder: Delete a folder; something else that is there by now stays, which is no error.
-        confirmed: Whether a person has confirmed it, so that synced folders need not ask.
+        path: The path to delete.
+        base: The ETag of the version to delete; absent for the current version.
+        folder: Delete only a folder. Any other entry at the path is kept, without an error.
+        confirmed: Whether a user has confirmed the deletion, so that synced folders need not ask.
     """
 
     path: str
@@ -187,14 +190,15 @@ class CommitDelete(
 class CommitOrigin(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True
 ):
-    """Says that what is at a path after a commit is not what was there before.
+    """Declares that a commit moved or newly created the entry at a path.
 
-    It changes no content. It decides what public links and the history of the path refer to.
+    An origin changes no content. It determines what public links and the version history of the
+    path refer to.
 
     Attributes:
-        path: A file, symlink or folder of the commit, or a folder that exists.
-        source: Where it was moved from; absent if it is new.
-        base: ETag of the file or symlink that was moved, at ``source``.
+        path: A file, symlink or folder of the commit, or an existing folder.
+        source: The path that the entry was moved from; absent if it is new.
+        base: The ETag of the moved file or symlink at ``source``.
     """
 
     path: str
@@ -205,18 +209,20 @@ class CommitOrigin(
 class CommitRequest(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True
 ):
-    """Many changes that all happen or do not; made in the order of these lists.
+    """A set of changes that are applied atomically, in the order of these lists.
 
     Attributes:
-        deletes: Deepest paths first, where a folder goes with what is in it.
-        folders: Folders to make.
-        files: Files to make or replace.
-        links: Links to make or replace.
-        on_conflict: What becomes of a version that a ``base`` had not seen: ``keep`` it as a
+        deletes: The paths to delete. List the deepest paths first to delete a folder with its
+            contents.
+        folders: The folders to create.
+        files: The files to create or replace.
+        links: The symlinks to create or replace.
+        on_conflict: How to handle a version that a ``base`` does not cover: ``keep`` it as a
             conflict, or ``refuse`` the whole commit with 412.
-        op: The id of the request, in place of ``Idempotency-Key``.
-        since_root_hash: The ``root_hash`` of the changes that the sender has followed so far.
-        origins: What was moved, and what is new under an old name. Any other write is an edit.
+        op: The id of the request, as an alternative to ``Idempotency-Key``.
+        since_root_hash: The ``root_hash`` up to which the sender has followed the changes.
+        origins: The entries that were moved, or are new under an old name. Any other write is an
+            edit.
     """
 
     deletes: list[CommitDelete] = []
@@ -230,14 +236,15 @@ class CommitRequest(
 
 
 class Committed(msgspec.Struct, frozen=True, kw_only=True):
-    """One path after a commit.
+    """The state of one path after a commit.
 
     Attributes:
-        path: Where.
-        size: Bytes of a file, or of a link's target.
-        etag: Covers just the version that was written: send it as the ``base`` of the next edit.
-        version: Id of that version; of a folder that was there, and of what was gone, empty.
-        conflict: Whether other versions stand beside it now.
+        path: The committed path.
+        size: The size in bytes of a file, or of a symlink's target.
+        etag: The ETag of only the written version. Send it as the ``base`` of the next edit.
+        version: The id of that version; empty for a folder that already existed, and for a path
+            that was already deleted.
+        conflict: Whether the path now has conflicting versions.
     """
 
     path: str
@@ -248,13 +255,14 @@ class Committed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CommitReply(msgspec.Struct, frozen=True, kw_only=True):
-    """What was committed; each list in the order of the request.
+    """The result of a commit. Each list is in the order of the request.
 
     Attributes:
-        committed: How many changes were made.
-        root_hash: The ``root_hash`` to follow changes from; empty when the sender has to ask:
-            without ``since_root_hash``, after changes by others, or in a conflict.
-        above: With ``root_hash``: folders that were made because something is in them now.
+        committed: The number of applied changes.
+        root_hash: The ``root_hash`` from which to follow changes. It is empty if the sender must
+            request the changes: without ``since_root_hash``, after changes by others, or after a
+            conflict.
+        above: The parent folders that were created implicitly; sent only with ``root_hash``.
     """
 
     committed: int

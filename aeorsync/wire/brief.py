@@ -1,17 +1,17 @@
-"""Shortens the exchanges between nodes: brief answers, and inline files. Sans-I/O.
+"""Shortens the exchanges between nodes with brief responses and inline files. Sans-I/O.
 
-    POST /sync/clock?brief=true     the answer is `BriefClock` as msgpack
+    POST /sync/clock?brief=true     the response is `BriefClock` as msgpack
     GET /sync/events?brief=true     the event ``hello`` has only ``seq``
-    POST /sync/diff?same=MARK       if nothing changed since the cursor, the answer in frames is
-                                    only END `Same`. MARK stands for the root and the knowledge
-                                    that came with the cursor, which must still be the same.
-    POST /sync/diff?along=ROOT      the answer in frames has inline files: CHUNK frames before END,
-                                    with small files that were written on the answering node
-                                    itself. ROOT is how the asking node's root begins; if the other
-                                    root begins so, too, there are none.
+    POST /sync/diff?same=MARK       if nothing changed since the cursor, the framed response is
+                                    only END `Same`. MARK is a digest of the root and knowledge
+                                    vector that came with the cursor, which must be unchanged.
+    POST /sync/diff?along=ROOT      the framed response has inline files: CHUNK frames before END,
+                                    with small files that were written on the responding node.
+                                    ROOT is a prefix of the requesting node's root; if the other
+                                    root has the same prefix, there are no inline files.
 
-Only older nodes ask for the first two. A node that does not know the others ignores them; the
-asking node understands both answers.
+Only older nodes request the first two. A node that does not support the other two ignores them,
+and the requesting node understands both kinds of response.
 """
 
 from typing import Final, NamedTuple
@@ -28,7 +28,7 @@ _encode = msgspec.msgpack.Encoder().encode
 
 
 class BriefClock(msgspec.Struct, frozen=True, array_like=True):
-    """The brief answer to a clock probe; see `wire.peers.ClockReply`."""
+    """The brief response to a clock probe; see `wire.peers.ClockReply`."""
 
     t1: int
     t2: int
@@ -46,13 +46,13 @@ class BriefHello(msgspec.Struct, frozen=True):
 class Same(msgspec.Struct, frozen=True):
     """Nothing changed since the cursor; the root and the knowledge are those that came with it."""
 
-    node_id: int  # the answering node
-    database: int  # id made with its database
+    node_id: int  # the responding node
+    database: int  # id of its database
     same: bool  # always true
 
 
 class Mark(NamedTuple):
-    """Stands for the root and the knowledge of a node at the end of a page."""
+    """A digest of a node's root and knowledge vector at the end of a page."""
 
     root_hash: str  # hex root of its live tree
     text: str  # a short hash of the root and the knowledge, hex

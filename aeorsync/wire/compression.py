@@ -1,12 +1,12 @@
-"""Compresses answers in frames as the asking node wants them. Sans-I/O.
+"""Compresses framed responses with the encoding that the peer requests. Sans-I/O.
 
-    wanted   Accept-Encoding   chunks in their frames   the whole answer
-    ------   ---------------   ----------------------   ----------------
-    zstd     zstd, or none     as they are stored       as it is
-    gzip     gzip              plain                    Content-Encoding: gzip
-    none     identity, empty   plain                    as it is
+    wanted   Accept-Encoding   chunks in their frames   the whole response
+    ------   ---------------   ----------------------   ------------------
+    zstd     zstd, or none     as stored                unchanged
+    gzip     gzip              uncompressed             Content-Encoding: gzip
+    none     identity, empty   uncompressed             unchanged
 
-Hashes are always those of the plain bytes.
+Hashes are always computed over the uncompressed bytes.
 """
 
 import zlib
@@ -18,13 +18,13 @@ from aeorsync.errors import BadRequestError
 from aeorsync.wire.limits import KIB
 
 PIECE: Final = 256 * KIB
-"""Bytes, at most, that are decompressed at a time."""
+"""Maximum number of bytes that are decompressed at a time."""
 _LEVEL: Final = 1
 _GZIP_WINDOW: Final = 31
 
 
 class Encoding(Enum):
-    """How a link wants its answers; the value is its word in a request."""
+    """The compression of responses on a peer connection."""
 
     ZSTD = "zstd"
     GZIP = "gzip"

@@ -10,14 +10,14 @@ import msgspec
 
 
 class Side(msgspec.Struct, frozen=True):
-    """One side of a conflict, as AeorDB tells it; a deletion and a folder have no hash.
+    """One side of a conflict, in AeorDB's format. Deletions and folders have no hash.
 
     Attributes:
-        hash: Identity, hex.
+        hash: The identity hash, in hex.
         virtual_time: When the version was accepted, in milliseconds since the Unix epoch.
-        node_id: Node that accepted it.
-        size: Bytes.
-        content_type: Media type of a file, if known.
+        node_id: The node that accepted the version.
+        size: The size in bytes.
+        content_type: The media type of a file, if known.
     """
 
     hash: str = ""
@@ -28,12 +28,12 @@ class Side(msgspec.Struct, frozen=True):
 
 
 class Author(msgspec.Struct, frozen=True, kw_only=True):
-    """Who wrote a version.
+    """The author of a version.
 
     Attributes:
-        username: The user whose key it was; None if the user or the key was deleted.
-        label: What the key is called.
-        key_id: Id of the key; only its first 8 digits if the key is not known any more.
+        username: The owner of the API key; None if the user or the key was deleted.
+        label: The label of the API key.
+        key_id: The id of the API key; only its first 8 digits if the key is no longer known.
     """
 
     username: str | None = None
@@ -42,23 +42,23 @@ class Author(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ConflictVersion(msgspec.Struct, frozen=True, kw_only=True):
-    """One version of a path in conflict, as the client library hands it out.
+    """One version of a path in conflict, as the client library returns it.
 
     Attributes:
-        id: What to send as ``pick``.
+        id: The value to send as ``pick``.
         kind: ``file``, ``directory`` or ``symlink``.
-        deleted: Whether picking it deletes the path.
-        size: Bytes.
-        content_hash: BLAKE3 of the whole content, hex; empty for a folder.
-        content_type: Media type of a file, if known.
-        target: Where a symlink points.
-        node_id: Node that accepted it.
-        updated_at: When, in milliseconds since the Unix epoch.
-        mtime: When its content changed, as its writer stated, in milliseconds.
-        is_winner: Whether it is what readers see.
-        href: Where its bytes can be read; None when it has none.
-        node_name: What that node calls itself; None when unknown.
-        author: Who wrote it; None when unknown.
+        deleted: Whether picking this version deletes the path.
+        size: The size in bytes.
+        content_hash: The hex BLAKE3 hash of the whole content; empty for a folder.
+        content_type: The media type of a file, if known.
+        target: The target of a symlink.
+        node_id: The node that accepted the version.
+        updated_at: When the version was accepted, in milliseconds since the Unix epoch.
+        mtime: The modification time that the writer supplied, in milliseconds.
+        is_winner: Whether this is the version that readers see.
+        href: The URL of the content; None if the version has no content.
+        node_name: The name of the node that accepted the version; None if unknown.
+        author: The author of the version; None if unknown.
     """
 
     id: str
@@ -78,12 +78,12 @@ class ConflictVersion(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class VersionMeta(ConflictVersion, frozen=True, kw_only=True):
-    """One version that may be picked.
+    """One version that can be picked to resolve a conflict.
 
     Attributes:
-        etag: Covers just this version: the ``base`` of who edits it.
-        mtime_ns: The same as ``mtime``, exactly.
-        executable: The one mode bit that matters.
+        etag: The ETag of only this version. Use it as the ``base`` of an edit.
+        mtime_ns: ``mtime`` in nanoseconds.
+        executable: Whether the file is executable.
     """
 
     etag: str = ""
@@ -92,12 +92,12 @@ class VersionMeta(ConflictVersion, frozen=True, kw_only=True):
 
 
 class Ancestor(msgspec.Struct, frozen=True):
-    """What all versions of a conflict were made from, for who compares three ways.
+    """The common ancestor of the versions of a conflict, for a three-way merge.
 
     Attributes:
-        content_hash: BLAKE3 of the whole content, hex.
-        href: Where its bytes can be read; None where they cannot any more, and in lists, where
-            nobody looks for them.
+        content_hash: The hex BLAKE3 hash of the whole content.
+        href: The URL of the content; None if it is no longer available, and in lists, where it is
+            not looked up.
     """
 
     content_hash: str
@@ -105,20 +105,20 @@ class Ancestor(msgspec.Struct, frozen=True):
 
 
 class Meta(msgspec.Struct, frozen=True, kw_only=True):
-    """A conflict.
+    """A conflict at one path.
 
     Attributes:
-        path: Where.
-        conflict_type: ``ConcurrentCreate``, ``ConcurrentModify``, ``ModifyDelete``, or
-            ``FileDirectory``: two nodes made a file and a folder of one name. Renaming or
-            deleting one of them settles the last.
-        auto_winner: Always ``winner``: what readers see until somebody decides.
-        created_at: When it arose, in milliseconds since the Unix epoch.
-        winner: What readers see.
-        loser: The best of the others; of a ``FileDirectory`` the folder.
-        versions: All that may be picked, the winner first.
-        etag: For If-Match, to decide only about what was shown.
-        base: What they were made from; None where that is not known.
+        path: The path in conflict.
+        conflict_type: ``ConcurrentCreate``, ``ConcurrentModify``, ``ModifyDelete`` or
+            ``FileDirectory``. The last means that two nodes created a file and a folder with the
+            same name, and is resolved by renaming or deleting one of them.
+        auto_winner: Always ``winner``, the side that readers see until the conflict is resolved.
+        created_at: When the conflict arose, in milliseconds since the Unix epoch.
+        winner: The version that readers see.
+        loser: The highest ranked of the other versions; for ``FileDirectory``, the folder.
+        versions: All versions that can be picked, the winner first.
+        etag: The value for If-Match, to resolve the conflict only if it is unchanged.
+        base: The common ancestor of the versions; None if unknown.
     """
 
     path: str
@@ -133,23 +133,24 @@ class Meta(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Kept(msgspec.Struct, frozen=True, kw_only=True):
-    """A version that was replaced, deleted or given up, and is kept on all nodes.
+    """A replaced, deleted or discarded version, which is retained on all nodes.
 
     Attributes:
-        version: Its id, for ``?version=`` and for `POST /versions/restore/{path}`.
+        version: The version id, for ``?version=`` and for `POST /versions/restore/{path}`.
         kind: ``file`` or ``symlink``.
-        size: Bytes.
-        content_hash: BLAKE3 of the whole content, hex.
-        mtime: When its content changed, as its writer stated, in milliseconds.
-        written_at: When it was written, in milliseconds since the Unix epoch; an estimate if it
-            was ``given up``, or deleted on a node up to version 0.1.1907.
-        given_up_at: When it ceased to be seen, likewise.
-        end: What became of it: ``replaced``, ``deleted`` or ``given up``. A history also lists
-            the other sides of an open conflict, as ``in conflict``.
-        restore: The command that brings it back.
-        author: Who wrote it; None when unknown, and where it was only just given up.
-        content_missing: In a history: true if this node lacks the content, as after an eviction;
-            else absent. Another node may still have it.
+        size: The size in bytes.
+        content_hash: The hex BLAKE3 hash of the whole content.
+        mtime: The modification time that the writer supplied, in milliseconds.
+        written_at: When the version was written, in milliseconds since the Unix epoch. It is an
+            estimate if the version was ``given up``, or deleted on a node up to version 0.1.1907.
+        given_up_at: When the version stopped being visible, in the same form.
+        end: How the version ended: ``replaced``, ``deleted`` or ``given up`` (discarded in a
+            conflict). A version history also lists the other sides of an open conflict, as ``in
+            conflict``.
+        restore: The command that restores the version.
+        author: The author of the version; None if unknown, or if the version was just discarded.
+        content_missing: In a version history, true if this node lacks the content, for example
+            after an eviction; otherwise absent. Another node may still have it.
     """
 
     version: str
@@ -166,11 +167,11 @@ class Kept(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ConflictsReply(msgspec.Struct, frozen=True):
-    """Conflicts, by path.
+    """A page of conflicts, sorted by path.
 
     Attributes:
-        more: Whether there are others, behind ``next``.
-        next: The path to go on after; None at the end.
+        more: Whether more conflicts follow ``next``.
+        next: The path after which the next page starts; None on the last page.
     """
 
     items: list[Meta]
@@ -179,11 +180,11 @@ class ConflictsReply(msgspec.Struct, frozen=True):
 
 
 class BesideCopy(msgspec.Struct, frozen=True):
-    """A version that did not stay at its path, and is now a file beside it.
+    """A conflict copy: a losing version that was saved as a file next to its path.
 
     Attributes:
-        path: Where.
-        version: Id of the version there.
+        path: The path of the copy.
+        version: The version id of the copy.
     """
 
     path: str
@@ -191,16 +192,18 @@ class BesideCopy(msgspec.Struct, frozen=True):
 
 
 class PickRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """How to settle a conflict. Without a body: ``winner`` stays.
+    """A request to resolve a conflict. Without a body, ``winner`` is kept.
 
     Attributes:
-        pick: The version that stays: ``winner``, ``loser`` (the best of the others), or its id.
-        give_up: Id of a version that readers do not see, to give up; the others stay in conflict.
-            Empty beside ``keep_both`` or ``undo``: servers that do not know these refuse it then.
-        keep_both: Saves each version that does not stay beside the path: the first under this
-            name, others under the same with a number. Empty to have names chosen.
-        undo: Id of the version that settled a conflict: brings this back as it was, and deletes
-            the copies that were saved then, if nobody changed them.
+        pick: The version to keep: ``winner``, ``loser`` (the highest ranked of the others), or a
+            version id.
+        give_up: The id of a losing version to discard; the others stay in conflict. Send it empty
+            with ``keep_both`` or ``undo``, so that servers without these features reject the
+            request.
+        keep_both: Saves each losing version as a conflict copy. The first gets this name, and the
+            others get it with a number. If empty, the server chooses the names.
+        undo: The id of the version that resolved a conflict. Restores the conflict, and deletes
+            its conflict copies if they are unchanged.
     """
 
     pick: str | None = None
@@ -210,14 +213,14 @@ class PickRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class SettleRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What to do about many conflicts: ``pick`` or ``undo``.
+    """A request to resolve many conflicts (``pick``), or to reopen them (``undo``).
 
     Attributes:
-        pick: ``winner`` or ``loser``; or ``both``: the winner, and the others are saved beside it
-            under names that are chosen.
-        paths: The paths.
-        prefix: A folder: all conflicts in it, and at it.
-        undo: Brings conflicts back: each path, with the id of the version that settled it.
+        pick: ``winner``, ``loser`` or ``both``. ``both`` keeps the winner, and saves the other
+            versions as conflict copies with generated names.
+        paths: The paths of the conflicts.
+        prefix: A folder, to select all conflicts in it and at its own path.
+        undo: The conflicts to reopen: each path, with the id of the version that resolved it.
     """
 
     pick: Literal["winner", "loser", "both"] | None = None
@@ -227,17 +230,17 @@ class SettleRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 class Settled(msgspec.Struct, frozen=True, kw_only=True):
-    """What became of one path.
+    """The result for one path of a bulk resolution.
 
     Attributes:
-        path: Where.
-        resolved: Whether it is settled now.
-        version: Id of the version that readers see from now on; null after an error.
-        etag: Covers just that version.
-        error: Why nothing was done.
+        path: The path of the conflict.
+        resolved: Whether the conflict is now resolved.
+        version: The id of the version that readers now see; null after an error.
+        etag: The ETag of only that version.
+        error: Why nothing was changed.
         code: The code of that error.
-        kept: What was given up, and how each comes back.
-        copies: What was saved beside the path; after ``undo``, what stays there.
+        kept: The discarded versions, each with the command that restores it.
+        copies: The conflict copies that were saved; after ``undo``, those that remain.
     """
 
     path: str
@@ -251,10 +254,10 @@ class Settled(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SettledReply(msgspec.Struct, frozen=True):
-    """What became of each path.
+    """The results of a bulk resolution, one per path.
 
     Attributes:
-        more: Whether the folder has other conflicts: ask again.
+        more: Whether the folder has more conflicts, so that the request should be repeated.
     """
 
     items: list[Settled]
@@ -262,27 +265,29 @@ class SettledReply(msgspec.Struct, frozen=True):
 
 
 class ResolveRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """How to settle a conflict.
+    """A request to resolve a conflict.
 
     Attributes:
-        pick: The version that stays: ``winner``, ``loser`` (the best of the others), or its id.
+        pick: The version to keep: ``winner``, ``loser`` (the highest ranked of the others), or a
+            version id.
     """
 
     pick: str
 
 
 class ResolvedReply(msgspec.Struct, frozen=True, kw_only=True):
-    """A conflict was settled, one version given up, or a settled conflict brought back.
+    """The result of resolving a conflict, discarding one version, or reopening a conflict.
 
     Attributes:
-        resolved: Whether nothing is in conflict any more.
-        path: Where.
-        pick: As it was sent; None where none was.
-        given_up: Id of the version that was given up.
-        version: Id of the version that readers see from now on; ``undo`` takes it.
-        etag: Covers just that version.
-        kept: What was given up, and how each comes back.
-        copies: What was saved beside the path; after ``undo``, what stays there.
+        resolved: Whether the path is no longer in conflict.
+        path: The path of the conflict.
+        pick: The ``pick`` of the request; None if it had none.
+        given_up: The id of the discarded version.
+        version: The id of the version that readers now see. Pass it as ``undo`` to reopen the
+            conflict.
+        etag: The ETag of only that version.
+        kept: The discarded versions, each with the command that restores it.
+        copies: The conflict copies that were saved; after ``undo``, those that remain.
     """
 
     resolved: bool
@@ -296,11 +301,11 @@ class ResolvedReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DismissedReply(msgspec.Struct, frozen=True):
-    """The conflict is settled in favour of the winner.
+    """The result of resolving a conflict in favor of the winner.
 
     Attributes:
-        version: Id of the version that readers see from now on.
-        kept: What was given up, and how each comes back.
+        version: The id of the version that readers now see.
+        kept: The discarded versions, each with the command that restores it.
     """
 
     dismissed: bool

@@ -1,19 +1,20 @@
-"""The bodies of ``POST /sync/trash``, by which a client learns what is kept at deleted paths."""
+"""The bodies of ``POST /sync/trash``, which looks up the versions of deleted paths."""
 
 from typing import Final
 
 import msgspec
 
 MAX_PATHS: Final = 2_000
-"""Paths in one request, of both kinds together."""
+"""Maximum number of paths in one request, counting both fields."""
 
 
 class TrashRequest(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """Paths at which the caller has something, and the server lists nothing.
+    """A lookup of paths that exist on the caller but are not listed by the server.
 
     Attributes:
-        paths: Paths to look up.
-        versions: Ids of versions that the caller wants to rely on, by their ``kept_at`` paths.
+        paths: The paths to look up.
+        versions: The ids of the versions that the caller wants to rely on, by their ``kept_at``
+            paths.
     """
 
     paths: list[str] = []
@@ -40,12 +41,13 @@ class DeletedPath(msgspec.Struct, frozen=True, omit_defaults=True):
     """A path that was deleted, renamed or purged.
 
     Attributes:
-        path: As in the request.
-        kept_at: Where its versions are: another path if a directory above was renamed since.
-        is_directory: Whether a directory was there last.
-        is_purged: Whether it or its history was purged, so that versions are missing. A path that
-            exists is listed only then.
-        versions: The latest 100 versions that are kept, the latest first.
+        path: The path from the request.
+        kept_at: The path under which its versions are stored. It differs if a parent directory was
+            renamed since.
+        is_directory: Whether the last entry at the path was a directory.
+        is_purged: Whether the path or its history was purged, so that versions are missing. An
+            existing path is listed only in that case.
+        versions: The latest 100 retained versions, the latest first.
     """
 
     path: str
@@ -56,13 +58,13 @@ class DeletedPath(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class TrashReply(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What is kept at deleted paths. Unknown and hidden paths are left out.
+    """The retained versions of deleted paths. Unknown and hidden paths are omitted.
 
     Attributes:
-        items: The deleted ones among ``paths``.
-        restorable: The paths of those ``versions`` whose bytes this node has. It keeps them for at
-            least a day.
-        remaining: Those of ``paths`` that did not fit into this response; send them again.
+        items: The requested ``paths`` that are deleted.
+        restorable: The paths of the requested ``versions`` whose contents this node has. It keeps
+            them for at least a day.
+        remaining: The requested ``paths`` that did not fit into this response. Send them again.
     """
 
     items: list[DeletedPath]

@@ -98,15 +98,15 @@ def parse_delta(payload: bytes) -> Delta:
 
 
 MAX_DESCRIBED = 1_000
-"""Chunks, at most, whose parts one request may ask for."""
+"""Maximum number of chunks whose parts one request may ask for."""
 
 
 class RecipesReply(msgspec.Struct, frozen=True):
-    """What became of recipes.
+    """The result of uploading chunks as recipes.
 
     Attributes:
-        made: Chunks that are here now, durably, and stay for a day.
-        refused: Ids, hex, of those that have to be sent whole.
+        made: The number of chunks that are now stored durably. They are kept for a day.
+        refused: The hex ids of the chunks that must be uploaded in full.
     """
 
     made: int

@@ -34,6 +34,6 @@ KINDS: Final = (
 OF_AEORDB: Final = ("entries_updated", "indexes_changed", "files_shared", "permissions_changed")
 """Types that clients of AeorDB may ask for, and that no node ever sends."""
 OF_AEORDB_BEGIN: Final = ("users_", "tokens_", "api_keys_")
-"""How others of these begin."""
+"""The prefixes of further such types."""
 MAX_LISTED: Final = 60 * KIB
-"""Bytes of the list in an event. Programs that read line by line often give up after 64 KiB."""
+"""Maximum size of the list in an event. Line-based readers often fail after 64 KiB."""

@@ -28,7 +28,7 @@ MTIME = "X-AeorSync-Mtime"
 MODE = "X-AeorSync-Mode"
 COMING = "X-AeorSync-Coming"
 CONFIRMED = "X-AeorSync-Confirmed"
-"""``true`` if a person has confirmed a deletion. A header, which older nodes ignore."""
+"""``true`` if a user has confirmed a deletion. This is a header so that older nodes ignore it."""
 FROM_HEADER = "X-AeorSync-From"
 """Node id of the calling node, decimal; on every call of an aeorsync node."""
 RUN_HEADER = "X-AeorSync-Run"
@@ -36,30 +36,30 @@ RUN_HEADER = "X-AeorSync-Run"
 CERTIFICATE_HEADER = "X-AeorSync-Certificate"
 """Serial of the calling node's certificate, hex; not sent by a node that has none of its own."""
 LOOK_HEADER = "X-AeorSync-Look"
-"""Sent by a node that only compares, and takes nothing over (`cluster.members.absence`)."""
+"""Sent by a node that only compares trees and merges nothing (`cluster.members.absence`)."""
 AT_HEADER = "X-AeorSync-At"
 """Base URL of the calling node. Without a host, it means the address that the call comes from."""
 ID_HEADER = "Idempotency-Key"
-"""Id of a write: a client that repeats the write with the same id gets its first answer."""
+"""Id of a write: a client that retries with the same id gets the original response."""
 REPEAT_HEADER = "X-AeorSync-Repeat"
 """Sent with a write that may have been carried out before, perhaps by another node."""
 SAID_HEADER = "X-AeorSync-Said"
-"""Digest of the request that a stored answer belongs to, hex; sent between nodes."""
+"""Hex digest of the request that a stored response belongs to; sent between nodes."""
 CONSISTENCY = "X-Consistency"
-"""How many nodes must hold a change before its client gets the answer."""
+"""The number of nodes that must have a change before its client gets the response."""
 ACK_TIMEOUT = "X-Ack-Timeout"
 """Seconds that a client waits for other nodes."""
 ACKNOWLEDGED_BY = "X-Acknowledged-By"
-"""Ids of the nodes that hold a change, in the answer to a client that asked for consistency."""
+"""Ids of the nodes that have a change, in the response to a request with a consistency level."""
 READ = "X-Read"
-"""Whether this node first takes over what a majority has: ``local`` or ``quorum``."""
+"""``local``, or ``quorum`` to pull from a majority of the nodes before reading."""
 PULSE = "X-AeorSync-Pulse"
-"""Seconds after which an event stream sends at least an empty comment. A client asks for that by
-sending this header; see `read_pulse`."""
+"""The heartbeat interval of an event stream in seconds, after which it sends at least an empty
+comment. A client requests it by sending this header; see `read_pulse`."""
 MAX_PULSE_S = 60
 
 MAX_NS = 1 << 62
-"""A released name; `core.versions` says which times can be."""
+"""Kept for compatibility; `core.versions` defines the valid range of times."""
 NS_PER_MS = 1_000_000
 OWNER_MAY_EXECUTE = 0o100
 
@@ -199,7 +199,7 @@ def parse_mode(text: str) -> bool:
 
 @lru_cache  # a commit has thousands of modes, nearly all equal
 def parse_closed(text: str) -> int:
-    """Return which classes of users an octal mode keeps from reading (`core.modes`)."""
+    """Return the classes of users to which an octal mode denies reading (`core.modes`)."""
     return modes.closed_by(_mode(text))
 
 

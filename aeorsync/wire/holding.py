@@ -4,11 +4,11 @@ import msgspec
 
 
 class HeldFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A file that a node wants to know about.
+    """A file, identified by its path and content hash.
 
     Attributes:
-        path: Its path.
-        content_hash: Hex BLAKE3 of its bytes.
+        path: The path of the file.
+        content_hash: The hex BLAKE3 hash of its content.
     """
 
     path: str
@@ -16,11 +16,11 @@ class HeldFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class HoldingRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A node that asks who keeps some files, before it drops its copies or leaves the cluster.
+    """A request to confirm stored files, sent before a node drops its copies or leaves.
 
     Attributes:
-        files: The files.
-        trees: Hex roots of the present tree, and of trees of snapshots and forks.
+        files: The files to confirm.
+        trees: The hex roots of the current tree, and of the trees of snapshots and forks.
     """
 
     files: list[HeldFile]
@@ -28,18 +28,18 @@ class HoldingRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class HoldingReply(msgspec.Struct, frozen=True):
-    """What the answering node keeps.
+    """The files and trees that the responding node confirms.
 
     Attributes:
-        held: Positions in ``files`` of those that belong on the answering node, and whose bytes it
-            has just read and found right.
-        whole: Positions in ``trees`` of those that the answering node has with all files that it
-            keeps.
-        lost: Positions in ``files`` of those that belong on the answering node, and that no node
-            gave it: deleted files and old versions, for which nobody has to wait. Null from a node
-            that fetches none of these.
-        cuts: For each of ``held``, marks of the lists of chunks in which it has those bytes. Null
-            from a node that does not tell.
+        held: The indexes in ``files`` of the files that belong on the responding node, and that it
+            has just read and verified.
+        whole: The indexes in ``trees`` of the trees that the responding node has, with all files
+            that belong on it.
+        lost: The indexes in ``files`` of the deleted files and old versions that belong on the
+            responding node, but that no node could provide. The caller need not wait for them.
+            Null from a node that does not fetch such versions.
+        cuts: For each item of ``held``, fingerprints of the chunk lists in which the node stores
+            the content. Null from a node that does not report them.
     """
 
     held: list[int]

@@ -1,7 +1,7 @@
-"""What a machine with a code and the node that made the code tell each other.
+"""The messages between a machine with an invitation code and the node that issued it.
 
-POST /invitations/7/hello   HelloRequest -> HelloReply     messages of `core.auth.code_exchange`
-POST /invitations/7/take    TakeRequest -> TakeReply         sealed: `Guest`, then `Welcome`
+POST /invitations/7/hello   HelloRequest -> HelloReply   messages of `core.auth.code_exchange`
+POST /invitations/7/take    TakeRequest -> TakeReply     encrypted: `Guest`, then `Welcome`
 """
 
 from uuid import UUID
@@ -12,21 +12,21 @@ from aeorsync.core.paths import ROOT, TreePath, to_names
 
 
 class HelloRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The beginning of an exchange.
+    """The first message of the key exchange for an invitation.
 
     Attributes:
-        message: 33 bytes of SPAKE2, as base64.
+        message: The 33-byte SPAKE2 message, as base64.
     """
 
     message: bytes
 
 
 class HelloReply(msgspec.Struct, frozen=True):
-    """The answer of who made the code.
+    """The key exchange response of the node that issued the invitation.
 
     Attributes:
-        exchange: Names the exchange.
-        message: 33 bytes of SPAKE2, as base64.
+        exchange: The id of the exchange.
+        message: The 33-byte SPAKE2 message, as base64.
     """
 
     exchange: str
@@ -34,11 +34,11 @@ class HelloReply(msgspec.Struct, frozen=True):
 
 
 class TakeRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Takes what a code stands for.
+    """A request to redeem an invitation.
 
     Attributes:
-        exchange: Names the exchange.
-        sealed: A `Guest` as JSON, sealed with the common secret, as base64.
+        exchange: The id of the exchange.
+        sealed: A `Guest` as JSON, encrypted with the shared secret, as base64.
     """
 
     exchange: str
@@ -46,35 +46,35 @@ class TakeRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class TakeReply(msgspec.Struct, frozen=True):
-    """What the code stood for.
+    """The credentials of a redeemed invitation.
 
     Attributes:
-        sealed: A `Welcome` as JSON, sealed with the common secret, as base64.
+        sealed: A `Welcome` as JSON, encrypted with the shared secret, as base64.
     """
 
     sealed: bytes
 
 
 class Guest(msgspec.Struct, frozen=True):
-    """Who has the code."""
+    """The machine that redeems an invitation."""
 
-    name: str  # what the machine is called
+    name: str  # the machine's name
     is_node: bool = False  # whether it is a node that wants to join
 
 
 class Welcome(msgspec.Struct, frozen=True, kw_only=True):
-    """What a code stood for."""
+    """The credentials that an invitation grants."""
 
-    key: str  # the API key; for a node a root token, with which it can join at once
-    key_id: UUID | None  # names the key; None for a node
-    label: str  # what the key is called
-    path: str  # the folder that it opens
+    key: str  # the API key; for a node, a root token with which it can join
+    key_id: UUID | None  # id of the key; None for a node
+    label: str  # the key's label
+    path: str  # the folder that the key grants access to
     may_write: bool  # whether it may change anything there
     cluster: str  # fingerprint of the cluster's signing key
-    authority: str  # certificate (PEM) of the cluster's authority
+    authority: str  # the cluster's CA certificate (PEM)
     addresses: tuple[str, ...] = ()  # base URLs at which the node can be reached, best first
 
 
 def local_name(path: TreePath) -> str:
-    """Return what a folder of the server is called on other machines."""
+    """Return the local name for a server folder on other machines."""
     return to_names(path)[-1] if path != ROOT else "Files"

@@ -23,9 +23,9 @@ MAX_LOGIN_JSON = 4 * KIB  # POST /auth/token and /auth/refresh, which need no be
 MAX_PATCH = 10 * MIB  # a merge patch; the document before and after it
 MAX_BODY = 10 * GIB  # PUT /files
 MAX_FETCH_BODY = 16 * MIB  # POST /files/fetch: every path, and some more
-MAX_ERROR_BODY = 64 * KIB  # of an answer that is read only for its error message
+MAX_ERROR_BODY = 64 * KIB  # of a response that is read only for its error message
 
-# Lists in one request or answer
+# Lists in one request or response
 MAX_FILTERS = 100
 MAX_CHUNK_HASHES = 1_000_000  # AeorDB nodes ask for all of a file at once
 MAX_COPIES = 1_000
@@ -37,8 +37,8 @@ MAX_DOWNLOAD_ENTRIES = 120_000  # of one archive, whose index stays in memory un
 MAX_COMMIT = 10_000  # changes of one POST /blobs/commit
 MAX_PAGE = 10_000  # entries of a listing or a diff
 MAX_RESTORE_PAGE = 100_000  # paths in one preview of a restore
-MAX_CYCLES = 1_000  # that one node tells another of at a time
-MAX_MEMBERS = 10_000  # of a cluster, as one node tells another
+MAX_CYCLES = 1_000  # cycles in one report to a peer
+MAX_MEMBERS = 10_000  # cluster members in one report to a peer
 
 # Frames
 MAX_FRAME = 8 * MIB
@@ -54,8 +54,8 @@ MAX_ACK_TIMEOUT_S = 600
 
 # Connections
 MAX_CONNECTIONS = 4_096
-MAX_STREAMS = 3_000  # event streams of clients but peers, so that connections stay for requests
-MAX_WAITING = 16  # requests on one connection behind the one that is being answered
+MAX_STREAMS = 3_000  # client event streams, so that connections remain for requests
+MAX_WAITING = 16  # pipelined requests queued on one connection
 MAX_HEAD = 64 * KIB  # request line and headers together; the same for trailers
 MAX_FIELDS = 200
 

@@ -19,16 +19,16 @@ from aeorsync.wire.limits import MAX_CYCLES, MAX_MEMBERS
 from aeorsync.wire.sync import NodeId
 
 Count = Annotated[int, Meta(ge=0, le=1 << 43)]
-"""A figure of a cycle; the sum over a whole history fits into 63 bits."""
+"""A counter of a cycle; the sum over a whole history fits into 63 bits."""
 
 
 class JoinRequest(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """A node that joins the cluster.
+    """A node's request to join the cluster.
 
     Attributes:
-        node_url: Base URL at which the joining node can be reached.
-        label: Its name, for people.
-        node_id: Its node id; an AeorDB node sends none.
+        node_url: The base URL at which the joining node can be reached.
+        label: The node's display name.
+        node_id: The node's id; an AeorDB node sends none.
     """
 
     node_url: str = ""
@@ -37,13 +37,14 @@ class JoinRequest(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknow
 
 
 class JoinReply(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What a node needs to join.
+    """The data that a node needs to join the cluster.
 
     Attributes:
-        signing_key: Standard base64 of the cluster's 32-byte Ed25519 seed.
-        responding_node_id: Who answers.
-        new_peer_node_id: Node id under which the joining node is known here.
-        left: Members of a cluster that this one has left; their records do not count.
+        signing_key: The cluster's 32-byte Ed25519 seed, in standard base64.
+        responding_node_id: The id of the responding node.
+        new_peer_node_id: The id under which the responding node knows the joining node.
+        left: The members of a former cluster that this cluster has left. Their records do not
+            count.
     """
 
     signing_key: str
@@ -53,14 +54,14 @@ class JoinReply(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class JoiningReply(msgspec.Struct, frozen=True):
-    """The two nodes belong to one cluster.
+    """The result of joining: both nodes belong to one cluster.
 
     Attributes:
-        address: Base URL of the other node.
-        node_id: The other node.
-        cluster: Name of the cluster.
-        is_restarting: Whether this node takes over the key of that cluster, and answers 503 for a
-            moment. False if it belonged to it already, or if the other node joined this cluster.
+        address: The base URL of the other node.
+        node_id: The id of the other node.
+        cluster: The name of the cluster.
+        is_restarting: Whether this node is adopting the key of that cluster, and briefly responds
+            with 503. False if it was already a member, or if the other node joined this cluster.
     """
 
     address: str
@@ -80,15 +81,15 @@ class ClockRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ClockReply(msgspec.Struct, frozen=True):
-    """The answer to a clock probe.
+    """The response to a clock probe.
 
     Attributes:
-        t0: As it was sent.
-        t1: When the request was received, by the answering node's clock.
-        t2: When the answer was made.
-        node_id: The answering node.
-        database: Id made with its database.
-        version: Version of its software.
+        t0: The value from the request.
+        t1: When the request was received, by the responding node's clock.
+        t2: When the response was created.
+        node_id: The id of the responding node.
+        database: The id of its database.
+        version: Its software version.
     """
 
     t0: int
@@ -100,11 +101,11 @@ class ClockReply(msgspec.Struct, frozen=True):
 
 
 class WakeRequest(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """A peer has news.
+    """A peer's notification that it has changes to pull.
 
     Attributes:
-        node_id: The peer.
-        repair: Whether its feed may not tell all of it: compare the trees.
+        node_id: The peer's node id.
+        repair: Whether the trees should be compared, because the peer's feed may be incomplete.
     """
 
     node_id: NodeId
@@ -112,12 +113,12 @@ class WakeRequest(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknow
 
 
 class WakeReply(msgspec.Struct, frozen=True):
-    """The node will pull soon.
+    """The acknowledgement of a change notification. The node will pull soon.
 
     Attributes:
         accepted: Always true.
-        linked: Whether an active link leads from the answering node to the caller: it pulls, and
-            needs no offers.
+        linked: Whether the responding node has an active peer connection to the caller, so that it
+            pulls and needs no pushes.
     """
 
     accepted: bool = True
@@ -125,15 +126,15 @@ class WakeReply(msgspec.Struct, frozen=True):
 
 
 class CycleTold(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """A cycle that has just ended and had changed something.
+    """The report of a finished sync cycle that changed something.
 
     Attributes:
-        direction: ``pull`` or ``push``, as the node sees it that ran the cycle.
-        duration_ms: How long it took.
-        files: Files that changed, deleted ones included.
-        skipped: Entries that the receiver knew already.
-        bytes: Bytes of the chunks that were transferred, as they were sent.
-        error: What was not taken, and why; None for nothing.
+        direction: ``pull`` or ``push``, as seen from the node that ran the cycle.
+        duration_ms: The duration of the cycle.
+        files: The number of changed files, including deleted files.
+        skipped: The number of entries that the receiver already had.
+        bytes: The size of the transferred chunks on the wire.
+        error: A summary of the rejected entries; None if there were none.
     """
 
     direction: Literal["pull", "push"]
@@ -145,11 +146,11 @@ class CycleTold(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_
 
 
 class Standing(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """What a node says of its vote on the writes of others.
+    """A node's voting status for the writes of other nodes.
 
     Attributes:
-        votes: Whether it votes; a node that has just joined does not yet.
-        members: Node ids of all members that it knows, without removed ones.
+        votes: Whether the node votes. A node that has just joined does not vote yet.
+        members: The ids of all members that the node knows, excluding removed members.
     """
 
     votes: bool = True
@@ -157,15 +158,15 @@ class Standing(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_f
 
 
 class Taken(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """How far a node has taken the changes of the one that it calls, durably and with all files.
+    """A node's acknowledgement of the changes that it has stored durably, with their files.
 
     Attributes:
-        cursor: The cursor that it got last; None if it could not take everything.
-        sync_paths: Globs of the paths that it takes; None for all.
-        excludes: Globs of exceptions; None for no exception.
-        standing: What it says of its vote.
-        hears: Node ids of those whose changes it takes from themselves: it need not be told of
-            these at once.
+        cursor: The last cursor that the node received; None if it could not apply all changes.
+        sync_paths: Globs of the paths that the node accepts; None for all paths.
+        excludes: Globs of the paths that it excludes; None for no exclusions.
+        standing: The node's voting status.
+        hears: The ids of the nodes that it pulls from directly. It needs no immediate notification
+            of their changes.
     """
 
     cursor: str | None
@@ -176,11 +177,11 @@ class Taken(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fiel
 
 
 class CyclesTold(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """Cycles that the calling node ran with the one that it calls.
+    """A report of the sync cycles that the calling node ran with this node.
 
     Attributes:
-        cycles: Those that changed something, oldest first.
-        taken: How far it is by now; None if it has not moved.
+        cycles: The cycles that changed something, oldest first.
+        taken: The caller's current acknowledgement; None if it is unchanged.
     """
 
     cycles: Annotated[list[CycleTold], Meta(max_length=MAX_CYCLES)] = []
@@ -188,20 +189,20 @@ class CyclesTold(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown
 
 
 class CyclesNoted(msgspec.Struct, frozen=True):
-    """They are in the history.
+    """The result of adding reported cycles to the sync history.
 
     Attributes:
-        noted: How many.
+        noted: The number of recorded cycles.
     """
 
     noted: int
 
 
 class Hello(msgspec.Struct, frozen=True):
-    """The first event, ``hello``: the answering node and its tree; if brief, only ``seq``."""
+    """The first event, ``hello``: the responding node and its tree; if brief, only ``seq``."""
 
-    node_id: int = 0  # the answering node
-    database: int = 0  # id made with its database
+    node_id: int = 0  # the responding node
+    database: int = 0  # id of its database
     root_hash: str = ""  # hex root of its live tree
     seq: int = 0  # number of the last change in its feed
     version: str = ""  # version of its software
@@ -212,12 +213,12 @@ class RootMoved(msgspec.Struct, frozen=True, omit_defaults=True):
 
     root_hash: str  # hex root of the live tree
     seq: int  # number of the last change in the feed
-    # Whether a client waits until other nodes hold its write: a node that pulls tells at once how
-    # far it is.
+    # Whether a client is waiting for acknowledgements, so that a pulling node should report its
+    # position immediately.
     awaited: bool = False
-    # Nodes that sent all that is new; empty if any of it was made on the telling node.
+    # The nodes that sent the new changes; empty if any was made on the notifying node.
     via: tuple[int, ...] = ()
-    graves_hash: str = ""  # with `via`, the hex root of the tree of its deletions
+    graves_hash: str = ""  # with `via`, the hex root of its tombstone tree
 
 
 class ClockTold(msgspec.Struct, frozen=True):
@@ -237,24 +238,25 @@ class Heartbeat(msgspec.Struct, frozen=True):
 class PeerTerms(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True
 ):
-    """The settings of a link; omitted ones stay as they are. `cluster.peers.records` checks them.
+    """The settings of a peer connection. Omitted settings are unchanged.
+
+    `cluster.peers.records` validates them.
 
     Attributes:
-        label: Its name, for people, of at most 255 characters; None, the default, for none.
-        sync_paths: At most 100 globs of what is exchanged; None, the default, for everything.
+        label: A display name of at most 255 characters; None (the default) for no name.
+        sync_paths: At most 100 globs of the paths to sync; None (the default) for all paths.
             ``/docs``, without a wildcard, means the folder and everything in it.
-        excludes: At most 100 globs of what is not exchanged after all; None, the default, for no
-            exception.
-        direction: ``both``, the default, ``pull`` (this node never offers) or ``push`` (it never
-            takes).
-        enabled: False pauses the link, over restarts.
-        compression: How the peer compresses what it sends: ``zstd``, ``gzip`` or ``none``; None,
-            the default, as `--compression` of this node says.
-        bandwidth_limit: Thousands of bytes a second for pages and chunks, up to 100 000 000; 0 for
-            no limit; None, the default, as `--bandwidth-limit` of this node says.
-        start_time: Files last written at this time or before do not come until they are written
-            again: text with a zone, or milliseconds since the Unix epoch; None, the default, for
-            all files.
+        excludes: At most 100 globs of the paths to exclude; None (the default) for no exclusions.
+        direction: ``both`` (the default), ``pull`` (this node never pushes) or ``push`` (it never
+            accepts changes).
+        enabled: False pauses the connection, also across restarts.
+        compression: The compression that the peer uses: ``zstd``, ``gzip`` or ``none``; None (the
+            default) to use this node's `--compression`.
+        bandwidth_limit: Thousands of bytes per second for pages and chunks, up to 100 000 000; 0
+            for no limit; None (the default) to use this node's `--bandwidth-limit`.
+        start_time: Files last written at or before this time are not synced until they are written
+            again. The value is text with a time zone, or milliseconds since the Unix epoch; None
+            (the default) syncs all files.
     """
 
     label: str | msgspec.UnsetType | None = msgspec.UNSET
@@ -268,11 +270,11 @@ class PeerTerms(
 
 
 class PeerRequest(PeerTerms, frozen=True, kw_only=True, omit_defaults=True):
-    """A link to make.
+    """A request to add a peer connection.
 
     Attributes:
-        address: Base URL at which it answers.
-        node_id: The node to expect there; None to ask.
+        address: The peer's base URL.
+        node_id: The expected node id; None to request it from the peer.
     """
 
     address: str = ""
@@ -280,24 +282,25 @@ class PeerRequest(PeerTerms, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class PeerPatch(PeerTerms, frozen=True, kw_only=True, omit_defaults=True):
-    """What to change of a link; what is left out stays, null takes back.
+    """Changes to a peer connection. Omitted fields are unchanged, and null resets a field.
 
     Attributes:
-        address: Base URL at which the peer answers from now on.
+        address: The peer's new base URL.
     """
 
     address: str | msgspec.UnsetType = msgspec.UNSET
 
 
 class JoiningRequest(PeerTerms, frozen=True, kw_only=True, omit_defaults=True):
-    """The cluster to join, by one of its nodes, and the settings of the link to that node.
+    """A request to join a cluster through one of its nodes, with the connection's settings.
 
     Attributes:
-        address: Base URL of that node.
+        address: The base URL of that node.
         key: A root key of that cluster, or a root token.
-        merge: Whether a person agreed that two clusters become one.
-        verify_tls: False trusts any certificate of that node while it is asked.
-        fingerprint: That of the authority of its cluster, where the certificate is not trusted.
+        merge: Whether a user has agreed to merge the two clusters.
+        verify_tls: False accepts any certificate from that node during the join.
+        fingerprint: The fingerprint of that cluster's certificate authority, if its certificate is
+            not trusted.
     """
 
     address: str
@@ -308,12 +311,12 @@ class JoiningRequest(PeerTerms, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class LeaveRequest(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """A node that has dropped its link.
+    """A node's notification that it has removed its peer connection.
 
     Attributes:
-        node_id: That node.
-        told: The node that is meant; another one that answers at that address by now changes
-            nothing.
+        node_id: The id of that node.
+        told: The id of the intended recipient. A different node at the same address ignores the
+            request.
     """
 
     node_id: NodeId
@@ -321,10 +324,10 @@ class LeaveRequest(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unkno
 
 
 class LeaveReply(msgspec.Struct, frozen=True):
-    """A link was dropped here, too.
+    """The result of removing the peer connection on the responding node.
 
     Attributes:
-        removed: Whether there was one.
+        removed: Whether the connection existed.
     """
 
     removed: bool

@@ -3,4 +3,4 @@
 from typing import Final
 
 BYTES_DEFERRED: Final = "its bytes go after a day and a half, since folders limit their copies"
-"""A node has removed every way to the content, and keeps the bytes for a while by design."""
+"""A node has removed all references to the content, and deliberately delays freeing it."""

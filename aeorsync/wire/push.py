@@ -13,57 +13,61 @@ from aeorsync.wire.sync import NodeId, SaidFilters
 
 
 class OfferHeader(msgspec.Struct, frozen=True, kw_only=True):
-    """The first frame of an offer: the offering node, and what it gives."""
+    """The first frame of an offer: the offering node and its filters."""
 
     node_id: NodeId  # the offering node
-    database: int  # id made with its database
+    database: int  # id of its database
     root_hash: str = ""  # hex root of its live tree when the page was read
     version: str = ""  # version of its software
-    # `receipt` of the last answer that the node processed; None for none.
+    # The `receipt` of the last response that the node processed, if any.
     receipt: str | None = None
     # The knowledge of the offering node, if this page completes the offer of everything that it
     # has; see `wire.sync.DiffEnd`.
     knowledge: tuple[tuple[int, int], ...] | None = None
-    sync_paths: tuple[str, ...] | None = None  # globs of paths that it gives; None for all
-    # Globs of exceptions, which it does not give; None for no exception.
+    sync_paths: tuple[str, ...] | None = None  # globs of the paths it sends; None for all
+    # Globs of the paths that it excludes; None for no exclusions.
     excludes: tuple[str, ...] | None = None
     kept_back: bool = False  # whether it left out changes because of these globs
     said_filters: SaidFilters | None = None  # as in `wire.sync.DiffHeader`
 
     @property
     def link_filters(self) -> SaidFilters:
-        """The globs that people said of the link."""
+        """The globs that users configured for the peer connection."""
         return self.said_filters or (self.sync_paths, self.excludes)
 
 
 class OfferProblem(msgspec.Struct, frozen=True):
-    """An entry that was not taken, and why."""
+    """A pushed entry that was rejected, with the reason."""
 
     path: str
     text: str
 
 
 class OfferReply(msgspec.Struct, frozen=True, kw_only=True):
-    """What became of an offer.
+    """The response to an offer of pushed changes.
 
     Attributes:
-        node_id: The answering node.
-        database: Id made with its database.
-        linked: Whether it has an active link to the offering node, and so pulls by itself.
-        takes: Whether it takes anything from that node; if not, nothing was done.
-        known: Whether ``receipt`` of the offer is one of this database as it is now; if not,
-            nothing was done, and everything is to be offered again.
-        sync_paths: Globs of what it takes; the rest was passed over. None for everything.
-        excludes: Globs of what it does not take after all; None for no exception.
-        receipt: For the header of the next offer: proves that what was taken is still there.
-        lacking: Hex ids of chunks to send before the same is offered again; empty when the offer
+        node_id: The id of the responding node.
+        database: The id of its database.
+        linked: Whether it has an active peer connection to the offering node, and so pulls by
+            itself.
+        takes: Whether it accepts changes from that node. If not, nothing was applied.
+        known: Whether the offer's ``receipt`` is valid for the current database. If not, nothing
+            was applied, and everything must be offered again.
+        sync_paths: Globs of the paths that it accepts; None for all paths. Other paths were
+            skipped.
+        excludes: Globs of the paths that it excludes; None for no exclusions.
+        receipt: A token for the header of the next offer, to check that the applied changes are
+            still present.
+        lacking: The hex ids of the chunks to upload before repeating the offer; empty if the offer
             was applied.
-        applied: Entries that are different there now.
-        files: How many of them are files; None from a node that does not count them.
-        conflicts: How many of them are in conflict.
-        problems: Some of the entries that were not taken.
-        problem_count: All of them.
-        standing: What it says of its vote on writes; None from a node that does not acknowledge.
+        applied: The number of entries that changed on the responding node.
+        files: The number of those entries that are files; None from a node that does not count
+            them.
+        conflicts: The number of those entries that are in conflict.
+        problems: Some of the rejected entries.
+        problem_count: The total number of rejected entries.
+        standing: The node's voting status; None from a node that sends no acknowledgements.
     """
 
     node_id: int
@@ -84,11 +88,11 @@ class OfferReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class OfferedChunksReply(msgspec.Struct, frozen=True):
-    """What became of some chunks.
+    """The result of uploading the chunks of an offer.
 
     Attributes:
-        stored: How many are here now.
-        refused: Hex ids of those whose bytes do not match their names.
+        stored: The number of stored chunks.
+        refused: The hex ids of the chunks whose bytes do not match their ids.
     """
 
     stored: int

@@ -18,11 +18,11 @@ FRAMES_TYPE = "application/vnd.aeorsync.frames"
 IDS_TYPE = "application/vnd.aeorsync.ids"
 """A request body of chunk ids, 32 raw bytes each, joined."""
 NODE_HEADER = "X-AeorSync-Node"
-"""Node id of the asking node, decimal."""
+"""Node id of the requesting node, decimal."""
 CHUNKS_HEADER = "X-AeorSync-Chunks"
-"""How ``POST /sync/chunks`` reads chunks for frames. ``checked``: it checks them before it sends
-them. ``held``: it checks them, too, and asks no other node for those that it does not have.
-``own``: it sends what it has as it is, and asks no other node."""
+"""How ``POST /sync/chunks`` reads chunks for frames. ``checked`` verifies them before sending.
+``held`` verifies them too, and does not fetch missing chunks from other nodes. ``own`` neither
+verifies nor fetches."""
 Item = tuple[bytes, bytes]
 """(tree key, entry bytes as stored)"""
 NodeId = Annotated[int, msgspec.Meta(ge=1, le=(1 << 63) - 1)]
@@ -34,21 +34,25 @@ NodeId = Annotated[int, msgspec.Meta(ge=1, le=(1 << 63) - 1)]
 class DiffRequest(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True
 ):
-    """From where on to tell changes, and which.
+    """A request for the changes since a position.
 
     Attributes:
-        since_root_hash: Token of an earlier JSON answer; None for a full listing.
-        cursor: Token of an earlier answer in frames; None for a full listing.
-        paths: Globs; only what matches is told. None for everything.
-        node_id: The caller, if it is a node; what came from it is left out (frames only).
-        knowledge: Whether to tell what the node knows, in the END frame that reaches the present.
-        excludes: Globs; what matches is not told after all (frames only). None for no exception.
-        include_system: Root only: tell of the system namespace too. Peers always hear of it.
-        current_root_hash: Hex root of the asker's live tree.
-        current_graves_hash: Of its graves, in frames. If both are ours, nothing is listed.
-        include_needed: Tell the ``chunk_hashes_needed``, too.
-        packed: Tell the chunks of files as ``chunk_ids`` (JSON only).
-        virtual_time: Sent by AeorDB nodes; without effect.
+        since_root_hash: The token from an earlier JSON response; None for a full listing.
+        cursor: The token from an earlier framed response; None for a full listing.
+        paths: Globs of the paths to include; None for all paths.
+        node_id: The caller's id, if it is a node. Changes that came from it are omitted (frames
+            only).
+        knowledge: Whether to include the node's knowledge vector in the END frame of the last
+            page.
+        excludes: Globs of the paths to exclude (frames only); None for no exclusions.
+        include_system: Whether to include the system namespace (root only). Peers always receive
+            it.
+        current_root_hash: The hex root of the caller's live tree.
+        current_graves_hash: The hex root of its tombstone tree (frames only). If both roots match
+            the server's, nothing is listed.
+        include_needed: Whether to include ``chunk_hashes_needed``.
+        packed: Whether to send the chunks of files as ``chunk_ids`` (JSON only).
+        virtual_time: Sent by AeorDB nodes, and ignored.
     """
 
     since_root_hash: str | None = None
@@ -69,30 +73,30 @@ SaidFilters: TypeAlias = tuple[tuple[str, ...] | None, tuple[str, ...] | None]
 
 
 class DiffHeader(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The first frame: the answering node, and what it gives."""
+    """The first frame: the responding node and its filters."""
 
-    node_id: int  # the answering node
-    database: int  # id made with its database; a copy of the database keeps it
+    node_id: int  # the responding node
+    database: int  # id of its database; a copy of the database keeps it
     root_hash: str  # hex root of its live tree when this page was begun
     version: str = ""  # version of its software
     deltas: bool = False  # whether requests for chunks may name delta bases (`wire.deltas`)
-    # Globs of paths that the asking node is given; None for all.
+    # Globs of the paths that the requesting node receives; None for all.
     sync_paths: tuple[str, ...] | None = None
-    # Globs of exceptions, which it is not given; None for no exception.
+    # Globs of the excluded paths; None for no exclusions.
     excludes: tuple[str, ...] | None = None
     kept_back: bool = False  # whether changes were left out because of these globs
-    # The part of these globs that people said of the link, as a pair of the same; None for all of
-    # them. The rest says where the node may write.
+    # The globs that users configured for the peer connection, as a pair of the same form; None if
+    # that is all of them. The other globs come from the node's write access.
     said_filters: SaidFilters | None = None
 
     @property
     def link_filters(self) -> SaidFilters:
-        """The globs that people said of the link."""
+        """The globs that users configured for the peer connection."""
         return self.said_filters or (self.sync_paths, self.excludes)
 
 
 class DiffEnd(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The last frame: how to go on."""
+    """The last frame, with the cursor for the next request."""
 
     cursor: str  # the cursor for the next request
     more: bool  # whether there is another page already
@@ -103,23 +107,23 @@ class DiffEnd(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Loser(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A version that stands beside the one readers see.
+    """A conflicting version other than the one that readers see.
 
     Attributes:
-        version: Its id, to be picked or given up.
-        etag: Covers just this version: the ``base`` of who edits it.
+        version: The version id, with which it can be picked or discarded.
+        etag: The ETag of only this version. Use it as the ``base`` of an edit.
         kind: ``file``, ``symlink`` or ``directory``.
-        deleted: Whether it is a deletion; then nothing of it can be read.
-        size: Bytes.
-        content_hash: BLAKE3 of the whole file, hex.
-        chunk_hashes: Hex, in file order.
-        chunk_ids: The same for who asked for them ``packed``: raw ids, joined; in JSON in base64.
-        target: Where a link points.
-        mtime_ns: When its content changed, nanoseconds since the Unix epoch.
-        executable: The one mode bit that matters.
-        node_id: Node that accepted it.
-        updated_at: When that node accepted it.
-        mode: As of a file.
+        deleted: Whether the version is a deletion, which has no readable content.
+        size: The size in bytes.
+        content_hash: The hex BLAKE3 hash of the whole file.
+        chunk_hashes: The hex chunk ids, in file order.
+        chunk_ids: The chunk ids of a ``packed`` request: concatenated raw ids, base64 in JSON.
+        target: The target of a symlink.
+        mtime_ns: The modification time, in nanoseconds since the Unix epoch.
+        executable: Whether the file is executable.
+        node_id: The node that accepted the version.
+        updated_at: When that node accepted the version.
+        mode: The permission bits, as for a file.
     """
 
     version: str
@@ -139,26 +143,28 @@ class Loser(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class FileAdded(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A file that is new or different.
+    """A file that was added or modified.
 
     Attributes:
-        path: Where.
-        hash: File identity, hex; the same as in listings.
-        size: Bytes.
-        content_type: Media type, if known. Always sent.
-        chunk_hashes: Hex, in file order, with repeats.
-        chunk_ids: The same for who asked for them ``packed``: raw ids, joined; in JSON in base64.
-        content_hash: BLAKE3 of the whole file, hex.
-        etag: What `If-Match` takes.
-        mtime: When its content changed, as its writer stated; whole milliseconds.
-        executable: The one mode bit that matters.
-        mode: Permission bits for a copy, three octal digits; absent for 644.
-        reopened: Whether someone changed the mode to let all read it, so that copies may follow.
-        version: Id of this version.
-        updated_at: When it was accepted.
-        mtime_ns: The same as ``mtime``, exactly.
-        base: ETag that covers just this version; only where it is not ``etag``: in a conflict.
-        losers: The versions in conflict with it.
+        path: The path of the file.
+        hash: The hex identity hash of the file, as in listings.
+        size: The size in bytes.
+        content_type: The media type, if known. Always sent.
+        chunk_hashes: The hex chunk ids, in file order, with repeats.
+        chunk_ids: The chunk ids of a ``packed`` request: concatenated raw ids, base64 in JSON.
+        content_hash: The hex BLAKE3 hash of the whole file.
+        etag: The value for `If-Match`.
+        mtime: The modification time that the writer supplied, in whole milliseconds.
+        executable: Whether the file is executable.
+        mode: The permission bits for a local copy, as three octal digits; absent for 644.
+        reopened: Whether someone made the file readable for all, so that local copies may do the
+            same.
+        version: The id of this version.
+        updated_at: When the version was accepted.
+        mtime_ns: ``mtime`` in nanoseconds.
+        base: The ETag of only this version. It is sent only in a conflict, where it differs from
+            ``etag``.
+        losers: The conflicting versions.
     """
 
     path: str
@@ -181,19 +187,20 @@ class FileAdded(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class LinkAdded(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A symbolic link that is new or different.
+    """A symbolic link that was added or modified.
 
     Attributes:
-        path: Where.
-        hash: Link identity, hex; the same as in listings.
-        target: Where it points, verbatim.
-        etag: What `If-Match` takes.
-        mtime: When its content changed, as its writer stated; whole milliseconds.
-        version: Id of this version.
-        updated_at: When it was accepted.
-        mtime_ns: The same as ``mtime``, exactly.
-        base: ETag that covers just this version; only where it is not ``etag``: in a conflict.
-        losers: The versions in conflict with it.
+        path: The path of the symlink.
+        hash: The hex identity hash of the symlink, as in listings.
+        target: The target, verbatim.
+        etag: The value for `If-Match`.
+        mtime: The modification time that the writer supplied, in whole milliseconds.
+        version: The id of this version.
+        updated_at: When the version was accepted.
+        mtime_ns: ``mtime`` in nanoseconds.
+        base: The ETag of only this version. It is sent only in a conflict, where it differs from
+            ``etag``.
+        losers: The conflicting versions.
     """
 
     path: str
@@ -209,20 +216,20 @@ class LinkAdded(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class PathOnly(msgspec.Struct, frozen=True):
-    """A path that is gone."""
+    """A deleted path."""
 
     path: str
 
 
 class FolderAdded(PathOnly, frozen=True, kw_only=True, omit_defaults=True):
-    """A folder that is new, or that a conflict came to or went from.
+    """A folder that was added, or whose conflict was created or resolved.
 
     Attributes:
-        path: Where.
-        mtime_ns: When it was made, as its writer stated; nanoseconds since the Unix epoch.
-        base: ETag that covers just this version; only in a conflict.
-        losers: The versions in conflict with it.
-        mode: Permission bits for a copy, three octal digits; absent for 755.
+        path: The path of the folder.
+        mtime_ns: The creation time that the writer supplied, in nanoseconds since the Unix epoch.
+        base: The ETag of only this version; sent only in a conflict.
+        losers: The conflicting versions.
+        mode: The permission bits for a local copy, as three octal digits; absent for 755.
     """
 
     mtime_ns: int | None = None
@@ -232,7 +239,7 @@ class FolderAdded(PathOnly, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Changes(msgspec.Struct, frozen=True, kw_only=True):
-    """What changed, each list sorted by path."""
+    """The changed entries, each list sorted by path."""
 
     files_added: list[FileAdded] = []
     files_modified: list[FileAdded] = []
@@ -245,19 +252,20 @@ class Changes(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DiffReply(msgspec.Struct, frozen=True, kw_only=True):
-    """What changed.
+    """One page of changes.
 
     Attributes:
-        root_hash: Token for ``since_root_hash``: the root's hex, or, before the end, longer hex.
-        changes: What changed since.
-        chunk_hashes_needed: All chunks of added and modified files, sorted, each once.
-        more: Whether there is more: ask at once.
-        full: Whether this is part of a full listing: what it does not name until a page without
-            ``more`` does not exist.
-        begins: Whether a full listing begins here, whatever was listed before.
-        cluster: Names the cluster, as `GET /blobs/config`.
-        policies: Another text than before, or none where there was one: it has changed about
-            which paths somebody has to decide, so list everything again to hear of their losers.
+        root_hash: The token for ``since_root_hash``: the hex root or, before the last page, a
+            longer hex string.
+        changes: The changes since the requested position.
+        chunk_hashes_needed: The distinct chunks of the added and modified files, sorted.
+        more: Whether more changes can be requested immediately.
+        full: Whether this page is part of a full listing. A path that is not listed by the first
+            page without ``more`` does not exist.
+        begins: Whether a new full listing starts with this page, replacing any earlier pages.
+        cluster: The name of the cluster, as in `GET /blobs/config`.
+        policies: A token for the policies that determine which conflicts a user must resolve. If
+            it changes or disappears, list everything again to receive their ``losers``.
     """
 
     root_hash: str
@@ -274,12 +282,12 @@ class DiffReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Held(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """A version that a reader holds; both texts are empty for a folder, which has none.
+    """A version that a client has. Both strings are empty for a folder, which has no version.
 
     Attributes:
-        version: Its id.
-        etag: Covers just that version, with its quotes.
-        deleted: Whether the reader knows that it was deleted.
+        version: The version id.
+        etag: The quoted ETag of only that version.
+        deleted: Whether the client knows that the version was deleted.
     """
 
     version: str
@@ -288,12 +296,12 @@ class Held(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
 
 
 class SeenRequest(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """Versions that the caller holds.
+    """A request for the status of the versions that the caller has.
 
     Attributes:
-        versions: One for each path.
-        contents: BLAKE3 of files of which the caller has no version, by path, as after its disk
-            was put back from a backup.
+        versions: The caller's version of each path.
+        contents: The BLAKE3 hashes, by path, of files for which the caller has no version, for
+            example after its disk was restored from a backup.
     """
 
     versions: dict[str, Held]
@@ -301,18 +309,18 @@ class SeenRequest(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknow
 
 
 class SeenReply(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What became of these versions; of a path in none of the lists the node has never seen it.
+    """The status of the caller's versions. The node has never seen an unlisted version.
 
     Attributes:
-        stands: Paths whose version is shown, alone or in a conflict.
-        past: Paths whose version was replaced or deleted by a writer who had seen it.
-        late: Paths where the node has not seen all that the reader has, and may hear of it yet: a
-            peer has more to tell, or the node does not take that path from its peers.
-        hidden: Paths where the caller may do nothing, whether or not anything is there.
-        diverged: Paths that were changed last on this node, where it may not write.
-        older: Paths of ``contents`` that had this content once, as far back as the node keeps what
-            was replaced, deleted or given up.
-        confirmed: Paths of ``past`` that were deleted with a person's confirmation.
+        stands: The paths whose version is current, alone or in a conflict.
+        past: The paths whose version was replaced or deleted by a writer who had seen it.
+        late: The paths where the node lacks versions that the caller has, and may still receive
+            them: a peer has more changes, or the node does not accept that path from its peers.
+        hidden: The paths to which the caller has no access, whether or not they exist.
+        diverged: The paths that were last changed on this node, although it may not write there.
+        older: The paths of ``contents`` that once had this content, according to the retained
+            replaced, deleted and discarded versions.
+        confirmed: The paths of ``past`` whose deletion a user confirmed.
     """
 
     stands: list[str]
@@ -330,12 +338,12 @@ class SeenReply(msgspec.Struct, frozen=True, omit_defaults=True):
 class DeletionsRequest(
     msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True
 ):
-    """Versions that the caller holds or held, and that were deleted on the server.
+    """A request about the caller's versions that were deleted on the server.
 
     Attributes:
-        versions: One for each path.
-        confirm: Whether a person confirms their deletions now. Paths that are not deleted, or
-            that the caller may not delete, are skipped.
+        versions: The caller's current or former version of each path.
+        confirm: Whether a user now confirms these deletions. Paths that are not deleted, or that
+            the caller may not delete, are skipped.
     """
 
     versions: dict[str, Held]
@@ -356,22 +364,22 @@ class DeletionsReply(msgspec.Struct, frozen=True):
 
 
 class ChunksRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Chunks to send.
+    """A request to download chunks.
 
     Attributes:
-        hashes: Their names, hex.
+        hashes: The hex ids of the chunks.
     """
 
     hashes: list[str]
 
 
 class ChunkData(msgspec.Struct, frozen=True):
-    """One chunk.
+    """One downloaded chunk.
 
     Attributes:
-        hash: As it was asked for.
-        data: Plain bytes; standard base64 in JSON.
-        size: Plain bytes.
+        hash: The id from the request.
+        data: The uncompressed bytes; standard base64 in JSON.
+        size: The uncompressed size in bytes.
     """
 
     hash: str
@@ -380,7 +388,7 @@ class ChunkData(msgspec.Struct, frozen=True):
 
 
 class ChunksReply(msgspec.Struct, frozen=True):
-    """Chunks that are here, in the order asked."""
+    """The available chunks, in the order of the request."""
 
     chunks: list[ChunkData]
 

@@ -11,18 +11,18 @@ Hashes and times are written as in `wire.sync`.
 import msgspec
 
 MAX_NODES = 1_000
-"""Tree nodes one request may name."""
+"""Maximum number of tree nodes in one request."""
 ANSWER_BYTES = 6 << 20
-"""Bytes of tree nodes after which an answer ends; the peer asks again for the others."""
+"""Size of the tree nodes after which a response ends; the peer requests the rest again."""
 
 
 class NodesRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Tree nodes to send.
+    """A request for Merkle tree nodes.
 
     Attributes:
-        ids: Hex. With none, only the roots are told.
-        include_system: Root has to say that it wants to see the system namespace, which no tree is
-            without. Peers need not.
+        ids: The hex ids of the tree nodes. If empty, only the roots are returned.
+        include_system: Must be set by root, because every tree contains the system namespace.
+            Peers need not set it.
     """
 
     ids: list[str] = []
@@ -30,15 +30,15 @@ class NodesRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 class NodesHeader(msgspec.Struct, frozen=True):
-    """The first frame: the answering node, and its present trees."""
+    """The first frame: the responding node and its current trees."""
 
-    node_id: int  # the answering node
-    database: int  # id made with its database
+    node_id: int  # the responding node
+    database: int  # id of its database
     root_hash: str  # hex root of its live tree
     graves_hash: str  # hex root of its tree of tombstones
     seq: int  # number of the last change in its feed
     version: str = ""  # version of its software
-    # Whether it was away for long, and first has to learn what others deleted
+    # Whether it was offline for a long time, and must first check for missed deletions
     # (`cluster.members.absence`).
     away: bool = False
 
@@ -46,7 +46,7 @@ class NodesHeader(msgspec.Struct, frozen=True):
 class NodesEnd(msgspec.Struct, frozen=True):
     """The last frame."""
 
-    more: bool = False  # whether tree nodes were left out because the answer is full
+    more: bool = False  # whether tree nodes were omitted because the response is full
 
 
 class NodeData(msgspec.Struct, frozen=True):
@@ -57,16 +57,16 @@ class NodeData(msgspec.Struct, frozen=True):
 
 
 class NodesReply(msgspec.Struct, frozen=True, kw_only=True):
-    """Tree nodes.
+    """The requested Merkle tree nodes.
 
     Attributes:
-        node_id: The answering node.
-        root_hash: Hex root of its live tree.
-        graves_hash: Hex root of the tree of its deletions.
-        seq: Number of the last change in its feed.
-        nodes: Those that are here, in the order asked.
-        missing: Those that are not: they belong to no tree that must stay readable.
-        more: Whether nodes that are here were left out, since the answer is full.
+        node_id: The id of the responding node.
+        root_hash: The hex root of its live tree.
+        graves_hash: The hex root of its tombstone tree.
+        seq: The number of the last change in its feed.
+        nodes: The available tree nodes, in the order of the request.
+        missing: The unavailable tree nodes, which belong to no tree that must stay readable.
+        more: Whether available tree nodes were omitted because the response is full.
     """
 
     node_id: int
@@ -79,21 +79,21 @@ class NodesReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RepairResult(msgspec.Struct, frozen=True, kw_only=True):
-    """What comparing the trees with one peer came to.
+    """The result of a repair with one peer.
 
     Attributes:
-        node_id: The peer.
-        ok: Whether all that it has is here now.
-        equal: Whether both trees of both nodes were equal in the end.
-        round_trips: Requests for tree nodes.
-        nodes: Tree nodes that came.
-        bytes: Bytes of those requests and answers.
-        keys_compared: Entries of ours and of the peer's that were looked at.
-        keys_repaired: Entries that changed here.
-        conflicts_detected: How many of them are in conflict.
-        chunks_fetched: Chunks that came with them.
-        peer_asked: Whether the peer was asked to repair itself from us.
-        error: Why it is not ok.
+        node_id: The peer's node id.
+        ok: Whether this node now has all of the peer's changes.
+        equal: Whether both trees of the two nodes were equal at the end.
+        round_trips: The number of requests for tree nodes.
+        nodes: The number of received tree nodes.
+        bytes: The total size of those requests and responses.
+        keys_compared: The number of compared entries of both nodes.
+        keys_repaired: The number of entries that changed on this node.
+        conflicts_detected: The number of changed entries that are in conflict.
+        chunks_fetched: The number of chunks that were downloaded for them.
+        peer_asked: Whether the peer was asked to repair itself from this node.
+        error: The reason for the failure.
     """
 
     node_id: int
@@ -111,7 +111,7 @@ class RepairResult(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PeerAside(msgspec.Struct, frozen=True):
-    """A peer that was not asked, and why."""
+    """A peer that was skipped, with the reason."""
 
     node_id: int
     state: str
@@ -119,12 +119,12 @@ class PeerAside(msgspec.Struct, frozen=True):
 
 
 class RepairReply(msgspec.Struct, frozen=True, kw_only=True):
-    """How comparing the trees with the peers went.
+    """The results of a repair with the peers.
 
     Attributes:
-        results: Of those that were asked.
-        skipped: Those that were not, since their links are not active.
-        root_hash: Hex root of our live tree in the end.
+        results: The result for each peer that was contacted.
+        skipped: The peers that were skipped because their connections are not active.
+        root_hash: The hex root of this node's live tree at the end.
     """
 
     results: list[RepairResult]
