@@ -87,11 +87,11 @@ class Decompressor:
         """
         while data:
             if self._stream.eof:
-                raise BadRequestError("bytes follow the end of a compressed answer")
+                raise BadRequestError("bytes follow the end of a compressed response")
             try:
                 piece = self._stream.decompress(data, PIECE)
             except zlib.error as error:
-                raise BadRequestError(f"an answer is not gzip: {error}") from error
+                raise BadRequestError(f"a response is not gzip: {error}") from error
             data = self._stream.unconsumed_tail or self._stream.unused_data
             if piece:
                 yield piece
@@ -99,4 +99,4 @@ class Decompressor:
     def finish(self) -> None:
         """Raise BadRequestError if the stream was cut off."""
         if not self._stream.eof:
-            raise BadRequestError("a compressed answer was cut off")
+            raise BadRequestError("a compressed response was cut off")
