@@ -68,7 +68,7 @@ _ETAG = re.compile(r'(W/)?"([\x21\x23-\x7e]*)"')
 _CODING = re.compile(r"--?(?:gzip|br|zstd|deflate)\Z")
 _COMMA = re.compile(r"[ \t]*,[ \t,]*")
 _RANGE = re.compile(r"bytes=[ \t]*([0-9]*)-([0-9]*)[ \t]*\Z", re.IGNORECASE)
-_MOST_DIGITS = 19  # no file has a position with more
+_MAX_DIGITS = 19  # no file has a position with more
 _MTIME = re.compile(r"(-?)([0-9]{1,16})(?:\.([0-9]{1,6}))?\Z")
 _MODE = re.compile(r"0?[0-7]{3}\Z")
 # Programs read quotes, backslashes, percent signs and non-ASCII letters in quotes differently.
@@ -163,7 +163,7 @@ def parse_range(header: str, size: int) -> tuple[int, int] | None:
 def _position(digits: str) -> int:
     """Return a number of any length, or one that is beyond every file."""
     digits = digits.lstrip("0")
-    return int(digits or "0") if len(digits) <= _MOST_DIGITS else 10**_MOST_DIGITS
+    return int(digits or "0") if len(digits) <= _MAX_DIGITS else 10**_MAX_DIGITS
 
 
 def print_range(start: int, stop: int, size: int) -> str:
