@@ -142,9 +142,9 @@ def test_ctrl_c_has_its_exit_code_while_a_node_leaves(
     aeorsync: Call, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     state = {"node_id": 1, "lines": [], "done": False, "problem": None, "files": 0}
-    monkeypatch.setattr("aeorsync.cli.commands.ask", lambda *_, **__: state)
+    monkeypatch.setattr("aeorsync.cli.commands.send_request", lambda *_, **__: state)
     asked = Mock(side_effect=[state, state, KeyboardInterrupt])
-    monkeypatch.setattr("aeorsync.cli.cluster.command.ask", asked)
+    monkeypatch.setattr("aeorsync.cli.cluster.command.send_request", asked)
     assert "--stay" in aeorsync("cluster", "leave", "--url", NOBODY, code=Exit.INTERRUPTED).err
 
 

@@ -92,7 +92,7 @@ def test_a_node_that_cannot_remove_itself_leaves_stays_and_is_removed_as_recomme
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patch:
-        patch.setattr("aeorsync.cli.cluster.command.words", interrupt)
+        patch.setattr("aeorsync.cli.cluster.command.describe_leaving", interrupt)
         interrupted = run(*leave, code=Exit.INTERRUPTED)
     assert b"leaving" in run(*advice(interrupted, "cluster status")).stdout
     run(*advice(interrupted, "cluster leave --stay"))

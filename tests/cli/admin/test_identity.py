@@ -84,7 +84,7 @@ def test_what_becomes_void_is_said_and_a_join_that_waits_does_not_undo_the_impor
 ) -> None:
     folder.grant(GrantedJoin("http://a:1", 5, OLD.to_text()))
     said = key("import", file, "-D", folder.path, "-y").out
-    assert all(word in said for word in ("tokens", "ETags", "bases", "links"))
+    assert all(word in said for word in ("tokens", "ETags", "bases", "connections"))
     assert folder.granted() is None
 
 

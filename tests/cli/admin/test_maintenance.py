@@ -110,7 +110,7 @@ def test_a_patch_says_that_it_lacks_a_deletion(aeorsync: Call, data: Path) -> No
         remove(repository, "/b.txt")
         repository.forget([(b"b.txt", entry_at(repository, "/b.txt"))]).result(30)
     done = aeorsync("export", "-D", data, "--from", "monday", data / "patch")
-    assert "lacks 1 deletion that" in done.out
+    assert "omits 1 deletion that" in done.out
 
 
 def test_a_torn_file_is_named_and_has_an_exit_code_of_its_own(

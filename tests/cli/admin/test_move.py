@@ -65,7 +65,7 @@ def test_a_node_moves_there_and_back_and_starts_only_where_its_data_is(
             client.put("/files/a.txt", content=b"hello").raise_for_status()
             client.post("/versions/snapshots", json={"name": "monday"}).raise_for_status()
         before, key = facts(node), node.key
-        assert "uses" in move(old, "shared", Exit.DATA_LOCKED)["error"]["message"]
+        assert "is using" in move(old, "shared", Exit.DATA_LOCKED)["error"]["message"]
         node.stop()
     place = "--postgres", conninfo, "--s3", f"{NOBODY}/bucket"
     place += "--auth", f"file://{tmp_path / 'identity'}"
@@ -82,7 +82,7 @@ def test_a_node_moves_there_and_back_and_starts_only_where_its_data_is(
     assert "has been moved to" in again
 
     wrong = move(new, "folder", Exit.CONFIG, identity="none")
-    assert "there is no" in wrong["error"]["message"]
+    assert "does not exist" in wrong["error"]["message"]
     assert not new.exists()
     start = command_in(move(new, "folder", as_json=False), "start")
     assert start == ["start", "-D", str(new)]
