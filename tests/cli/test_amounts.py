@@ -31,7 +31,7 @@ def test_a_size_has_a_unit_or_none(text: str, size: int) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "k", "-5", "1,5M", "10 q", "5 MMB", "1e9", "inf", "٣"])
-def test_what_is_no_size_is_refused_by_the_name_of_its_flag(text: str) -> None:
+def test_an_invalid_size_error_names_its_flag(text: str) -> None:
     with pytest.raises(CommandError, match="--larger") as refused:
         parse_size(text, "--larger")
     assert refused.value.exit_code == Exit.USAGE
@@ -65,7 +65,7 @@ def test_a_time_may_be_a_date_of_this_machine() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "soon", "3 parsecs", "2026-13-01", "-1d", "999999 years"])
-def test_what_is_no_time_is_refused_by_the_name_of_its_flag(text: str) -> None:
+def test_an_invalid_time_error_names_its_flag(text: str) -> None:
     with pytest.raises(CommandError, match="--older") as refused:
         parse_moment(text, "--older")
     assert refused.value.exit_code == Exit.USAGE
