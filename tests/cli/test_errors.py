@@ -44,7 +44,7 @@ def takes_json(command: Any) -> bool:
 COMMANDS = dict(all_commands())
 
 
-def test_all_commands_that_tell_facts_take_json() -> None:
+def test_all_reporting_commands_accept_json() -> None:
     assert {name for name, command in COMMANDS.items() if not takes_json(command)} == NO_JSON
 
 
@@ -65,7 +65,7 @@ def test_an_error_is_an_object_for_programs_and_a_line_for_people(
     assert error["message"].split()[0] in done.err
 
 
-def test_what_cannot_be_read_as_a_command_is_told_so_too(aeorsync: Call) -> None:
+def test_usage_errors_are_reported_as_json(aeorsync: Call) -> None:
     error = json.loads(aeorsync("ls", "--frob", "--json", code=Exit.USAGE).out)["error"]
     assert error["code"] == "USAGE"
     assert "--frob" in error["message"]
@@ -102,7 +102,7 @@ def test_output_to_a_full_disk_is_told_as_that() -> None:
         (["lss"], "Did you mean 'ls'"),
     ],
 )
-def test_what_cannot_be_meant_is_refused(aeorsync: Call, words: list[str], told: str) -> None:
+def test_invalid_arguments_are_rejected(aeorsync: Call, words: list[str], told: str) -> None:
     assert told in aeorsync(*words, code=Exit.USAGE).err
 
 
@@ -118,7 +118,7 @@ def test_what_cannot_be_meant_is_refused(aeorsync: Call, words: list[str], told:
         ("ls --deleted --glob *.txt --sort size", "--glob or --sort"),
     ],
 )
-def test_what_would_be_said_in_vain_is_refused(aeorsync: Call, words: str, named: str) -> None:
+def test_incompatible_flags_are_rejected(aeorsync: Call, words: str, named: str) -> None:
     said = aeorsync(*words.split(), code=Exit.USAGE).err
     assert f"cannot be combined with {named}; nothing was done" in " ".join(said.split())
 
@@ -127,7 +127,7 @@ def test_what_would_be_said_in_vain_is_refused(aeorsync: Call, words: str, named
     "words",
     ["share", "rm -r --yes", "policies set --copies 1", "ls --url", "ls --profile"],
 )
-def test_a_variable_that_a_script_forgot_means_neither_everything_nor_the_usual(
+def test_an_empty_argument_means_neither_the_root_nor_the_default(
     aeorsync: Call, monkeypatch: pytest.MonkeyPatch, words: str
 ) -> None:
     monkeypatch.setenv("AEORSYNC_URL", NOBODY)
