@@ -70,7 +70,7 @@ def test_listing_a_folder_loads_what_it_needs() -> None:
     assert not names & SLOW
 
 
-def test_keeping_a_plain_folder_loads_what_it_needs_and_no_cipher(tmp_path: Path) -> None:
+def test_syncing_a_plain_folder_loads_no_cipher(tmp_path: Path) -> None:
     state = {"XDG_STATE_HOME": str(tmp_path / "state"), "XDG_CONFIG_HOME": str(tmp_path)}
     (tmp_path / "here").mkdir()
     (tmp_path / "here/a.txt").write_text("a")
