@@ -79,7 +79,7 @@ def test_a_key_is_replaced_only_when_somebody_agrees(
     assert told == {"fingerprint": NEW.fingerprint, "replaced": True}
 
 
-def test_what_becomes_void_is_said_and_a_join_that_waits_does_not_undo_the_import(
+def test_import_lists_what_becomes_invalid_and_cancels_a_pending_join(
     key: Call, folder: DataFolder, file: Path
 ) -> None:
     folder.grant(GrantedJoin("http://a:1", 5, OLD.to_text()))
@@ -111,7 +111,7 @@ def test_while_a_node_runs_its_key_stays(key: Call, folder: DataFolder, file: Pa
 @pytest.mark.parametrize(
     "text", ["", "secret but no key", "A" * 43 + "=" + "A" * 4, "\N{SNOWMAN}"]
 )
-def test_what_is_no_key_is_refused_and_not_repeated(
+def test_an_invalid_key_is_rejected_and_not_printed(
     key: Call, folder: DataFolder, file: Path, text: str
 ) -> None:
     file.write_text(text)
@@ -121,7 +121,7 @@ def test_what_is_no_key_is_refused_and_not_repeated(
     assert folder.kept_key() == OLD
 
 
-def test_who_has_files_is_told_what_the_key_of_another_cluster_means(
+def test_import_warns_a_node_with_files_about_merging_clusters(
     key: Call, folder: DataFolder, file: Path
 ) -> None:
     assert "another cluster" not in key("import", file, "-D", folder.path, code=Exit.USAGE).err
@@ -135,7 +135,7 @@ def test_who_has_files_is_told_what_the_key_of_another_cluster_means(
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root makes files for others")
-def test_what_root_makes_by_hand_belongs_to_the_service(
+def test_files_created_by_root_belong_to_the_service_user(
     key: Call, file: Path, tmp_path: Path
 ) -> None:
     made = tmp_path / "state"
@@ -148,7 +148,7 @@ def test_what_root_makes_by_hand_belongs_to_the_service(
     assert {(user, group) for _, user, group in owners} == {(4711, 4712)}
 
 
-def test_a_key_that_is_gone_comes_back_unasked_and_no_other_does(
+def test_only_the_original_key_is_restored_without_confirmation(
     key: Call, folder: DataFolder, file: Path, tmp_path: Path
 ) -> None:
     repository = open_repository(folder.path)
@@ -163,7 +163,7 @@ def test_a_key_that_is_gone_comes_back_unasked_and_no_other_does(
     assert folder.kept_key() == OLD
 
 
-def test_who_may_have_an_identity_file_is_told_that_the_key_is_in_there(
+def test_a_missing_signing_key_points_to_the_identity_file(
     aeorsync: Call, folder: DataFolder
 ) -> None:
     (folder.path / "signing.key").unlink()
