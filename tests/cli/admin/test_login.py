@@ -53,7 +53,7 @@ def test_a_login_to_another_server_leaves_the_first_its_key_and_its_folders(
     assert target(A, None, profile=folders.load(file)[0].profile).key == "first"
 
 
-def test_a_login_believes_the_authorities_that_other_commands_believe(
+def test_login_trusts_the_same_certificate_authorities_as_other_commands(
     aeorsync: Call, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     file = Authority(tmp_path, "ours").file
