@@ -42,7 +42,7 @@ def data(tmp_path: Path) -> Path:
     return folder
 
 
-def test_gc_tells_first_and_does_then(aeorsync: Call, data: Path) -> None:
+def test_gc_dry_run_reports_what_gc_then_collects(aeorsync: Call, data: Path) -> None:
     told = aeorsync("gc", "-D", data, "--dry-run", "--json")
     assert json.loads(told.out)["chunks"] == 1
     done = aeorsync("gc", "-D", data)
@@ -77,7 +77,7 @@ def test_a_damaged_path_is_told_whole_and_with_its_snapshot(
     assert any(line.endswith(f"{path} (snapshot monday)") for line in said), said
 
 
-def test_a_snapshot_on_its_way_here_is_told_and_no_damage(aeorsync: Call, data: Path) -> None:
+def test_an_incomplete_snapshot_is_reported_but_is_not_damage(aeorsync: Call, data: Path) -> None:
     repository = open_repository(data, wall=SystemClock())
     record = {"id": "ab", "name": "then", "root": "ab" * 32, "created_at": 1, "node": 8}
     file = FileState(repository.store_small(json.dumps(record).encode()), "application/json")
@@ -165,7 +165,7 @@ def test_a_folder_without_a_node_is_named_and_left_as_it_is(
     assert sorted(path.name for path in tmp_path.rglob("*")) == ["file", "other"]
 
 
-def test_without_a_data_folder_they_say_whom_to_ask(aeorsync: Call, tmp_path: Path) -> None:
+def test_without_a_data_folder_the_error_points_to_the_api(aeorsync: Call, tmp_path: Path) -> None:
     # So looks the folder of a process whose data is in a shared store.
     (tmp_path / "lock").touch()
     (tmp_path / "ledger.sqlite3").touch()
