@@ -94,6 +94,6 @@ def test_a_node_moves_there_and_back_and_starts_only_where_its_data_is(
     assert not (tmp_path / "third").exists()
 
 
-def test_a_place_has_one_of_two_names(tmp_path: Path, move: Call) -> None:
+def test_an_invalid_destination_is_rejected(tmp_path: Path, move: Call) -> None:
     told = move(tmp_path / "none", "cloud", Exit.USAGE)
     assert "use shared or folder" in told["error"]["message"]
