@@ -37,7 +37,7 @@ def access(**words: list[str]) -> Access:
     return Access.of([[(one.glob, one.permitted) for one in stated]])
 
 
-def test_nothing_said_is_nothing_stated() -> None:
+def test_no_options_give_no_rules() -> None:
     assert Rules().stated() is None
     assert Rules([]).stated() == []
 
@@ -64,7 +64,7 @@ def test_of_one_path_the_stricter_word_counts() -> None:
     assert access(write=["a"], read=["a"]).flags("/a") == "-r--l---"
 
 
-def test_rules_as_they_are_come_first_and_in_order() -> None:
+def test_raw_rules_come_first_and_in_order() -> None:
     stated = Rules(["/b/*=x=crudl---", "/a/**=-r--l---"], write=["/a"]).stated()
     assert stated is not None
     assert stated[:2] == [{"/b/*=x": "crudl---"}, {"/a/**": "-r--l---"}]
@@ -73,7 +73,7 @@ def test_rules_as_they_are_come_first_and_in_order() -> None:
 
 
 @pytest.mark.parametrize("path", ["", "a/../b", "a//b"])
-def test_what_is_no_path_opens_nothing(path: str) -> None:
+def test_an_invalid_path_is_rejected(path: str) -> None:
     with pytest.raises(CommandError):
         Rules(read=[path]).stated()
 
