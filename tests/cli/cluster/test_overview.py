@@ -38,7 +38,7 @@ def seen(
     return "\n".join(line.rstrip() for line in console.export_text().splitlines())
 
 
-def test_a_cluster_in_step_is_a_short_list_of_names() -> None:
+def test_a_cluster_in_sync_is_a_short_list_of_names() -> None:
     text = seen([peer(2, name="beta"), peer(3, label="mum's")], [member(1), member(2), member(3)])
     assert text.splitlines()[0] == "3 nodes, all in sync"
     assert [line.split("  ")[0] for line in text.splitlines()[4:]] == ["alpha", "beta", "mum's"]
@@ -58,13 +58,13 @@ def test_a_cluster_in_step_is_a_short_list_of_names() -> None:
         ({"replica_only": True}, "read-only copy"),
     ],
 )
-def test_what_is_not_as_usual_is_said_of_each_node(facts: dict[str, Any], shown: str) -> None:
+def test_unusual_states_are_shown_for_each_node(facts: dict[str, Any], shown: str) -> None:
     text = seen([peer(2, name="beta", **facts)], [member(1), member(2)])
     assert shown in next(line for line in text.splitlines() if line.startswith("beta"))
     assert facts.get("reason") is None or "beta: it is silent" in text
 
 
-def test_it_is_said_how_much_a_node_keeps_where_not_every_node_keeps_all() -> None:
+def test_partial_replication_shows_the_share_of_each_node() -> None:
     status = {"node_id": 1, "name": "alpha", "address": None, "peers": [peer(2, name="beta")]}
     folders = {f"/{name}/**": 50 for name in "abcde"}
     placed = {1: {"keeps": {"/films/**": 67, "/**": 33}}, 2: {"keeps": folders}}
@@ -74,7 +74,7 @@ def test_it_is_said_how_much_a_node_keeps_where_not_every_node_keeps_all() -> No
     assert "KEEPS" not in seen([peer(2)], [member(1), member(2)])
 
 
-def test_it_is_said_what_a_node_still_fetches_how_long_that_takes_and_what_stops_it() -> None:
+def test_pending_fetches_show_their_duration_and_errors() -> None:
     moves = {"lacking": 12, "lacking_bytes": 60_000_000, "bytes_per_s": 500_000, "problem": None}
     text = seen([peer(2, name="beta")], [], {2: {"moves": moves}})
     assert "beta: fetching 12 files (60.0 MB), about 2 min left" in text
@@ -83,7 +83,7 @@ def test_it_is_said_what_a_node_still_fetches_how_long_that_takes_and_what_stops
     assert "beta: no node that has them" in seen([peer(2, name="beta")], [], {2: {"moves": moves}})
 
 
-def test_a_node_that_is_leaving_is_said_to_do_so_and_how_far_it_is() -> None:
+def test_a_leaving_node_shows_its_progress() -> None:
     state = {"leaving": True, "done": False, "problem": None, "files": 3, "bytes": 5000}
     members = [member(1), member(2, leaving=True)]
     text = seen([peer(2, name="beta")], members, {2: {"leaving": state}})
@@ -107,7 +107,7 @@ def test_a_node_that_is_away_for_days_may_be_lost() -> None:
         assert ("aeorsync cluster remove" in seen([gone], [])) == is_told
 
 
-def test_what_nobody_may_give_to_new_nodes_is_named_with_the_node_that_had_it_last() -> None:
+def test_a_folder_without_writers_is_listed_with_its_last_writer() -> None:
     members = [member(1), member(2), member(3, removed_at=5)]
     photos = {"path": "/photos/**", "writers": [3], "writer_names": ["nas"]}
     others = [
@@ -149,7 +149,7 @@ def test_an_even_number_of_voters_is_worth_an_advice_where_a_quorum_counts(
     assert "a quorum" not in seen(peers, members[:-1], consistency=["eventual"])
 
 
-def test_without_a_majority_it_is_said_who_is_refused() -> None:
+def test_a_lost_majority_is_reported() -> None:
     gone = {"state": "disconnected", "presence": "failed", "since": SystemClock().now_ms()}
     members = [member(1), member(2), member(3)]
     assert "a quorum is" not in seen([peer(2, **gone), peer(3)], members)
@@ -157,7 +157,7 @@ def test_without_a_majority_it_is_said_who_is_refused() -> None:
     assert "a quorum is" not in seen([peer(2, **gone)], members[:2], consistency=["eventual"])
 
 
-def test_what_is_wrong_is_told_in_lines_that_a_terminal_does_not_break(
+def test_problems_wrap_between_words(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("COLUMNS", "80")
