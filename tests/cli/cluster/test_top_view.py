@@ -16,7 +16,7 @@ LINE = "3 files in /films are only on attic."
 
 
 @pytest.mark.parametrize("told", [{"lines": [LINE]}, NotFoundError("an older node")])
-async def test_what_only_a_node_holds_is_told_before_it_is_removed(
+async def test_unreplicated_data_is_listed_before_a_node_is_removed(
     monkeypatch: pytest.MonkeyPatch, told: object
 ) -> None:
     view = ClusterView(Target(NOBODY, None))
