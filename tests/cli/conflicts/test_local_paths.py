@@ -53,7 +53,7 @@ def docs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         (NOT_NOTED, "/team/sub/b.txt", True),
     ],
 )
-def test_a_file_is_where_its_folder_is_kept_and_a_copy_stands_for_its_file(
+def test_local_files_and_conflict_copies_map_to_their_server_path(
     docs: Path, monkeypatch: pytest.MonkeyPatch, text: str, path: str, *, is_copy: bool
 ) -> None:
     monkeypatch.chdir(docs / "sub")
@@ -75,12 +75,12 @@ def test_a_file_shows_the_version_whose_content_it_has(docs: Path) -> None:
     assert version_shown(copy, versions) is None
 
 
-def test_what_is_in_no_kept_folder_is_not_found(docs: Path) -> None:
+def test_a_path_outside_synced_folders_is_not_found(docs: Path) -> None:
     assert find_local_path(str(docs.parent / "elsewhere/a.txt")) is None
     assert find_local_path("/team/sub/a.txt") is None
 
 
-def test_a_path_is_one_of_a_kept_folder_or_else_of_the_server(docs: Path) -> None:
+def test_a_path_resolves_to_a_synced_folder_or_else_to_the_server(docs: Path) -> None:
     here = resolve_conflict_path(str(docs / "sub/a.txt"), Server(key="aeor_k_1"))
     assert (here.node.url, here.path) == ("http://h:1", "/team/sub/a.txt")
     assert here.local == docs / "sub/a.txt"
