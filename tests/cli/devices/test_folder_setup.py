@@ -17,7 +17,7 @@ URL = "https://nas.example:6830"
 
 
 @pytest.mark.parametrize("is_revoked", [False, True])
-def test_a_new_key_for_a_listed_folder_replaces_only_a_login_that_has_ended(
+def test_a_new_key_replaces_only_an_invalid_login(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_revoked: bool
 ) -> None:
     def ask(*_: object) -> object:
@@ -56,7 +56,7 @@ def test_the_marks_of_a_folder_are_not_counted_among_its_files(
     )
 
 
-def test_a_listed_folder_that_goes_on_only_receiving_says_so(
+def test_a_listed_folder_that_stays_pull_only_is_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
