@@ -14,7 +14,7 @@ def test_matches_are_marked_and_texts_stay_text() -> None:
     assert bold == ["report", "report"]
 
 
-def test_who_is_found_by_name_needs_no_words() -> None:
+def test_a_name_match_has_no_snippet() -> None:
     assert _lines(Match(Entry(path="/a.txt"), 1, "name", Snippet("a.txt", [(0, 1)]))) == [
         Text("/a.txt")
     ]
