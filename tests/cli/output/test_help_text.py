@@ -26,7 +26,7 @@ def test_a_help_fits_and_cuts_off_nothing(name: str) -> None:
             assert not flag.startswith("-") or re.search(rf"(^|\s){flag}[,\s]", told.output)
 
 
-def test_events_that_no_server_tells_are_not_waited_for() -> None:
+def test_an_unknown_event_kind_is_rejected() -> None:
     manual = (Path(__file__).parents[3] / "docs/protocol/events.md").read_text()
     table = manual[manual.index("| `server_ready`") :].partition("\n\n")[0]
     firsts = (line.split("|")[1] for line in table.splitlines())
