@@ -29,7 +29,7 @@ def test_a_filter_from_before_that_no_path_can_match_is_marked() -> None:
     assert "only /docs/**, photos/** (which matches nothing)" in shown
 
 
-def test_a_peer_that_was_tried_in_vain_is_shown_with_how_often() -> None:
+def test_an_unreachable_peer_shows_its_number_of_attempts() -> None:
     status = {"last_error": "refused", "consecutive_failures": 3, "last_attempt_at": 1}
     status["total_syncs"] = 500  # most of them went well, before it was away
     away = {**PEER, "state": "disconnected", "sync_paths": None, "sync_status": status}
