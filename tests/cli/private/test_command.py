@@ -17,7 +17,7 @@ def names(run, root, **how):
     return [one["name"] for one in told(run("private", "list", root, "--json", **how))["items"]]
 
 
-def test_who_is_invited_works_with_just_the_printed_rules_until_removed(run, root, here):
+def test_an_invited_user_has_access_with_the_printed_rules_until_removed(run, root, here):
     invited = told(run("private", "invite", root, "--name", "Bob", "--json"))
     run("private", "invite", root, "--name", "Bob", code=1)
     rules = [word for rule in invited["rules"] for word in ("--rule", rule)]
@@ -57,14 +57,14 @@ def test_the_recovery_passphrase_replaces_a_lost_one_and_stays(run, client, root
         assert names(run, root, AEORSYNC_PASSPHRASE=passphrase) == ["first", "recovery"]
 
 
-def test_a_path_is_told_as_nodes_have_it(run, client, root, diary):
+def test_private_path_prints_the_encrypted_path(run, client, root, diary):
     diary.put(f"{root}/d/a", b"a")
     assert client.exists(run("private", "path", f"{root}/d/a").stdout.decode().strip())
     run("private", "path", "/plain", code=Exit.NOT_FOUND)
     run("private", "list", f"{root}/d", code=Exit.USAGE)
 
 
-def test_after_a_renewal_a_home_stops_and_begins_anew_as_it_was_told(run, node, root, here):
+def test_after_a_renewal_a_client_stops_and_recovers_with_the_printed_commands(run, node, root, here):
     (here / "home").mkdir()
     (here / "home/a").write_text("a")
     sync = ("sync", "home", f"{node.url}{root}", "--private")
