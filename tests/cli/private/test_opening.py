@@ -110,7 +110,7 @@ def test_a_file_that_is_put_to_the_root_goes_into_the_folder(run, client, root, 
     assert (client.read(root), contents(diary)) == (SIGN, {"diary": b"text"})
 
 
-def test_sign_and_store_move_and_go_together_without_a_passphrase(run, client, root, diary):
+def test_marker_and_store_are_moved_and_deleted_together_without_a_passphrase(run, client, root, diary):
     diary.put(f"{root}/a", b"a")
     above, other = root.removesuffix("/diary"), f"{root}2"
 
@@ -126,7 +126,7 @@ def test_sign_and_store_move_and_go_together_without_a_passphrase(run, client, r
     assert run("cat", f"{other}/a").stdout == b"a"
 
 
-def test_a_purge_of_the_root_takes_only_the_past_of_the_sign(run, client, root, diary):
+def test_purging_the_root_removes_only_the_history_of_the_marker(run, client, root, diary):
     diary.put(f"{root}/a", b"a")
     client.put(root, b"plain", content_type="text/plain")
     version = client.stat(root).version
@@ -147,7 +147,7 @@ def test_a_forged_file_is_named_and_the_rest_goes_on(run, client, root, diary, h
     run("ls", root)
 
 
-def test_a_home_lends_its_key_and_takes_what_commands_did(run, node, client, root, diary, here):
+def test_commands_use_the_key_of_a_synced_folder_which_accepts_their_changes(run, node, client, root, diary, here):
     home = here / "home"
     home.mkdir()
     for name in ("edited", "moved", "deleted", "purged", "both"):
@@ -208,7 +208,7 @@ def test_a_folder_with_conflicts_is_not_deleted(run, client, root, diary):
     run("rm", "-ry", root)
 
 
-def test_nothing_plain_is_put_where_one_was_before_its_parent_moved(run, client, root):
+def test_no_plaintext_is_uploaded_to_the_old_path_of_a_moved_private_folder(run, client, root):
     above = root.removesuffix("/diary")
     run("mv", above, f"{above}2")
     run("put", "-", f"{root}/x", give=b"x", code=Exit.FOLDER_GONE)
@@ -236,7 +236,7 @@ def test_a_key_that_may_not_see_all_of_it_renews_deletes_and_moves_none(run, cli
 
 
 @pytest.mark.parametrize("command", ["cp", "mv"])
-def test_no_file_of_its_name_takes_the_place_of_the_sign(run, client, root, command):
+def test_a_file_cannot_overwrite_the_marker(run, client, root, command):
     above = root.removesuffix("/diary")
     client.put(f"{above}/other/diary", b"plain")
     run(command, "--replace", f"{above}/other/diary", above, code=Exit.FAILED)
@@ -244,7 +244,7 @@ def test_no_file_of_its_name_takes_the_place_of_the_sign(run, client, root, comm
 
 
 @pytest.mark.parametrize("is_home", [False, True])
-def test_a_put_from_above_sends_nothing_to_one_that_is_gone(
+def test_put_from_a_parent_uploads_nothing_to_a_deleted_private_folder(
     run, node, client, root, here, is_home
 ):
     above = root.removesuffix("/diary")
@@ -266,7 +266,7 @@ def test_a_put_from_above_sends_nothing_to_one_that_is_gone(
         run("put", "above", above)
 
 
-def test_the_sign_of_a_deleted_one_is_not_taken_for_all_of_it(run, client, root):
+def test_the_marker_of_a_deleted_private_folder_is_not_treated_as_the_whole_folder(run, client, root):
     client.snapshot("with-the-diary")
     run("rm", "-ry", root)
     done = run("restore", root, "--snapshot", "with-the-diary", code=Exit.FOLDER_GONE)
@@ -274,6 +274,6 @@ def test_the_sign_of_a_deleted_one_is_not_taken_for_all_of_it(run, client, root)
     assert not client.exists(root)
 
 
-def test_who_purges_a_deleted_one_is_told_that_it_can_come_back(run, root):
+def test_purging_a_deleted_private_folder_warns_that_it_can_be_restored(run, root):
     run("rm", "-ry", root)
     assert f"aeorsync purge {root}.private".encode() in run("purge", root, "-y").stderr
