@@ -70,7 +70,7 @@ def test_values_are_offered_by_what_the_help_calls_them(
         ("get /interrupted\nrm /interrupted\n", [["get", "/interrupted"]]),
     ],
 )
-def test_of_a_script_runs_no_comment_and_nothing_after_ctrl_c(
+def test_a_script_skips_comments_and_stops_at_ctrl_c(
     monkeypatch: pytest.MonkeyPatch, script: str, run: list[list[str]]
 ) -> None:
     done: list[list[str]] = []
