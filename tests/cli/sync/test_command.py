@@ -176,7 +176,7 @@ def test_the_same_folder_has_the_same_ledger_and_another_path_another(
     ],
     ids=["conflicts", "problems"],
 )
-def test_what_needs_a_person_has_an_exit_code(
+def test_conflicts_and_problems_have_exit_codes(
     sync: Call, home: Path, outcome: Outcome, standing: Status, code: Exit, words: str
 ) -> None:
     Session.play = plays(outcome)
@@ -198,7 +198,7 @@ def test_what_needs_a_person_has_an_exit_code(
         (AeorError("something else"), Exit.FAILED),
     ],
 )
-def test_what_stops_a_pass_has_an_exit_code_and_is_noted(
+def test_a_failed_pass_has_an_exit_code_and_is_recorded(
     sync: Call, home: Path, monkeypatch: pytest.MonkeyPatch, error: AeorError, code: Exit
 ) -> None:
     monkeypatch.setenv("AEORSYNC_KEY", "aeor_k_some")
@@ -232,7 +232,7 @@ def test_json_is_one_event_a_line(sync: Call, home: Path) -> None:
     assert (lines[6]["state"], lines[6]["exit_code"]) == ("problems", 31)
 
 
-def test_quiet_tells_only_what_needs_a_person(sync: Call) -> None:
+def test_quiet_prints_only_conflicts_and_problems(sync: Call) -> None:
     told = (events.Uploaded("a", 1, is_new=True), TROUBLE, TROUBLE)
     Session.play = plays(Outcome(uploaded=1), *told)
     out = sync("docs", URL, "--quiet").out
@@ -282,7 +282,7 @@ def test_a_dry_run_tells_of_a_damaged_ledger(sync: Call) -> None:
     assert "move it away" in sync("docs", URL, "--dry-run", code=Exit.DAMAGED).out
 
 
-def test_a_known_folder_that_is_gone_is_not_made_anew(sync: Call, home: Path) -> None:
+def test_a_missing_synced_folder_is_not_recreated(sync: Call, home: Path) -> None:
     sync("docs", URL)
     Session.made[0].ledger.touch()
     (home / "docs").rmdir()
@@ -340,7 +340,7 @@ def test_while_watching_a_problem_is_told_once_and_again_if_it_comes_back(sync: 
 
 
 @pytest.mark.parametrize("code", [Exit.NODE_UNREACHABLE, Exit.USAGE])
-def test_all_folders_of_the_file_are_kept_and_the_worst_decides(
+def test_all_configured_folders_are_synced_and_the_worst_exit_code_wins(
     sync: Call, home: Path, code: Exit
 ) -> None:
     (home / "config/aeorsync").mkdir(parents=True)
@@ -487,7 +487,7 @@ def test_the_recommended_sync_command_has_all_options_of_the_folder(sync: Call) 
         ["docs", URL, "--config", "x"],
     ],
 )
-def test_what_does_not_go_together_is_refused(
+def test_incompatible_options_are_rejected(
     sync: Call, home: Path, arguments: list[str]
 ) -> None:
     sync(*arguments, code=Exit.USAGE)
@@ -503,7 +503,7 @@ def test_what_does_not_go_together_is_refused(
         (["--all"], "aeorsync.toml does not exist; it lists the folders to sync"),
     ],
 )
-def test_what_cannot_be_used_is_named(sync: Call, arguments: list[str], words: str) -> None:
+def test_errors_name_the_invalid_input(sync: Call, arguments: list[str], words: str) -> None:
     assert words in sync(*arguments, code=Exit.CONFIG).err
 
 
@@ -535,7 +535,7 @@ def test_status_of_a_folder_that_was_never_synced_says_so(sync: Call, home: Path
     assert "is not in a synced folder" in sync("status", home / "docs", code=Exit.USAGE).err
 
 
-def test_a_problem_is_over_when_that_is_told(sync: Call, home: Path) -> None:
+def test_a_fixed_problem_is_cleared(sync: Call, home: Path) -> None:
     inside = events.Problem("d/x", ProblemReason.CLASH, "is a folder on the other side")
 
     async def play(_session: Session, report: Report) -> Outcome:
