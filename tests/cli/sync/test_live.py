@@ -21,7 +21,7 @@ def shown(row: Row, now: float) -> str:
     return text.getvalue()
 
 
-def test_a_row_tells_files_bytes_rate_what_is_left_and_the_file_at_hand() -> None:
+def test_a_row_shows_files_bytes_rate_time_left_and_the_current_file() -> None:
     row = Row("/home/ada/docs")
     assert "connecting" in shown(row, 0)
     row.take(events.PassStarted("start", is_full=True), 0)
@@ -48,7 +48,7 @@ def test_a_rate_is_that_of_the_last_seconds() -> None:
     assert "MB/s" not in shown(row, 9)
 
 
-def test_lines_of_a_pass_are_not_more_than_a_person_reads() -> None:
+def test_the_lines_of_a_pass_are_limited() -> None:
     output = io.StringIO()
     console = Console(file=output, width=120, force_terminal=True, soft_wrap=True, no_color=True)
     screen = LiveScreen(console, is_named=False)
