@@ -38,14 +38,14 @@ def test_a_forgotten_folder_counts_no_more(aeorsync: Call, home: Path) -> None:
     aeorsync("sync", "forget", home / "docs", code=Exit.USAGE)
 
 
-def test_of_several_the_one_that_is_named_by_its_address_goes(aeorsync: Call, home: Path) -> None:
+def test_forget_selects_one_of_several_folders_by_url(aeorsync: Call, home: Path) -> None:
     good, wrong = synced(home, GOOD), synced(home, WRONG)
     assert f"{WRONG}/docs" in aeorsync("sync", "forget", home / "docs", code=Exit.USAGE).err
     aeorsync("sync", "forget", f"{WRONG}/docs")
     assert (good.ledger.exists(), wrong.folder.exists()) == (True, False)
 
 
-def test_a_folder_that_a_process_keeps_is_not_forgotten(aeorsync: Call, home: Path) -> None:
+def test_a_folder_that_is_being_synced_cannot_be_forgotten(aeorsync: Call, home: Path) -> None:
     place = synced(home, GOOD)
     lock = PairLock(lock_path(place.ledger))
     assert "stop it first" in aeorsync("sync", "forget", home / "docs", code=Exit.DATA_LOCKED).err
