@@ -9,7 +9,9 @@ from tests.support.ports import NOBODY
 
 
 @pytest.mark.parametrize("name", ["", "/", "None"])
-def test_missing_fields_do_not_match_a_node_name(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+def test_missing_fields_do_not_match_a_node_name(
+    monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
     behind_nat = {"node_id": 7, "label": None, "name": "laptop", "address": None}
     monkeypatch.setattr(node_names, "send_request", lambda *_: {"items": [behind_nat]})
     with pytest.raises(CommandError, match="there is no node"):

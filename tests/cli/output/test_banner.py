@@ -21,7 +21,9 @@ def shown(capsys: pytest.CaptureFixture[str], host: str, url: str, **facts: Any)
     return capsys.readouterr().out
 
 
-def test_the_banner_warns_about_reachability_and_missing_encryption(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_banner_warns_about_reachability_and_missing_encryption(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     text = shown(capsys, "0.0.0.0", "http://localhost:6830")  # noqa: S104  # the default
     assert "Other machines can reach it" in text
     assert "Nothing is encrypted" in text

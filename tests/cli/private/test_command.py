@@ -64,7 +64,9 @@ def test_private_path_prints_the_encrypted_path(run, client, root, diary):
     run("private", "list", f"{root}/d", code=Exit.USAGE)
 
 
-def test_after_a_renewal_a_client_stops_and_recovers_with_the_printed_commands(run, node, root, here):
+def test_after_a_renewal_a_client_stops_and_recovers_with_the_printed_commands(
+    run, node, root, here
+):
     (here / "home").mkdir()
     (here / "home/a").write_text("a")
     sync = ("sync", "home", f"{node.url}{root}", "--private")

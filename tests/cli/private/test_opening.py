@@ -110,7 +110,9 @@ def test_a_file_that_is_put_to_the_root_goes_into_the_folder(run, client, root, 
     assert (client.read(root), contents(diary)) == (SIGN, {"diary": b"text"})
 
 
-def test_marker_and_store_are_moved_and_deleted_together_without_a_passphrase(run, client, root, diary):
+def test_marker_and_store_are_moved_and_deleted_together_without_a_passphrase(
+    run, client, root, diary
+):
     diary.put(f"{root}/a", b"a")
     above, other = root.removesuffix("/diary"), f"{root}2"
 
@@ -147,7 +149,9 @@ def test_a_forged_file_is_named_and_the_rest_goes_on(run, client, root, diary, h
     run("ls", root)
 
 
-def test_commands_use_the_key_of_a_synced_folder_which_accepts_their_changes(run, node, client, root, diary, here):
+def test_commands_use_the_key_of_a_synced_folder_which_accepts_their_changes(
+    run, node, client, root, diary, here
+):
     home = here / "home"
     home.mkdir()
     for name in ("edited", "moved", "deleted", "purged", "both"):
@@ -266,7 +270,9 @@ def test_put_from_a_parent_uploads_nothing_to_a_deleted_private_folder(
         run("put", "above", above)
 
 
-def test_the_marker_of_a_deleted_private_folder_is_not_treated_as_the_whole_folder(run, client, root):
+def test_the_marker_of_a_deleted_private_folder_is_not_treated_as_the_whole_folder(
+    run, client, root
+):
     client.snapshot("with-the-diary")
     run("rm", "-ry", root)
     done = run("restore", root, "--snapshot", "with-the-diary", code=Exit.FOLDER_GONE)

@@ -487,9 +487,7 @@ def test_the_recommended_sync_command_has_all_options_of_the_folder(sync: Call) 
         ["docs", URL, "--config", "x"],
     ],
 )
-def test_incompatible_options_are_rejected(
-    sync: Call, home: Path, arguments: list[str]
-) -> None:
+def test_incompatible_options_are_rejected(sync: Call, home: Path, arguments: list[str]) -> None:
     sync(*arguments, code=Exit.USAGE)
     assert list(home.iterdir()) == []
 

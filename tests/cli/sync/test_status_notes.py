@@ -33,7 +33,7 @@ def state(place: FolderRecord) -> FolderState | None:
     return None if note is None else note.state
 
 
-async def test_that_a_folder_stands_otherwise_is_noted_at_once(place: FolderRecord) -> None:
+async def test_a_state_change_is_written_immediately(place: FolderRecord) -> None:
     keeping = noter(place)
     async with keeping.writing(Status):
         for problems, expected in (
@@ -46,7 +46,7 @@ async def test_that_a_folder_stands_otherwise_is_noted_at_once(place: FolderReco
             assert state(place) is expected
 
 
-async def test_a_note_never_takes_the_place_of_a_later_one(
+async def test_an_older_status_never_overwrites_a_newer_one(
     place: FolderRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(status_notes, "_EVERY_S", 0.0)
@@ -73,7 +73,7 @@ async def test_a_disk_problem_of_the_whole_folder_is_not_listed_after_it_has_pas
         assert [problem.message for problem in keeping.note.problems] == [limited.message]
 
 
-async def test_what_waited_counts_no_more_once_it_has_come(place: FolderRecord) -> None:
+async def test_finished_transfers_are_no_longer_pending(place: FolderRecord) -> None:
     standing = Status(waiting=3)
 
     keeping = noter(place)
