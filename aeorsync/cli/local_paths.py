@@ -138,7 +138,7 @@ async def _is_known(client: "BaseClient", path: str) -> bool:
 
 
 def say_unless_syncing(local: Path) -> None:
-    """Say that a change on the server has not reached a local path, unless a client brings it."""
+    """Warn that a server change has not reached a local path, unless a client is syncing it."""
     for synced in find_synced(str(local))[:1]:
         folder = printable(synced.note.local)
         if synced.note.direction == "push":

@@ -13,10 +13,10 @@ _TERMINAL: Final = "/dev/tty"
 
 
 def ask_passphrase(root: str, *, is_new: bool = False) -> str:
-    """Return the passphrase of the variable, or else ask for it; twice if it is new. Blocking.
+    """Return the passphrase from the environment, or prompt for it (twice if new). Blocking.
 
     Raises:
-        StartupError: There is neither a variable nor a terminal, or the user gave none.
+        StartupError: There is neither a variable nor a terminal, or the passphrase is empty.
     """
     return secret(PASSPHRASE_VARIABLE) or _prompt_passphrase(
         root, PASSPHRASE_VARIABLE, is_new=is_new
@@ -48,7 +48,7 @@ def _prompt_passphrase(root: str, variable: str, *, is_new: bool) -> str:
 
 
 def _has_terminal() -> bool:
-    """Whether a person can be asked, also while a file comes through standard input."""
+    """Whether a terminal is available for prompts, even if standard input is redirected."""
     if sys.stdin.isatty():
         return True
     try:

@@ -39,7 +39,7 @@ def run(words: Sequence[str], name: str | None = None) -> int:
         if told is not None and as_json:
             _print_json_error(told(), Exit.USAGE)
         raise
-    except Exception as error:  # noqa: BLE001  # the outermost handler: nobody else is left
+    except Exception as error:  # noqa: BLE001  # the top-level handler
         return _report(error, as_json=as_json)
     return Exit.OK
 
@@ -94,7 +94,7 @@ def _print_error(message: str) -> None:
 
 
 def _report_bug(error: Exception) -> str:
-    """Log an unexpected error in full, without secrets, and return a line for a person."""
+    """Log an unexpected error without secrets, and return a one-line message."""
     from aeorsync.runtime import log  # noqa: PLC0415  # takes a while to load
 
     if not log.is_set_up():

@@ -111,7 +111,7 @@ def _into_identity(file: Path, key: SigningKey) -> str | None:
 
 
 def _describe_consequences(repository: Repository, key: SigningKey) -> str:
-    """Return what importing a key means for a node with data; empty if it ran with this key."""
+    """Describe the effect of importing a key on existing data. Empty for the last key used."""
     has = contents_of_cluster(repository)
     if has.is_empty or is_last_key(repository, key):
         return ""

@@ -76,7 +76,7 @@ def warn_of_unmatched_denials(node: Target, stated: Sequence[Mapping[str, str]] 
 
 
 def format_rules(rules: Sequence[Mapping[str, str]]) -> str:
-    """Return rules as a node lists them, one on each line, for people."""
+    """Format the rules from a node's response, one per line."""
     lines: list[str] = []
     last = ("", "")
     for rule in rules:

@@ -349,7 +349,7 @@ def _draw_joined(reply: Reply, asked: str, other: str) -> list[RenderableType]:
 def _join_cluster(
     node: Target, address: str, key: str | None, fingerprint: str | None, *, is_merging: bool
 ) -> Reply:
-    """Let a node join; at a terminal, ask first whom to trust, and whether to merge clusters."""
+    """Join a node to a cluster. In a terminal, confirm the fingerprint and any merge."""
     body = {"address": address, "key": key or "", "merge": is_merging, "fingerprint": fingerprint}
     try:
         reply = send_request(node, "POST", "/sync/joining", body, deadline_s=_DEADLINE_S)
@@ -402,18 +402,18 @@ def _key_for(url: str, secret: str | None) -> str | None:
 
 
 def _orphans_of(node: Target, node_id: int) -> str:
-    """Return what a node would leave behind, a sentence a line; empty for nothing."""
+    """Describe the data that a node would leave behind, one sentence per line."""
     try:
         reply = send_request(node, "GET", f"{MEMBERS}/{node_id}/orphans", deadline_s=_LONG_S)
     except CommandError as error:
-        if isinstance(error.__cause__, NotFoundError):  # nodes of an older version do not tell
+        if isinstance(error.__cause__, NotFoundError):  # older nodes do not have this route
             return ""
         raise
     return "\n".join(map(printable, reply["lines"]))
 
 
 def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
-    """Have a node leave, and wait until others have everything that only it had."""
+    """Make a node leave, and wait until it has handed over its data."""
     state = send_request(node, "PUT", LEAVING)
     try:
         with console(err=True).status(describe_leaving(state)) as shown:

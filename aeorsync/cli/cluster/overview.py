@@ -48,7 +48,7 @@ def fetch_overview(node: Target) -> Reply:
     status = send_request(node, "GET", "/sync/status")
     members = send_request(node, "GET", "/sync/members")["items"]
     conflicts = send_request(node, "GET", "/sync/conflicts")
-    # An older node has none of the fields that tell what policies say.
+    # Older nodes have no policy fields.
     policies = (
         send_request(node, "GET", "/sync/policies")["items"] if "consistency" in status else []
     )
@@ -75,7 +75,7 @@ def fetch_overview(node: Target) -> Reply:
 
 
 def _levels(status: Reply, policies: list[Reply]) -> list[str]:
-    """Return how many nodes must hold a change, by the settings and by the policies of folders."""
+    """Return the consistency levels set by the node and by folder policies."""
     said = {status.get("consistency"), *(one["consistency"] for one in policies)}
     return sorted(map(str, said - {None}))
 
@@ -91,7 +91,7 @@ def find_folders_without_writers(members: list[Reply], policies: list[Reply]) ->
 
 
 def _placed(node: Target, placement: Reply) -> Placed:
-    """Return what each node does for folders that not every node keeps."""
+    """Return each node's share of, and pending work for, partially replicated folders."""
     found: Placed = {}
     for rule in placement["items"]:
         if rule["copies"] == "all" and not rule["zones"]:
@@ -122,7 +122,7 @@ def nodes(status: Reply, members: list[Reply], placed: Placed | None = None) -> 
 
 
 def _node(facts: Reply, link: Reply | None, presence: str | None = None) -> Reply:
-    """Return what is shown of one node."""
+    """Return the displayed fields of one node."""
     behind = link and link.get("behind_since")
     return {
         "node_id": facts["node_id"],
@@ -145,7 +145,7 @@ def _presence(facts: Reply, link: Reply | None) -> str:
     if not link.get("enabled", True):
         return "paused"
     state, told = str(link["state"]), str(link.get("presence") or "active")
-    # Of a new link nobody knows yet whether the other node is there.
+    # The presence of a newly connected peer is not known yet.
     return told if told != "active" and state != "honeymoon" else _STATES.get(state, state)
 
 
@@ -175,7 +175,7 @@ def render_overview(reply: Reply, target: Target | None = None) -> list[Renderab
 
 
 def display_name(node: Reply) -> str:
-    """Return what to call a node: its name, else its address, else its id."""
+    """Return a node's display name: its name, address or id."""
     return str(node["name"] or f"node {node['node_id']}")
 
 
@@ -227,7 +227,7 @@ def describe_leaving(state: Reply) -> str:
 
 
 def format_stored_share(node: Reply) -> str:
-    """Return how much a node keeps of folders; empty if it keeps everything."""
+    """Format a node's share of partially replicated folders. Empty if it stores everything."""
     shares = [f"{share} % of {_name(folder)}" for folder, share in sorted(node["keeps"].items())]
     more = len(shares) - _MOST_SHARES
     return ", ".join([*shares[:_MOST_SHARES], *([f"{more} more"] if more > 0 else [])])

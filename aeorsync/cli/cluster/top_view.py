@@ -72,7 +72,7 @@ class Row:
 
     @property
     def is_paused(self) -> bool:
-        """Whether somebody paused the link."""
+        """Whether the peer connection is paused."""
         return self.link is not None and not self.link.get("enabled", True)
 
 
@@ -200,7 +200,7 @@ class ClusterView(App[None]):
         self.run_worker(self._poll_forever())
 
     async def on_unmount(self) -> None:
-        """Let go of the connections."""
+        """Close the client."""
         await self._client.close()
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
@@ -381,7 +381,7 @@ class ClusterView(App[None]):
 
         async def ask() -> str:
             orphans: list[str] = []
-            with suppress(NotFoundError):  # nodes of an older version do not tell
+            with suppress(NotFoundError):  # older nodes do not have this route
                 reply = await self._client.call("GET", f"{member}/orphans", deadline_s=_ORPHANS_S)
                 orphans = [*map(printable, reply["lines"])]
             text = (
@@ -399,7 +399,7 @@ class ClusterView(App[None]):
 
 
 def _outcome(report: Reply, direction: str, who: str) -> str:
-    """Return what came of an exchange, in a sentence."""
+    """Summarize the result of a pull or push."""
     problems: list[dict[str, Any]] = [one for one in report["results"] if not one["ok"]]
     if problems:
         return f"{direction} failed: {printable(str(problems[0].get('error')))}"
@@ -472,7 +472,7 @@ class ConflictList(Screen[None]):
             self._show(head, [version_line(one) for one in self._open.versions])
             return
         version = conflict.versions[event.cursor_row]
-        # A second Enter finds nothing to choose until the answer is there.
+        # Clear the list, so a second Enter does nothing while the request is pending.
         self._show(f"{printable(conflict.path)} ...", [])
 
         async def resolve() -> None:

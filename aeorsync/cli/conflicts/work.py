@@ -406,7 +406,7 @@ async def _base(client: BaseClient, conflict: Conflict) -> tuple[str, bytes]:
 
 
 def version_line(version: ConflictVersion) -> Text:
-    """Return what a version is, and who made it when and where."""
+    """Format a version's kind, size, time, author and node."""
     what = "deleted" if version.deleted else f"{version.kind}, {size(version.size)}"
     node = printable(version.node_name or f"node {version.node_id}")
     author = version.author

@@ -123,7 +123,7 @@ def invite(
         _show(made)
         sys.stdout.flush()  # in a pipe, as under ssh, the code would come when it has ended
         _await_guest(target, made, may_write=not read)
-        sys.stdout.flush()  # a node of this command goes on
+        sys.stdout.flush()  # a foreground node keeps the command running
 
 
 def _create_invitation(target: Target, body: dict[str, Any]) -> Reply:
@@ -145,7 +145,7 @@ def _create_invitation(target: Target, body: dict[str, Any]) -> Reply:
 def _folder(
     text: str, caller: Caller, *, has_service: bool, may_merge: bool
 ) -> tuple[Target, TreePath]:
-    """Return the node and the path there that somebody means by the name of a folder."""
+    """Resolve a folder argument to a node and a path on it."""
     is_url = text.startswith(_URLS)
     local = None if is_url else parse_local(RawValue(text, "PATH"))
     is_here = local is not None and local.is_dir()

@@ -97,7 +97,7 @@ def _service(url: str) -> Service:
 @contextmanager
 def _in_foreground(service: Service) -> Iterator["subprocess.Popen[bytes]"]:
     """Run a node as long as this command runs; what ends one ends the other."""
-    # Nobody reads its standard output, so it keeps the root key in a file.
+    # The node's output is discarded, so it writes the root key to a file.
     process = subprocess.Popen(  # noqa: S603  # this very program
         command_of(service), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL
     )
@@ -117,7 +117,7 @@ def _code_of(process: "subprocess.Popen[bytes]") -> int:
 
 
 def _log_in(url: str, data: Path, process: "subprocess.Popen[bytes] | None") -> None:
-    """Wait until the node answers, and store a login with its root key, if there is none."""
+    """Wait until the node responds, and store a login with its root key if none exists."""
     folder = DataFolder(data)
     asyncio.run(_await_answer(url, folder, process))
     if stored_key(url) is not None:

@@ -70,7 +70,7 @@ SYNC_SERVICE: Final = Service("aeorsync-sync", ("sync", "--all", "--watch"))
 
 
 def install(service: Service, *, start: bool = True) -> ServiceManager:
-    """Have a service run after every boot, and start or restart it now; return what runs it."""
+    """Enable a service at boot and (re)start it now. Returns the service manager used."""
     command = command_of(service)
     for way, begin in (
         (ServiceManager.SYSTEMD, _systemd),
@@ -93,9 +93,9 @@ def update_restart_rules(service: Service) -> None:
 
 
 def limits(stays: ServiceManager) -> str | None:
-    """Return when a service does not run, for people; None if it always does.
+    """Describe when a service does not run. None if it always runs.
 
-    The services of a user need somebody who is logged in, unless systemd may let them linger.
+    User services require a login session, unless systemd lingering is enabled.
     """
     lingers = stays is ServiceManager.SYSTEMD and _runs("loginctl", "enable-linger")
     if stays is not ServiceManager.NO and services.is_wsl():
@@ -184,9 +184,9 @@ def _template(name: str) -> str:
 
 
 def _write_unit(file: Path, command: str) -> bool:
-    """Have a unit run a command; False if somebody has written another one there.
+    """Set a unit's command. Returns False if the user has customized the command.
 
-    All else in it stays, and so does its mode: it may hold a passphrase.
+    The rest of the file is preserved, and so is its mode, since it may contain a passphrase.
     """
     is_new = not file.exists()
     unit = _template(file.name) if is_new else os.fsdecode(file.read_bytes())

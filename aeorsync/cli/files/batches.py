@@ -175,7 +175,7 @@ class BatchTransfer:
 
 
 def _server(client: BaseClient, scope: RemoteScope) -> Server:
-    """Return what has the calls of the folder client for a folder, be it plain or private."""
+    """Return the folder-client backend for a plain or private folder."""
     private = as_private(client)
     return client if private is None else private.store.part(scope.prefix)
 

@@ -301,7 +301,7 @@ def _resolve_sources_and_target(paths: list[str], server: Server) -> list[Server
 
 @contextmanager
 def _naming_replace(is_given: bool) -> Iterator[None]:  # noqa: FBT001
-    """Say how to replace what is in the way."""
+    """Add a hint about ``--replace`` to a conflict error."""
     try:
         yield
     except ConflictError as error:

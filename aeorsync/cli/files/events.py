@@ -130,7 +130,7 @@ def _print_event(event: "Event", *, as_json: bool) -> None:
 
 
 def event_lines(event: "Event") -> list[Text]:
-    """Return an event for people: a line for each path that it is about, or one for all."""
+    """Format an event as one line per affected path, or as a single line."""
     sign, colour = _SIGNS.get(event.kind, ("*", "dim"))
     head = Text.assemble((format_time(event.timestamp)[11:], "dim"), (f" {sign} ", colour))
     entries = event.payload.get("entries")

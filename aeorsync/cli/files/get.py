@@ -244,7 +244,7 @@ class _Downloader:
 async def _state_at(
     client: BaseClient, path: str, state: State, at: int | None
 ) -> tuple[str, State]:
-    """Return where to read a file: that of a moment, after saying what it was then."""
+    """Return the path and version to read at a given time, and report which version that is."""
     if at is None:
         return path, state
     found = await client.version_at(path, at)

@@ -223,7 +223,7 @@ def say_entries_json(where: ServerPath, entries: "Sequence[Entry]", *, is_more: 
 
 
 def say_entries(entries: "Sequence[Entry]", *, whole: bool, long: bool) -> None:
-    """Show entries to a person: by name or whole path, and if ``long`` with sizes and times."""
+    """Print entries by name or full path. ``long`` adds sizes and times."""
     if long:
         say(*entry_rows(entries, whole=whole))
     else:

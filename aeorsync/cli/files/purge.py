@@ -203,7 +203,7 @@ def _was_root(where: ServerPath) -> bool:
 
 
 def preview(where: ServerPath, there: str, *, old_versions: bool = False) -> Reply:
-    """Return what a purge would concern."""
+    """Return a preview of what a purge would remove."""
     request = {"path": there, "dry_run": True, **_scope(old_versions=old_versions)}
     try:
         found = send_request(where.node, "POST", PURGES, request, deadline_s=_LONG_S)
@@ -312,7 +312,7 @@ def why_pending(one: Reply) -> str:
 
 
 def _draw_done(where: ServerPath, reply: Reply, subject: str) -> Iterable[Text]:
-    """Tell the result of a purge; ``subject`` names what was purged, and ends with its verb."""
+    """Render the result of a purge. ``subject`` names what was purged and ends with a verb."""
     waiting, conflicts = _waiting(reply), reply.get("conflicts", ())
     if not (waiting or conflicts or reply["entries"]):
         yield Text(f"{subject} gone from all nodes")

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from aeorsync.client.model import Restored
 
 _CHANGES: Final = {"older": "older", "back": "back", "gone": "deleted"}
-"""What becomes of a path that a restore changes."""
+"""The label for each kind of change that a restore makes."""
 _SHOWN: Final = 10
 NOT_KEPT: Final = "no version from then is kept, or no reachable node has its content"
 _ONLY_COPY: Final = (

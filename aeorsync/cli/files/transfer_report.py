@@ -130,14 +130,14 @@ class ProgressBar:
         return tell
 
     def end(self) -> None:
-        """Take it off the screen."""
+        """Remove the bar from the screen."""
         if self._progress.live.is_started:
             self._progress.stop()
 
 
 @contextmanager
 def progress_bar(*, is_quiet: bool, again: str = _RESUME_HINT) -> Iterator[ProgressBar]:
-    """Show a progress bar on standard error, if it is a terminal; on Ctrl-C say how to go on."""
+    """Show a progress bar if standard error is a terminal. On Ctrl-C, explain how to resume."""
     out = console(err=True)
     columns = (
         TextColumn("{task.description}", markup=False),
@@ -159,12 +159,12 @@ def progress_bar(*, is_quiet: bool, again: str = _RESUME_HINT) -> Iterator[Progr
 
 
 async def run_jobs(jobs: Iterable[Job], report: TransferReport, *, alone: bool) -> None:
-    """Run several jobs at once; if one fails, its error is noted and the others go on.
+    """Run jobs concurrently, recording failures without stopping the other jobs.
 
-    The error of a file that is ``alone`` is raised.
+    With ``alone``, the error of the single job is raised instead.
 
     Raises:
-        AeorError: The server cannot be reached any more, or refuses the key.
+        AeorError: The server became unreachable or rejects the key.
     """
     free = asyncio.Semaphore(MAX_CONCURRENT)
 

@@ -79,7 +79,7 @@ def show(ready: Ready, *, as_json: bool) -> None:
 
 
 def _is_discarded() -> bool:
-    """Whether nobody gets what is printed, as with ``nohup aeorsync start > /dev/null``."""
+    """Whether standard output is discarded, as with ``nohup aeorsync start > /dev/null``."""
     return os.path.samestat(os.fstat(1), os.stat(os.devnull))  # noqa: PTH116
 
 
@@ -165,7 +165,7 @@ def _first_steps(ready: Ready, kept: Path | None) -> Iterator[Text]:
     yield Text("To sync a folder, run in another terminal:")
     login = f"  {program} login {ready.url}"
     if kept and ready.fingerprint:
-        # Where the key comes from a file, nobody can be asked about the fingerprint.
+        # With the key on standard input, the fingerprint cannot be confirmed at a prompt.
         yield Text(f"{login} --fingerprint \\")
         yield Text(f"    {ready.fingerprint} \\")
         yield Text(f"    < {shlex.quote(str(kept))}")

@@ -74,7 +74,7 @@ def _lines(command: Any, ctx: Any, width: int) -> Iterator[str]:  # noqa: ANN401
 
 
 def metavar(argument: Any) -> str:  # noqa: ANN401
-    """Return how the help calls an argument."""
+    """Return an argument's name as shown in the help."""
     return str(argument.metavar or argument.name.upper()).strip("[]")
 
 

@@ -40,7 +40,7 @@ def peers_table(peers: list[dict[str, Any]]) -> Group:
 
 
 def peer_name(peer: dict[str, Any]) -> str:
-    """Return what to call a peer: its label here, else its own name, else its address."""
+    """Return a peer's display name: its label, name or address."""
     return str(peer["label"] or peer.get("name") or peer["address"])
 
 
@@ -95,7 +95,7 @@ def _globs(texts: list[str]) -> str:
 
 
 def _attempts(peer: dict[str, Any]) -> str | None:
-    """Return how often the node tried in vain to reach an unreachable peer."""
+    """Describe the failed connection attempts to an unreachable peer."""
     status = peer["sync_status"]
     if peer["state"] != "disconnected" or not peer.get("enabled", True):
         return None

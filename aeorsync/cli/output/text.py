@@ -27,7 +27,7 @@ def console(*, err: bool = False) -> Console:
 
 
 def say(*parts: RenderableType, err: bool = False) -> None:
-    """Print for a person; lines are never cut."""
+    """Print human-readable output. Lines are never truncated."""
     out = console(err=err)
     if out.color_system is None and all(isinstance(part, Text) for part in parts):
         # The same output as below, in a tenth of the time: a pipe may get very many names.
@@ -38,7 +38,7 @@ def say(*parts: RenderableType, err: bool = False) -> None:
 
 
 def author_name(username: str | None, label: str | None, key_id: str) -> str:
-    """Return what to call who wrote a version: the user, and the key if it has a label."""
+    """Format a version's author: the user, and the key's label if it has one."""
     who = username or f"key {key_id[:8]}"
     return printable(f"{who} ({label})" if label and label != who else who)
 

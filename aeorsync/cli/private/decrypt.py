@@ -59,7 +59,7 @@ def decrypt_folder(folder: Path, output: Path, *, as_json: bool) -> None:
 
 
 def _store(folder: Path) -> Path:
-    """Return the folder that has the keys: that one, the one beside its sign, or the one in it."""
+    """Find the encrypted store: the given folder, its sibling, or its only store subfolder."""
     with suppress(OSError):
         inside = list(folder.glob(f"*{layout.SUFFIX}")) if folder.is_dir() else []
         for one in [folder, Path(f"{folder}{layout.SUFFIX}"), *inside[: len(inside) == 1]]:

@@ -103,7 +103,7 @@ async def delete(client: BaseClient, root: str, *, recursive: bool) -> None:
 
 
 async def undelete(client: BaseClient, root: str) -> Undeleted | None:
-    """Bring back a private folder that was deleted; None if none was, at that path."""
+    """Restore a deleted private folder. None if none was deleted at that path."""
     if root == "/" or as_private(client) or not await PrivateRootFinder(client).was_root(root):
         return None
     if await client.exists(root):
@@ -124,7 +124,8 @@ async def undelete(client: BaseClient, root: str) -> Undeleted | None:
             done.missing.extend(back.missing)
             done.taken.extend(back.taken)
 
-    # ``kdf.json`` last: until then nodes restore in it, and doing it again goes on.
+    # Restore ``kdf.json`` last. Until then nodes allow restores in the store, so a retry can
+    # resume.
     kdf = f"{root}{SUFFIX}/{KDF}"
     for _, some in groupby(sorted(steps.keys() - {kdf}, key=_depth), _depth):
         await map_concurrently(bring, some)

@@ -119,7 +119,7 @@ class _UnavailableStdin(io.RawIOBase):
     """The standard input of piped commands. Reading fails, since the shell uses the pipe."""
 
     def readable(self) -> bool:
-        """Return true, so that reading tells why it fails."""
+        """Return true, so that a read reaches `readinto` and its error message."""
         return True
 
     def readinto(self, _buffer: object) -> NoReturn:
@@ -226,7 +226,7 @@ def _values(context: Any, rest: Sequence[str], last: str) -> Iterator[Suggestion
 
 
 def _by_kind(context: Any, metavar: str, last: str) -> Iterator[str]:  # noqa: ANN401
-    """Yield what the help tells of a value: one of some words, or a file of this machine."""
+    """Yield completions based on the metavar: fixed choices or local files."""
     if _WORDS.fullmatch(metavar):
         yield from (word for word in metavar.split("|") if word.startswith(last))
     elif _LOCAL.match(metavar):

@@ -464,5 +464,5 @@ def prepare_dry_run(root: Path, ledger: Path, scratch: Path) -> tuple[Path, Path
 
 
 def is_interactive() -> bool:
-    """Whether there is a terminal at which a person can be asked."""
+    """Whether a terminal is available for prompts."""
     return sys.stdin.isatty() and sys.stderr.isatty()

@@ -52,7 +52,7 @@ class Screen:
         yield
 
     def __enter__(self) -> Self:
-        """Begin."""
+        """Start showing output."""
         return self
 
     def __exit__(

@@ -220,7 +220,7 @@ class StatusWriter:
         )
 
     def _trouble(self) -> dict[str, Any]:
-        """Return the fields of the note that tell of problems."""
+        """Return the problem-related fields of the status."""
         problems = list(self._problems.values())
         return {
             "problem_count": sum(
