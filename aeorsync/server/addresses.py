@@ -1,4 +1,4 @@
-"""Finds the URL at which others reach this node, and how the addresses of proxies look here."""
+"""Determines this node's reachable URL and host names, and normalizes proxy networks."""
 
 import asyncio
 import contextlib
@@ -20,7 +20,7 @@ from aeorsync.storage.records.node_facts import NodeFacts
 _USUAL_PORT: Final = int(next(one.default for one in SETTINGS if one.name == "port"))
 _RESOLVE_S: Final = 2.0
 _INNER: Final = ("docker", "br-", "veth", "virbr", "cni", "podman", "lxc")
-"""How networks begin that only this machine has, for containers and virtual machines."""
+"""Name prefixes of the host-only interfaces for containers and virtual machines."""
 log = get_logger(__name__)
 _ANY = ("0.0.0.0", "::", "127.0.0.1", "::1", "localhost")  # noqa: S104
 
@@ -47,7 +47,7 @@ def spellings(networks: Iterable[str]) -> list[str]:
 
 
 def names(settings: Settings, port: int) -> Iterator[str]:
-    """Yield the names and addresses of this machine, those that others use most first."""
+    """Yield the names and addresses of this machine, the most commonly used first."""
     yield urlsplit(own_url(settings, port)).hostname or "localhost"
     if settings.host not in _ANY:
         yield settings.host
@@ -61,7 +61,7 @@ def names(settings: Settings, port: int) -> Iterator[str]:
 
 
 def _own_addresses(host: str) -> list[str]:
-    """Return the addresses of this machine; where it may not list them, those of its name."""
+    """Return this machine's addresses, or those of its host name if listing them fails."""
     try:
         found = [one.ip for adapter in ifaddr.get_adapters() for one in adapter.ips]
     except OSError as error:
@@ -77,10 +77,10 @@ def _own_addresses(host: str) -> list[str]:
 
 
 async def nearby(settings: Settings) -> str:
-    """Return a name or address of this machine that others in its network reach.
+    """Return a name or address at which others in the local network reach this machine.
 
-    That is its name by multicast DNS if it resolves here, else an IP address. A node that listens
-    on loopback only is reached nowhere else.
+    This is its multicast DNS name if that resolves locally, or else an IP address. A node that
+    listens only on loopback is not reachable from elsewhere.
     """
     if is_loopback(settings.host):
         return settings.host
@@ -116,10 +116,10 @@ def known_url(settings: Settings, port: int) -> str | None:
 
 
 def own_facts(settings: Settings, port: int) -> NodeFacts:
-    """Return what this node says about itself to the others.
+    """Return the metadata that this node publishes to the other nodes.
 
-    Without a given name it is called like its host. Nodes on one host would share that name, so
-    one at another port than the usual has the port in it, too.
+    The default name is the host name. Nodes on one host would share that name, so a node on a
+    non-default port includes the port in its name.
     """
     host, url = socket.gethostname(), known_url(settings, port)
     return NodeFacts(
@@ -132,7 +132,7 @@ def own_facts(settings: Settings, port: int) -> NodeFacts:
 
 
 def answers_at(settings: Settings, port: int) -> str:
-    """Return the URL that peers are sent, without a host if only the peer can see our address."""
+    """Return the URL to advertise to peers, without a host if only the peer can know it."""
     url = own_url(settings, port)
     if settings.advertise_url or settings.host not in _ANY:
         return url
@@ -140,7 +140,7 @@ def answers_at(settings: Settings, port: int) -> str:
 
 
 def _reachable_host(join_url: str | None) -> str:
-    """Return our address on the way to ``join_url``; localhost when no cluster is joined."""
+    """Return the local address that routes to ``join_url``; localhost if there is none."""
     if join_url is None:
         return "localhost"
     with contextlib.suppress(OSError, ValueError):

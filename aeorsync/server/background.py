@@ -1,16 +1,15 @@
-"""Begins what a node does by itself: first links, regular tasks, and the look for exposed keys.
+"""Starts a node's background work: peer connections, scheduled tasks and the key scan.
 
-Regular tasks are only submitted here; `api.state.task_queue` runs them, one after the other:
+Scheduled tasks are only submitted here. `api.state.task_queue` runs them one at a time:
 
-    timetable    each item when it is due; an item that fell due several times meanwhile runs once
-    overdue      garbage collection, if there was none for `--gc-interval` hours: a machine that
-                 sleeps at night misses its 03:00 each day
-    pressed      garbage collection, after a write was refused because the disk was full; with a
-                 longer pause each time
-    spare        the same, while there are files here that belong on other nodes only
+    timetable    each schedule item when it is due; missed runs of an item are merged into one
+    overdue      garbage collection, if none ran for `--gc-interval` hours: a machine that sleeps
+                 at night misses the 03:00 run every day
+    pressed      garbage collection after a write was rejected on a full disk, with backoff
+    spare        the same, while this node stores files that belong only on other nodes
 
-Every two minutes the node also frees caches and memory that are no longer in use. A key of the
-cluster that lies among its files is told in the log.
+Every two minutes the node also frees unused caches and memory. A cluster key that is found among
+the stored files is logged.
 """
 
 import asyncio
@@ -53,32 +52,30 @@ _ANY: Final = {"0.0.0.0", "::"}  # noqa: S104
 _FIRST_KEYS_S: Final = 10
 
 OVERDUE: Final = "overdue"
-"""In place of a timetable item, in a task that was started because garbage collection was overdue.
-"""
+"""The schedule id of a task that was started because garbage collection was overdue."""
 PRESSED: Final = "pressed"
-"""In place of a timetable item, in a task that was started because the disk was full."""
+"""The schedule id of a task that was started because the disk was full."""
 SPARE: Final = "spare"
-"""In place of a timetable item, in a task that was started because files belong elsewhere."""
+"""The schedule id of a task that was started because files belong on other nodes."""
 _HOUR_MS: Final = 3_600_000
 _PRESSED_S: Final = 600.0
 _MAX_PRESSED_S: Final = 86_400.0
-"""Pause between two collections because of a full disk: the first, and the longest."""
+"""The initial and the maximum pause between collections on a full disk."""
 _MAX_SPARE_S: Final = 3600.0
 """Longest pause between two collections because files belong elsewhere."""
 _SETTLE_S: Final = 600
-"""Seconds after the start in which no overdue collection begins, to leave the node its resources.
-"""
+"""Seconds after startup during which no overdue collection starts, to save resources."""
 _LOOK_S: Final = 10.0
 _REST_S: Final = 120.0
 _KEYS_PAUSE_S: Final = 1.0
-"""Seconds between two looks at what was written, which may be much."""
+"""Seconds between scans of newly written files for exposed keys."""
 
 log = get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
 class Background:
-    """The work of a node that no request asks for."""
+    """The background work of a node."""
 
     node: Node
     data: Data
@@ -87,9 +84,9 @@ class Background:
     supervisor: Supervisor
 
     async def begin(self, port: int, restart: Callable[[], None]) -> None:
-        """Begin the work; where several processes are the node, one of them does it.
+        """Start the work; if several processes form the node, only the leader runs it.
 
-        ``restart`` makes the node restart within its process.
+        ``restart`` restarts the node within its process.
         """
         self.supervisor.start("keys", watching_keys(self.node))
         if self.settings.shared is None:
@@ -120,7 +117,7 @@ class Background:
             supervisor.start("search", node.search.run)
 
     def _purging(self) -> Purging:
-        """Return what does this node's part of purges. Blocking."""
+        """Return the object that carries out this node's part of purges. Blocking."""
         node, texts = self.node, self.settings.data / database.FILE_NAME
         forget_texts = partial(database.remove, texts)
 
@@ -142,9 +139,9 @@ def open_search(
 
 
 def process_url(settings: Settings, port: int, seen_at: str | None) -> str:
-    """Return where other processes of the same node reach this one.
+    """Return the URL at which other processes of the same node reach this process.
 
-    ``seen_at`` is the address from which it calls the database; None if that is on this machine.
+    ``seen_at`` is the address from which it connects to the database; None for a local database.
     """
     place, host = settings.shared, settings.host
     if place is not None and place.own_url is not None:
@@ -185,13 +182,13 @@ async def carry_out_join(
 
 
 def srv_peers(settings: Settings, member: Member) -> SrvPeers:
-    """Return what links to the nodes that SRV records name."""
+    """Return the peer discovery through DNS SRV records."""
     scheme = "https" if settings.has_tls else "http"
     interval = settings.peers_srv_interval
     return SrvPeers(member, settings.peers_srv, SystemClock(), interval, scheme)
 
 
-# Regular tasks
+# Scheduled tasks
 
 
 def keeping_time(node: Node, look_s: float = _LOOK_S) -> Callable[[], Awaitable[None]]:
@@ -224,7 +221,7 @@ def keeping_time(node: Node, look_s: float = _LOOK_S) -> Callable[[], Awaitable[
 
 
 class _Pressed:
-    """Submits garbage collections while there is a reason, such as a full disk."""
+    """Submits garbage collections with backoff while a condition, such as a full disk, holds."""
 
     def __init__(
         self,
@@ -241,7 +238,7 @@ class _Pressed:
         self._next_at = node.wall.monotonic()
 
     async def look(self) -> None:
-        """Submit a collection, if there is a reason and the pause is over."""
+        """Submit a collection if the condition holds and the pause has elapsed."""
         now = self._node.wall.monotonic()
         if not (self._node.gc_interval and self._is_pressed()):
             if now > self._next_at + _MAX_PRESSED_S:
@@ -294,7 +291,7 @@ def watching_keys(node: Node) -> Callable[[], Awaitable[None]]:
             while True:
                 began = node.wall.monotonic()
                 while await bridge.run(node.files.exposed.step):
-                    # Half of the time at most: clients go first.
+                    # Use at most half of the time, so that clients have priority.
                     await asyncio.sleep(node.wall.monotonic() - began)
                     began = node.wall.monotonic()
                 paths = {one.path for one in node.files.exposed.found if one.is_valid}

@@ -1,9 +1,10 @@
-"""Has one process do what a node does by itself, where several processes are one node.
+"""Elects the leader that runs the background work when several processes form one node.
 
-Every process asks for the lease of the caretaker again and again (`storage.shared.processes`). The
-one that has it runs links, tasks and timetable; the others forward to it what only it can answer.
-If it loses the lease, or fails to begin its work, it restarts within its process. While the
-database is away it goes on: nobody else can have the lease, and it can change nothing.
+Every process repeatedly tries to acquire the leader's lease (`storage.shared.processes`). The
+leader runs the peer connections, tasks and schedule. The other processes forward to it the
+requests that only it can handle. A leader that loses the lease, or fails to start its work,
+restarts within its process. While the database is unavailable the leader continues, because no
+other process can acquire the lease and the leader cannot change anything.
 """
 
 import asyncio
@@ -25,7 +26,7 @@ log = get_logger(__name__)
 
 
 class Caretaking:
-    """The work of the caretaker, which begins once this process has the lease."""
+    """Competes for the lease, and starts the leader's work once this process has it."""
 
     def __init__(
         self,
@@ -35,7 +36,7 @@ class Caretaking:
         work: Callable[[], Awaitable[None]],
         restart: Callable[[], None],
     ) -> None:
-        """Prepare; `look` begins. Other processes reach this one at ``url``."""
+        """`check_lease` starts the election. Other processes reach this one at ``url``."""
         self._node = node
         self._store = store
         self._url = url
@@ -46,7 +47,7 @@ class Caretaking:
         self._turn = asyncio.Lock()
 
     async def look(self) -> None:
-        """Find out which process is the caretaker, and begin the work if it is this one."""
+        """Determine the leader, and start the work if this process is the leader."""
         async with self._turn:
             try:
                 if self._news is None:
@@ -66,7 +67,7 @@ class Caretaking:
                 try:
                     await self._work()
                 except Exception:
-                    self._restart()  # or it would keep the lease, and do only a part of the work
+                    self._restart()  # otherwise it would keep the lease with partial work
                     raise
                 finally:
                     beating.cancel()
@@ -76,14 +77,14 @@ class Caretaking:
                 self._restart()
 
     async def _keep_lease(self) -> None:
-        """Do so while the work begins, which may wait for peers; the next look tells the rest."""
+        """Renew the lease while the work is starting, which may wait for peers."""
         while True:
             await asyncio.sleep(BEAT_S)
             with suppress(AeorError):
                 await bridge.run(self._store.beat, self._url)
 
     async def run(self) -> None:
-        """Look again and again, and soon if the caretaker does not answer."""
+        """Check the lease periodically, and sooner if the leader does not respond."""
         doubt = self._node.caretaker.is_doubted
         while True:
             with suppress(TimeoutError):
@@ -94,9 +95,9 @@ class Caretaking:
             await asyncio.sleep(_PAUSE_S)
 
     async def hear(self) -> None:
-        """Take part in what other processes do, soon after they did it.
+        """Follow the commits of other processes as they happen.
 
-        Event streams and links need that; each request asks by itself.
+        Event streams and peer connections need this. Each request catches up by itself.
         """
         while True:
             if self._news is not None:
@@ -106,7 +107,7 @@ class Caretaking:
             await self.look()
 
     async def _follow(self, news: News) -> None:
-        """Do so until the connection is lost."""
+        """Follow the notifications until the connection is lost."""
         loop, heard = asyncio.get_running_loop(), asyncio.Event()
 
         def take() -> None:

@@ -1,10 +1,10 @@
-"""Keeps the certificate of a node with ``--tls auto``: makes it, stores it, shows it, renews it.
+"""Issues, stores, serves and renews the certificate of a node with ``--tls auto``.
 
-    DATA/node.pem    the node's key, its certificate and that of the authority; mode 0600
+    DATA/node.pem    the node's key, its certificate and the CA certificate; mode 0600
 
-It is renewed when a third of its life is left, when the node has got a name or an address that is
-not in it, and when the clock was set so that it is not valid. Open connections stay as they are. A
-crash leaves the old file or the new one, and either will do.
+The certificate is renewed when a third of its lifetime is left, when the node has a name or
+address that it does not cover, and when a clock change has made it invalid. Open connections are
+not affected. A crash leaves either the old file or the new one, and both are usable.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from aeorsync.runtime.disk.durable import write_once
 from aeorsync.runtime.log import get_logger
 
 LOOK_S: Final = 60.0
-"""Seconds between two looks at the clock and at the addresses of the machine."""
+"""Seconds between checks of the clock and the machine's addresses."""
 
 log = get_logger(__name__)
 
@@ -53,12 +53,12 @@ class OwnCertificate:
         self._shown: NodeCertificate | None = None
 
     async def renew(self, revoked_until: int = 0) -> None:
-        """Make a certificate, if there is none that will do.
+        """Issue a certificate unless the current one is usable.
 
-        ``revoked_until`` is for a new key; see `Authority.issue`.
+        ``revoked_until`` applies to a new key; see `Authority.issue`.
 
         Raises:
-            StartupError: It cannot be stored.
+            StartupError: The certificate cannot be stored.
         """
         fresh = await bridge.run(self._look, revoked_until)
         if fresh is self._shown:
@@ -76,7 +76,7 @@ class OwnCertificate:
                 log.warning("certificate not renewed; tries again", reason=error.message)
 
     def _look(self, revoked_until: int) -> NodeCertificate:
-        """Return a certificate that will do: the present one, or one that was made now."""
+        """Return the current certificate if it is usable, or else a newly issued one."""
         shown = self._shown or self._stored()
         now, names = datetime.fromtimestamp(self._wall.now_ms() / 1000, UTC), [*self._names()]
         if shown is None:

@@ -1,4 +1,4 @@
-"""Puts the route table together: the API, what is there for other systems, and the document."""
+"""Builds the route table: the API, the compatibility routes and the OpenAPI document."""
 
 from typing import Final
 

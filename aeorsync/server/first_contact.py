@@ -1,4 +1,4 @@
-"""Decides whether to trust the node that a new one joins, whose authority it cannot know yet."""
+"""Establishes trust in the node to join, whose certificate authority is not known yet."""
 
 from aeorsync.cluster.members.join import Dial, as_startup_errors, dialer
 from aeorsync.config.settings import Exit
@@ -9,7 +9,7 @@ from aeorsync.remote.trust import trust_cluster
 
 
 class UnknownAuthorityError(StartupError):
-    """Nobody has said yet whether the authority of the cluster to join is the right one."""
+    """The user has not confirmed the certificate authority of the cluster to join."""
 
     def __init__(self, address: str, fingerprint: str) -> None:
         text = (
@@ -19,19 +19,19 @@ class UnknownAuthorityError(StartupError):
         )
         super().__init__(text, Exit.TLS)
         self.fingerprint = fingerprint
-        # What somebody at a terminal has to decide.
+        # The confirmation prompt for a user at a terminal.
         self.question = trust_prompt(address, fingerprint)
 
 
 async def dial_first(address: str, given: str | None, dial: Dial) -> Dial:
-    """Return what connects to the node that is to be joined, and trusts nobody else there.
+    """Return a `Dial` that connects to the node to join and trusts only its CA.
 
-    ``given`` is the fingerprint of its authority, if somebody gave it. ``dial`` connects to nodes
-    whose certificates are trusted already.
+    ``given`` is the CA fingerprint, if the user supplied one. ``dial`` connects to nodes whose
+    certificates are already trusted.
 
     Raises:
-        UnknownAuthorityError: The authority is unknown, and no fingerprint was given.
-        StartupError: The authority has another fingerprint, or the node does not answer.
+        UnknownAuthorityError: The CA is unknown, and no fingerprint was supplied.
+        StartupError: The CA has a different fingerprint, or the node does not respond.
     """
     if not address.startswith("https:"):
         return dial

@@ -1,10 +1,11 @@
-"""Tells a client that has only stopped sending from one that has left.
+"""Distinguishes a client that has half-closed its connection from one that has left.
 
 A client may shut down its sending side after a request, and still read the response (RFC 9112,
-9.6). To the server that looks like a closed connection until it sends something: only a client
-that has left answers with a reset. So the request goes on, and the socket is checked for a reset.
-If the response is slow to begin, ``100 Continue`` is sent as a probe. Work for a client that has
-left thus still ends within a second. HTTP/1.0 has no such probe, so there the work is completed.
+9.6). To the server this looks like a closed connection until it sends something: only a client
+that has left responds with a reset. The request therefore continues, and the socket is checked for
+a reset. If the response is slow to start, ``100 Continue`` is sent as a probe, so work for a
+client that has left still ends within a second. HTTP/1.0 has no such probe, so the work is
+completed there.
 """
 
 import asyncio

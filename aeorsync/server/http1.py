@@ -1,21 +1,20 @@
-"""Serves HTTP/1.1 on one connection: uvicorn's protocol, with limits on what a client may use.
+"""Serves HTTP/1.1 on one connection: uvicorn's protocol, with limits on each client.
 
-    head or trailers      at most `limits.MAX_HEAD` bytes and `limits.MAX_FIELDS` fields
-    waiting requests      at most `limits.MAX_WAITING`
-    connections           at most `most_connections`; a new one replaces the one idle for longest
-    head                  complete `HEAD_SECONDS` after its first byte, or after connecting
-    body                  at most `BODY_SECONDS` from one byte to the next
-    body after an answer  complete within `UNWANTED_SECONDS`; then the connection closes
-    reading an answer     at least `MIN_SENT` bytes in `SEND_SECONDS`, or the rest
+    head or trailers       at most `limits.MAX_HEAD` bytes and `limits.MAX_FIELDS` fields
+    pipelined requests     at most `limits.MAX_WAITING`
+    connections            at most `max_connections`; a new one replaces the longest idle one
+    head                   complete `HEAD_SECONDS` after its first byte, or after connecting
+    body                   at most `BODY_SECONDS` from one byte to the next
+    body after a response  complete within `UNWANTED_SECONDS`; then the connection closes
+    reading a response     at least `MIN_SENT` bytes in `SEND_SECONDS`, or the rest
 
-A client that exceeds a limit gets an error in JSON, and the connection is closed. If an answer is
-being sent at that time, the client gets the whole answer instead of the error. If a body breaks
-off, the handler of the request is told that the client has disconnected, and its own answer is
-sent.
+A client that exceeds a limit gets a JSON error, and the connection is closed. If a response is in
+progress, the client gets that whole response instead. If a body is truncated, the request handler
+sees a disconnect, and its own response is sent.
 
-A head that a proxy and this server could read in different ways is refused, too. If the proxy
-finds another host, or another end of the body, a client could smuggle a request past it
-(RFC 9112, 3.2 and 6.1). Answers are sent by `server.response`.
+A head that a proxy and this server could parse differently is also rejected. If the proxy finds
+another host, or another end of the body, a client could smuggle a request past it (RFC 9112, 3.2
+and 6.1). `server.response` sends the responses.
 """
 
 import asyncio
@@ -53,13 +52,13 @@ MIN_SENT = 16 * limits.KIB
 IDLE_SECONDS = 1.0
 """Connections that are idle for less are not closed for a new one: a request may be on its way."""
 LINGER_SECONDS = 1.0
-"""How long a client may read why it was refused, before what it still sends resets it."""
+"""Time for a client to read an error response before further data causes a reset."""
 UNWANTED_SECONDS = 300.0
-"""How long the rest of a body is read after the answer; then the connection is closed."""
+"""Time to drain the rest of a body after the response, before the connection closes."""
 RESERVED_FILES = 160
-"""Files that connections leave to the process, for packs, the database and peers."""
+"""File descriptors that are reserved for packs, the database and peers."""
 _TOLD = 16
-"""Connections over the limit that get an error answer; further ones are closed without one."""
+"""Number of connections over the limit that get an error response; the rest are aborted."""
 
 _DISCONNECT = {"type": "http.disconnect"}
 
@@ -78,7 +77,7 @@ HELD_SECONDS: Final = 0.5
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """The error answer that a connection gets before it is closed."""
+    """The error response that is sent before a connection is closed."""
 
     status: int
     code: str
@@ -128,7 +127,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._in_body = False
         self._size = 0
         self._fields = 0
-        # Bytes received since the parser last reported anything: at most so many it holds back.
+        # Bytes received since the last parser callback; an upper bound on its buffer.
         self._pending = 0
         # Bytes of the body that have not arrived, if the head says how long it is.
         self._left = 0
@@ -141,7 +140,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._deadline: TimerHandle | None = None
         self._sending: TimerHandle | None = None
         self._lingering: TimerHandle | None = None
-        self._taken = 0  # what `_progress` said when it was last asked
+        self._taken = 0  # the last value of `_progress`
         # When the connection began to wait for the next request.
         self.since = self.loop.time()
 
@@ -189,7 +188,7 @@ class BoundedProtocol(HttpToolsProtocol):
         if self._watcher is not None:
             self._watcher.cancel()
         self._sender = self._watcher = None
-        self._long_body = None  # the two refer to each other, and would wait for a search
+        self._long_body = None  # breaks a reference cycle
         running, self._running = self._running, None
         if running is not None and not running.response_complete:
             running.disconnected = True  # uvicorn tells only the last request
@@ -214,7 +213,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._close()
 
     def shutdown(self) -> None:
-        """End after the present answer; call this again and again until the connection is gone."""
+        """Close after the current response; call repeatedly until the connection is gone."""
         if self.transport.is_closing():
             # TLS would wait until the client closes, too, which an idle one never does.
             self._forget_sending()
@@ -270,12 +269,12 @@ class BoundedProtocol(HttpToolsProtocol):
         self._size = self._fields = 0
 
     def on_url(self, url: bytes) -> None:
-        """Take a part of the request line."""
+        """Receive a part of the request line."""
         self._count(len(url))
         super().on_url(url)
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        """Take a field of the head; trailers are counted and dropped."""
+        """Receive a header field; trailers are counted and dropped."""
         self._fields += 1
         self._count(len(name) + len(value) + len(b": \r\n"))
         if self._in_head:
@@ -307,7 +306,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._size = self._fields = self._pending = 0
 
     def on_body(self, body: bytes) -> None:
-        """Take a part of the body."""
+        """Receive a part of the body."""
         self._pending = 0
         self._left -= len(body)
         super().on_body(body)
@@ -336,7 +335,7 @@ class BoundedProtocol(HttpToolsProtocol):
             message = _DISCONNECT if self._cut_off is cycle else await cycle.receive()
             body, cycle.body = cycle.body, cast("bytearray", RequestBody())
             if message["type"] == "http.disconnect" and body and not cycle.response_complete:
-                # What came before the end is kept: a client may go on where it was interrupted.
+                # Deliver the data received so far, so that the client can resume.
                 return {"type": "http.request", "body": bytes(body), "more_body": True}
             return message
 
@@ -432,7 +431,7 @@ class BoundedProtocol(HttpToolsProtocol):
             self.cut()
 
     def cut(self) -> None:
-        """End the connection now; by a reset if the client lacks a part of an answer."""
+        """Close the connection now, with a reset if part of a response is undelivered."""
         if self._progress()[1]:
             end_by_reset(self.transport)
         self.transport.abort()
@@ -596,7 +595,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         return self._rest.room
 
     def buffer_updated(self, nbytes: int) -> None:
-        """Take bytes that were written to the buffer."""
+        """Process the bytes that were written to the buffer."""
         self.heard_at = self._connection.loop.time()
         self._rest.note(nbytes)
         if self._rest.is_due:
@@ -609,7 +608,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
             self._timer = self._connection.loop.call_later(HELD_SECONDS, self._save)
 
     def borrow(self, lender: Lender | None) -> None:
-        """Take the memory for a large buffer from ``lender`` from now on; None for no such."""
+        """Get the memory for a large buffer from ``lender`` from now on; None to disable."""
         self._save()
         self._lender = lender
 

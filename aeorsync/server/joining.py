@@ -1,15 +1,15 @@
-"""Joins another cluster while the node runs, by the same steps as a start with ``--join``.
+"""Joins another cluster at run time, with the same steps as a start with ``--join``.
 
-    this node         the other one    then
-    ---------         -------------    ----
-    is a member       any              the two are linked
-    is alone          any              this node joins, and takes over the other's signing key
-    has companions    is alone         the other one is told to join this cluster
-    has companions    has, too         this node joins if a person agreed, without its companions
+    this node         the other node    result
+    ---------         --------------    ------
+    is a member       any               the two are linked
+    is standalone     any               this node joins, and adopts the other's signing key
+    has peers         is standalone     the other node is asked to join this cluster
+    has peers         has peers         this node joins without its peers, if a user agreed
 
 To join, the node stores the grant in its data folder and restarts within its process. That start
-carries the grant out (`server.background`). So after a crash at any moment, the node has either
-no trace of the join, or all that it takes to finish it.
+completes the join (`server.background`). After a crash at any point, the node therefore has either
+no trace of the join, or everything that it needs to finish it.
 """
 
 import asyncio
@@ -64,13 +64,13 @@ from aeorsync.storage.data_folder import DataFolder
 from aeorsync.wire.peers import JoiningReply, JoiningRequest, PeerTerms
 
 _PASS_S: Final = 60
-"""Life of the token with which the other node may join this cluster."""
+"""Lifetime of the token with which the other node may join this cluster."""
 _RESTART_S: Final = 20
 _PAUSE_S: Final = 0.1
 
 
 class _MemberShown(msgspec.Struct, frozen=True):
-    """A member in the answer of another node."""
+    """A member in another node's response."""
 
     node_id: int
     is_self: bool = False
@@ -78,7 +78,7 @@ class _MemberShown(msgspec.Struct, frozen=True):
 
 
 class _MembersShown(msgspec.Struct, frozen=True):
-    """The members in the answer of another node."""
+    """The member list in another node's response."""
 
     items: list[_MemberShown]
 
@@ -99,16 +99,16 @@ class Joiner:
     _has_joined: bool = False
 
     async def join(self, request: JoiningRequest, *, is_host: bool = False) -> JoiningReply:
-        """Make one cluster of this node's and that of another node.
+        """Merge this node's cluster with that of another node.
 
-        If this raises, nothing has changed on this node, except that a node which was told to join
-        and may have done so keeps its link.
+        If this raises, nothing has changed on this node, except that the link is kept to a node
+        that was asked to join and may have done so.
 
-        With ``is_host``, the other node joins this one's cluster if both are alone, and a node
-        that is alone brings its files along without further consent.
+        With ``is_host``, the other node joins this node's cluster if both are standalone, and a
+        standalone node brings its files along without further consent.
 
         Raises:
-            WouldMergeError: A person has to agree first.
+            WouldMergeError: A user must agree first.
         """
         if self._lock.locked() or self._has_joined:
             raise BusyError("this node is joining a cluster already")
@@ -185,7 +185,7 @@ class Joiner:
         granted = msgspec.structs.replace(granted, settled=self.settings.join, terms=terms)
         await bridge.run(folder.grant, granted)
         self._has_joined = True
-        # Whoever asks after the answer whether the node is ready must not meet its last moments.
+        # A readiness check after the response must not reach the instance that is stopping.
         self.gate.close()
         self.restart()
         name = tokens.SigningKey.from_text(granted.signing_key).fingerprint
@@ -194,11 +194,11 @@ class Joiner:
     async def _invite(
         self, remote: PeerClient, request: JoiningRequest, *, is_host: bool
     ) -> JoiningReply:
-        """Tell the other node, which is alone, to join this cluster.
+        """Ask the other node, which is standalone, to join this cluster.
 
         Raises:
-            NotFoundError: It cannot do that while it runs.
-            WouldMergeError: It has files of its own, and no person agreed that they come along.
+            NotFoundError: The node cannot join at run time.
+            WouldMergeError: The node has its own files, and no user agreed to merge them.
         """
         now = SystemClock().now_ms() // 1000
         address, terms = remote.connection.address, _terms(request)
@@ -216,7 +216,7 @@ class Joiner:
         terms = msgspec.structs.replace(terms, start_time=UNSET)
         async with self._linked_ahead(address, terms, node_id):
             await remote.connection.call("POST", "/sync/joining", msgspec.json.encode(order))
-        # Its address is the one that works from here, whatever it has called itself meanwhile.
+        # Use the address that works from here, whatever the node has advertised since.
         await self.member.add_peer(address, terms, node_id)
         await _until_ready(remote)
         return JoiningReply(address, node_id, self.data.key.fingerprint, is_restarting=False)
@@ -225,9 +225,10 @@ class Joiner:
     async def _linked_ahead(
         self, address: str, terms: PeerTerms, node_id: int
     ) -> AsyncIterator[None]:
-        """Store the terms of a link before its node joins, and take them back if it refuses.
+        """Store a link's settings before its node joins, and roll them back if it refuses.
 
-        Joining makes a link without filters, which a lost answer or a crash would leave so.
+        Joining creates a link without filters, which would remain after a lost response or a
+        crash.
         """
         if terms == NO_TERMS:
             yield
@@ -257,7 +258,7 @@ def _terms(request: JoiningRequest) -> PeerTerms:
 
 
 async def _until_ready(remote: PeerClient) -> None:
-    """Wait until a node that restarts answers again, but not for ever: it is a member already."""
+    """Wait for a restarting node, with a timeout: it is already a member."""
     with suppress(TimeoutError):
         async with asyncio.timeout(_RESTART_S):
             while True:
@@ -268,7 +269,7 @@ async def _until_ready(remote: PeerClient) -> None:
 
 
 async def _is_alone(remote: PeerClient) -> bool:
-    """Return whether a node has no companions. An AeorDB node lists none, and joins nobody."""
+    """Return whether a node is standalone; False for an AeorDB node, which cannot join."""
     try:
         answer = await remote.connection.call("GET", "/sync/members")
         shown = msgspec.json.decode(answer, type=_MembersShown)

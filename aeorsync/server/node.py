@@ -84,10 +84,10 @@ class Ready:
     joined: str | None  # URL of the node that admitted it to a cluster during this start
     shares_keys: bool  # whether the API keys of that node are valid here
     is_open: bool  # whether auth is disabled
-    # Address of the web console; where ``root_key`` is set, a link that signs in once. None if the
-    # console is off.
+    # The URL of the web console; with ``root_key``, a one-time sign-in link. None if the console
+    # is disabled.
     console: str | None = None
-    # That of the cluster's authority, if it signed the certificate of this node.
+    # The fingerprint of the cluster's CA, if that signed this node's certificate.
     fingerprint: str | None = None
 
 
@@ -300,12 +300,12 @@ async def _start(
 
 
 async def _stop(node: Node, supervisor: Supervisor, web: WebServer) -> None:
-    """End all that a node does by itself and for others."""
+    """Stop the node's background work and request handling."""
     node.bus.close()
     node.files.collector.stop()
     if node.search is not None:
         node.search.close()
-    while supervisor.names:  # the caretaker may begin more meanwhile
+    while supervisor.names:  # the leader may start more in the meantime
         await supervisor.stop(supervisor.names[-1])
     await node.member.stop()
     await node.forwarder.close()
@@ -315,7 +315,7 @@ async def _stop(node: Node, supervisor: Supervisor, web: WebServer) -> None:
 
 
 def _listeners(data: Data) -> tuple[Bus[Committed], Counters]:
-    """Return what hears of each commit: event streams and links, and the counters."""
+    """Return the commit listeners: the bus for event streams and links, and the counters."""
     bus: Bus[Committed] = Bus()
     data.repository.listen(bus.publish_threadsafe)
     counters = Counters()

@@ -1,9 +1,9 @@
-"""Opens the data folder with its store and keys, and joins a cluster before that if told to.
+"""Opens the data folder with its store and keys, after joining a cluster if configured.
 
-The keys may come from an identity file, which several machines share. That file is made for new
-data only. A missing file beside old data means that a volume is not mounted, or that nobody copied
-the file to this machine: with new keys, the node would be in a cluster of its own, and behind a
-load balancer each second login would fail.
+The keys may come from an identity file, which several machines share. That file is created only
+for new data. A missing file next to existing data means that a volume is not mounted, or that the
+file was not copied to this machine. With new keys, the node would form its own cluster, and every
+second login behind a load balancer would fail.
 """
 
 import contextlib
@@ -79,14 +79,14 @@ class Data:
 
 @dataclass(frozen=True, slots=True)
 class IdentityKeys:
-    """What an identity file has."""
+    """The keys in an identity file."""
 
     file: Path
     identity: Identity
     new_root_key: str | None  # the root key, if this start made the file; it cannot be shown again
 
     def begin(self, repository: Repository) -> SigningKey:
-        """Return the signing key with which the node goes on; refuse data of another key."""
+        """Return the node's signing key; reject data that belongs to another key."""
         key = SigningKey.from_text(self.identity.signing_key)
         try:
             go_on_with(repository, key, self.file)
@@ -174,7 +174,7 @@ async def _open_folder(
 
 
 async def _approach(settings: Settings, address: str, dial: Dial) -> tuple[Settings, Dial]:
-    """Find out whom to trust at the node to join, and trade a short code for a token there."""
+    """Establish trust in the node to join, and redeem an invitation code for a token."""
     name, secret = settings.name or gethostname(), settings.join_token or ""
     token, known = await redeem_code(address, secret, settings.fingerprint, name)
     settings = msgspec.structs.replace(settings, join_token=token, fingerprint=known)
@@ -182,7 +182,7 @@ async def _approach(settings: Settings, address: str, dial: Dial) -> tuple[Setti
 
 
 def _dial(settings: Settings) -> Dial:
-    """Return what connects to nodes before this one knows its cluster's authority."""
+    """Return the `Dial` to use before this node knows its cluster's CA."""
     if settings.cluster_ca is None:
         return dial
     trust = load_trust(settings.cluster_ca)
@@ -308,7 +308,7 @@ def _load_keys(
 
 
 def _unshown(folder: DataFolder, accounts: Accounts) -> str | None:
-    """Return the root key that this start, or one that failed, has made; None if there is none."""
+    """Return the root key that this start or a failed one created, if there is one."""
     text = folder.unshown_key()
     with contextlib.suppress(UnauthorizedError):  # it is no key
         record = None if text is None else accounts.find(text)

@@ -30,7 +30,7 @@ log = get_logger(__name__)
 
 
 class Reloader:
-    """Compares the settings that the node runs with to those in its files."""
+    """Compares the running settings with those in the configuration files."""
 
     def __init__(self, settings: Settings, reread: Reread, shown: ssl.SSLContext | None) -> None:
         """Remember the present settings; ``shown`` is the TLS context, None without TLS."""
@@ -47,7 +47,7 @@ class Reloader:
         self.asked.set()
 
     async def following(self) -> Settings:
-        """Wait until a signal comes and the settings have changed, and return the new ones."""
+        """Wait for a reload that requires a restart, and return the settings to use."""
         while True:
             await self.asked.wait()
             self.asked.clear()

@@ -1,18 +1,17 @@
-"""Sends the answer to a request, and differs from uvicorn in some cases.
+"""Sends the response to a request. It differs from uvicorn in these cases:
 
 long part, chunked coding    is written without copying it behind its length
 long file                    is written by the thread that reads it (`runtime.socket_writer`)
-no length, HTTP/1.0          is sent without chunks and ends with the connection; if the answer
-                             breaks off, the connection is reset
-error before the whole       waits a moment for the rest of the body, because few clients and
-body has arrived             proxies read an answer while they still send
-100 Continue to a proxy      is sent late or not at all once the body is there, because some
+no length, HTTP/1.0          is sent without chunks and ends with the connection; if the
+                             response is interrupted, the connection is reset
+error before the whole       waits briefly for the rest of the body, because few clients and
+body has arrived             proxies read a response while they are still sending
+100 Continue to a proxy      is delayed or omitted once the body has arrived, because some
                              versions of HAProxy drop data that arrives in the same packet
-header names of WebDAV       are sent as its clients spell them: some compare them by letters
-any answer before the        is the last one on its connection, because the next bytes may be the
-whole body has arrived       rest of the body or a new request. They are read and dropped before
-                             the connection closes; otherwise a client that still sends would never
-                             read the answer
+header names of WebDAV       keep their usual case, because some clients are case-sensitive
+any response before the      is the last on its connection, because the next bytes may be the
+whole body has arrived       rest of the body or a new request. They are drained before the
+                             connection closes, so that a sending client reads the response
 """
 
 import asyncio
@@ -37,10 +36,10 @@ CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 _OF_PROXIES: Final = frozenset({b"x-forwarded-for", b"forwarded", b"via"})
 
 SIGN_SECONDS = 0.5
-"""How long an answer may take before a proxy gets ``100 Continue`` although the body is there. Our
-clients take it as a sign of life, for which they wait a second and a half."""
+"""Delay before a proxy gets ``100 Continue`` although the body has arrived. aeorsync clients treat
+it as a heartbeat, for which they wait 1.5 seconds."""
 HEAR_SECONDS = 2.0
-"""How long an error answer waits for the rest of the request's body."""
+"""How long an error response waits for the rest of the request body."""
 _LONG_PIECE: Final = 64 * limits.KIB
 
 _clock: Final = SystemClock()
@@ -65,12 +64,12 @@ def _date(seconds: int) -> tuple[bytes, bytes]:
 
 
 def date_field() -> tuple[bytes, bytes]:
-    """Return the date of an answer that is sent now."""
+    """Return the Date header for a response that is sent now."""
     return _date(_clock.now_ms() // 1000)
 
 
 def end_by_reset(transport: asyncio.Transport, *, resets: bool = True) -> None:
-    """Have a connection end by a reset, also if this process is killed; or in order again."""
+    """Make a connection end with a reset, even if this process is killed; or undo that."""
     wire = transport.get_extra_info("socket")
     if wire is not None and wire.fileno() >= 0:
         wire.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", resets, 0))
@@ -127,7 +126,7 @@ class Sender:
 
     @asynccontextmanager
     async def outlets(self, *, is_light: bool = False) -> AsyncIterator[SocketWriter | None]:
-        """Implement `runtime.socket_writer.Outlets`, for answers that state their length."""
+        """Implement `runtime.socket_writer.Outlets`, for responses with a known length."""
         outlet = await self._outlet(is_light=is_light)
         if outlet is None:
             yield None
@@ -164,7 +163,7 @@ class Sender:
         return has_length and is_open and is_plain and (is_light or not Sender._is_lent)
 
     def hold_sign(self) -> None:
-        """Delay ``100 Continue`` to a proxy, so that it is not sent together with the answer."""
+        """Delay ``100 Continue`` to a proxy, so that it is not sent with the response."""
         cycle = self._cycle
         is_due = cycle.waiting_for_100_continue and not cycle.more_body
         if is_due and _is_forwarded(cycle.scope["headers"]):
@@ -176,7 +175,7 @@ class Sender:
             self._cycle.transport.write(CONTINUE)
 
     def break_off(self) -> None:
-        """Reset the connection if the client could take a part of the answer for all of it."""
+        """Reset the connection if the client could mistake a partial response for all of it."""
         if self._is_unframed and not self._cycle.response_complete:
             self._cycle.transport.abort()  # closing would tell a client over TLS that all has come
 
