@@ -149,7 +149,7 @@ def process_url(settings: Settings, port: int, seen_at: str | None) -> str:
     if seen_at is None or is_loopback(seen_at):
         seen_at = "localhost"
     elif is_loopback(host):
-        text = f"processes on other machines cannot reach {host}: name a URL by --own-url"
+        text = f"processes on other machines cannot reach {host}: specify a URL with --own-url"
         raise StartupError(text, Exit.CONFIG)
     host = seen_at if host in _ANY else host
     scheme = "https" if settings.has_tls else "http"
