@@ -191,7 +191,7 @@ def srv_peers(settings: Settings, member: Member) -> SrvPeers:
 # Scheduled tasks
 
 
-def keeping_time(node: Node, look_s: float = _LOOK_S) -> Callable[[], Awaitable[None]]:
+def keeping_time(node: Node, poll_s: float = _LOOK_S) -> Callable[[], Awaitable[None]]:
     """Return a background loop that submits tasks when they are due."""
 
     async def loop() -> None:
@@ -203,7 +203,7 @@ def keeping_time(node: Node, look_s: float = _LOOK_S) -> Callable[[], Awaitable[
             await bridge.run(node.repository.store.room.keep)
             await pressed.look()
             await spare.look()
-            await asyncio.sleep(look_s)
+            await asyncio.sleep(poll_s)
             now_ms = node.wall.now_ms()
             if node.wall.monotonic() - rested > _REST_S:
                 rested = node.wall.monotonic()
@@ -228,10 +228,10 @@ class _Pressed:
         node: Node,
         cron: str,
         is_pressed: Callable[[], bool],
-        most_s: float = _MAX_PRESSED_S,
+        max_pause_s: float = _MAX_PRESSED_S,
     ) -> None:
         self._node = node
-        self._most_s = most_s
+        self._most_s = max_pause_s
         self._cron = cron
         self._is_pressed = is_pressed
         self._pause_s = _PRESSED_S
@@ -286,8 +286,8 @@ def watching_keys(node: Node) -> Callable[[], Awaitable[None]]:
     """Return a background loop that keeps `ExposedKeys.found` up to date."""
 
     async def loop() -> None:
-        told: set[TreePath] = set()
-        with node.bus.listen(1) as news:
+        logged: set[TreePath] = set()
+        with node.bus.listen(1) as commit_events:
             while True:
                 began = node.wall.monotonic()
                 while await bridge.run(node.files.exposed.step):
@@ -295,11 +295,11 @@ def watching_keys(node: Node) -> Callable[[], Awaitable[None]]:
                     await asyncio.sleep(node.wall.monotonic() - began)
                     began = node.wall.monotonic()
                 paths = {one.path for one in node.files.exposed.found if one.is_valid}
-                for path in sorted(paths - told):
+                for path in sorted(paths - logged):
                     log.error("a key of this cluster lies among its files", path=path)
-                told = paths
+                logged = paths
                 await asyncio.sleep(_KEYS_PAUSE_S)
-                async for _ in news:
+                async for _ in commit_events:
                     break
                 else:
                     return
