@@ -153,26 +153,26 @@ class Joiner:
                         text = f"{address} cannot join while it runs; start it with --join"
                         raise BadRequestError(f"{text}; nothing was changed") from error
             merge = request.merge or (is_host and is_alone)
-            wish = msgspec.structs.replace(
+            join_settings = msgspec.structs.replace(
                 self.settings, join=address, join_token=token, merge=merge
             )
-            return await self._enter(wish, dial, remote, request)
+            return await self._enter(join_settings, dial, remote, request)
         finally:
             await remote.close()
 
     async def _enter(
-        self, wish: Settings, dial: Dial, remote: PeerClient, request: JoiningRequest
+        self, join_settings: Settings, dial: Dial, remote: PeerClient, request: JoiningRequest
     ) -> JoiningReply:
         """Join the cluster of the other node."""
-        if wish.identity_file is not None:
+        if join_settings.identity_file is not None:
             raise ConflictError(
-                f"this node has its keys from {wish.identity_file}: put the signing key of the"
+                f"this node has its keys from {join_settings.identity_file}: put the signing key of the"
                 " other cluster there, and start it with --join; nothing was changed"
             )
         address, terms, key = remote.connection.address, _terms(request), self.data.key
-        ask = partial(ask_to_join, wish, self.gate, self.member.node_id, self.port, dial)
+        ask = partial(ask_to_join, join_settings, self.gate, self.member.node_id, self.port, dial)
         folder, repository = self.folder, self.data.repository
-        granted = await join_existing(wish, folder, repository, None, dial, ask)
+        granted = await join_existing(join_settings, folder, repository, None, dial, ask)
         if isinstance(terms.direction, str):
             # The other node cannot read anything here before this one has its key.
             await set_remote_direction(remote, self.member.node_id, terms.direction)
@@ -271,8 +271,8 @@ async def _until_ready(remote: PeerClient) -> None:
 async def _is_alone(remote: PeerClient) -> bool:
     """Return whether a node is standalone; False for an AeorDB node, which cannot join."""
     try:
-        answer = await remote.connection.call("GET", "/sync/members")
-        shown = msgspec.json.decode(answer, type=_MembersShown)
+        response = await remote.connection.call("GET", "/sync/members")
+        shown = msgspec.json.decode(response, type=_MembersShown)
     except (NotFoundError, *UNREADABLE):
         return False
     return all(one.is_self or one.removed_at is not None for one in shown.items)
