@@ -110,10 +110,10 @@ def run(
         with contextlib.ExitStack() as stack:
             listeners = [stack.enter_context(listener) for listener in listen(settings)]
 
-            def serve(chosen: Settings, tell: Callable[[Ready], None]) -> Settings | None:
+            def serve(chosen: Settings, on_ready: Callable[[Ready], None]) -> Settings | None:
                 try:
                     return uvloop.run(
-                        _serve(chosen, listeners, tell, reread or (lambda: settings))
+                        _serve(chosen, listeners, on_ready, reread or (lambda: settings))
                     )
                 finally:
                     signal.signal(signal.SIGHUP, signal.SIG_IGN)
@@ -135,24 +135,24 @@ def _serve_on(
     """
     begun: list[Ready] = []
 
-    def tell(ready: Ready) -> None:
+    def on_ready(ready: Ready) -> None:
         begun.append(ready)
         if ready.root_key:  # the rest was announced at the first start
             announce(ready)
 
-    following = serve(settings, announce)
-    while following is not None:
+    next_settings = serve(settings, announce)
+    while next_settings is not None:
         begun.clear()
         give_back(also_old=True)  # the node that ran before, with its caches
         try:
-            settings, following = following, serve(following, tell)
+            settings, next_settings = next_settings, serve(next_settings, on_ready)
         except AeorError as error:
-            if begun or following is settings:
+            if begun or next_settings is settings:
                 raise
             log.warning(
                 "cannot run with the new settings; goes on as before", reason=error.message
             )
-            following = settings
+            next_settings = settings
 
 
 async def _serve(
@@ -168,35 +168,35 @@ async def _serve(
         loop.add_signal_handler(number, stop.set)
     gate = StartupGate(SystemClock())
     web = make_server(settings, gate)
-    rereading = Reloader(settings, reread, web.config.ssl)
-    loop.add_signal_handler(signal.SIGHUP, rereading.asked.set)
+    reloader = Reloader(settings, reread, web.config.ssl)
+    loop.add_signal_handler(signal.SIGHUP, reloader.asked.set)
     async with contextlib.AsyncExitStack() as stack:
         stack.push_async_callback(web.stop)
         stack.callback(gate.close)
         await web.start(listeners)
         port = listeners[0].getsockname()[1]
-        ready = await _start(stack, settings, gate, port, web, rereading.restart)
+        ready = await _start(stack, settings, gate, port, web, reloader.restart)
         search_seldom()
         announce(ready)
         await bridge.run(DataFolder(ready.data).forget_unshown)
         log.info("ready", url=ready.url, data=str(ready.data), node=ready.node_id)
-        following = await _until_stopped(stop, rereading)
+        next_settings = await _until_stopped(stop, reloader)
         log.info("stopping", data=str(ready.data))
     log.info("stopped")
-    if following is not None and rereading.asked.is_set():  # while the last requests ended
-        rereading.restart()
-        following = await rereading.following()
-    return None if stop.is_set() else following
+    if next_settings is not None and reloader.asked.is_set():  # while the last requests ended
+        reloader.restart()
+        next_settings = await reloader.following()
+    return None if stop.is_set() else next_settings
 
 
-async def _until_stopped(stop: asyncio.Event, rereading: Reloader) -> Settings | None:
+async def _until_stopped(stop: asyncio.Event, reloader: Reloader) -> Settings | None:
     """Wait until the node is told to stop; returns the new settings if it is to restart."""
-    wish = asyncio.create_task(stop.wait())
-    change = asyncio.create_task(rereading.following())
-    await asyncio.wait({wish, change}, return_when=asyncio.FIRST_COMPLETED)
-    wish.cancel()
+    stopped = asyncio.create_task(stop.wait())
+    change = asyncio.create_task(reloader.following())
+    await asyncio.wait({stopped, change}, return_when=asyncio.FIRST_COMPLETED)
+    stopped.cancel()
     change.cancel()
-    return None if wish.done() else change.result()
+    return None if stopped.done() else change.result()
 
 
 async def _start(
