@@ -198,8 +198,8 @@ class Sender:
         cycle.default_headers = [date_field()]
         self._fields = message.get("headers", ())
         if cycle.scope["path"].startswith("/dav"):
-            told = message["headers"]
-            message["headers"] = [(_OF_WEBDAV.get(name, name), text) for name, text in told]
+            headers = message["headers"]
+            message["headers"] = [(_OF_WEBDAV.get(name, name), text) for name, text in headers]
         if cycle.more_body:
             # Some clients and proxies skip the rest of the body and send the next request.
             cycle.keep_alive = False
