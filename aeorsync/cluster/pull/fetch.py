@@ -396,7 +396,7 @@ def receive(
     ]
     if hashes is not None:
         for chunk, data in zip(stored, plain, strict=True):
-            hashes.take(chunk.id, data)
+            hashes.add_chunk(chunk.id, data)
         hashes.advance()
     return ReceivedChunks(verified, bad)
 

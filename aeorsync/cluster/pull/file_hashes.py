@@ -72,7 +72,7 @@ class FileHashes:
         for name in dict.fromkeys(track.names):
             self._by_chunk.setdefault(name, []).append(track)
 
-    def take(self, name: bytes, plain: Buffer) -> None:
+    def add_chunk(self, name: bytes, plain: Buffer) -> None:
         """Add a verified and stored chunk to all files that contain it."""
         for track in self._by_chunk.get(name, ()):
             with self._lock:

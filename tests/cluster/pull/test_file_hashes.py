@@ -30,7 +30,7 @@ def fed(repository: Repository, claimed: Content, names: list[bytes]) -> FileHas
     """After these chunks of the file have come."""
     told = FileHashes(repository, [claimed], dict.fromkeys(ids_of(repository, "/big"), 1))
     for name in names:
-        told.take(name, repository.plain_chunk(name))
+        told.add_chunk(name, repository.plain_chunk(name))
         told.advance()
     return told
 
