@@ -365,7 +365,7 @@ class NodeSession:
         if ahead is None and context.acknowledge is not None and context.defaults.auto_sync:
             taken = await context.acknowledge(peer.link, report)
             taken = msgspec.structs.replace(taken, hears=sorted(context.direct_sources()))
-            self._notes.take(taken, is_awaited=is_awaited)
+            self._notes.queue_acknowledgement(taken, is_awaited=is_awaited)
         return msgspec.structs.replace(report, is_comparable=not peer.link.is_filtered)
 
     async def _pull_records(self) -> None:
@@ -463,7 +463,7 @@ class CycleReporter:
         is_awaited, self._is_awaited = self._is_awaited, False
         return is_awaited
 
-    def take(self, taken: Taken, *, is_awaited: bool) -> None:
+    def queue_acknowledgement(self, taken: Taken, *, is_awaited: bool) -> None:
         """Queue an acknowledgement, unless the same one was already sent."""
         if taken != self._sent_ack:
             self._pending_ack = taken
