@@ -81,7 +81,7 @@ class Guarantees:
         self._links = links
         self._policies, self._roles = context.repository.policies, roles
         context.acknowledge, context.record_acknowledgement = (
-            self.vote.take,
+            self.vote.acknowledge_pull,
             self.acknowledged,
         )
         self._times = CommitTimes(context.wall, context.repository.head.seq)

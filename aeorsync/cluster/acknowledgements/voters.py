@@ -338,7 +338,7 @@ class OwnVote:
         self._votes = self._has_crashed = False
         self._pulled_from.clear()
 
-    async def take(self, link: LinkRecord, report: Report) -> Taken:
+    async def acknowledge_pull(self, link: LinkRecord, report: Report) -> Taken:
         """Record a finished pull from the stored cursor; return the acknowledgement to send."""
         if not report.is_partial and link.start_time is None:
             await self.record_complete_pull(link.peer_id)
