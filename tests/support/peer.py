@@ -169,7 +169,7 @@ class FakePeer(httpx.AsyncBaseTransport):
                 reply = await self.offers.receive_chunks(self.repository, frames())
             else:
                 offer = await read_offer(frames())
-                reply = await self.offers.take(self.repository, offer, self.stance)
+                reply = await self.offers.receive_offer(self.repository, offer, self.stance)
                 reply = self.reply(msgspec.structs.replace(reply, node_id=self.node_id))
         except AeorError as error:
             return answer(error.status, msgspec.json.encode({"error": error.message}))

@@ -41,7 +41,7 @@ async def take_offer(call: Call) -> Json[OfferReply]:
     sender = offer.header.node_id
     policy = node.member.push_policy(sender)
     await node.member.links.record_peer_filters(offer.header)
-    reply = await node.offers.take(node.repository, offer, policy)
+    reply = await node.offers.receive_offer(node.repository, offer, policy)
     link = node.member.links.by_node_id(sender)
     if link is not None and reply.receipt is not None and not reply.problem_count:
         link.status.note_offer()

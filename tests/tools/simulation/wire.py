@@ -193,7 +193,7 @@ class Wire:
 
         async def answer() -> OfferReply:
             offer = await read_offer(_frames(body))
-            return await self._offers.take(self._server, offer, self._stance)
+            return await self._offers.receive_offer(self._server, offer, self._stance)
 
         return await self._push(answer)
 
