@@ -231,7 +231,7 @@ class _Pressed:
         max_pause_s: float = _MAX_PRESSED_S,
     ) -> None:
         self._node = node
-        self._most_s = max_pause_s
+        self._max_pause_s = max_pause_s
         self._cron = cron
         self._is_pressed = is_pressed
         self._pause_s = _PRESSED_S
@@ -245,7 +245,7 @@ class _Pressed:
                 self._pause_s = _PRESSED_S
         elif now >= self._next_at:
             self._next_at = now + self._pause_s
-            self._pause_s = min(2 * self._pause_s, self._most_s)
+            self._pause_s = min(2 * self._pause_s, self._max_pause_s)
             await _ask(self._node, "gc", {}, self._cron)
 
 
