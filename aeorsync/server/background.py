@@ -99,7 +99,7 @@ class Background:
         caretaking = Caretaking(self.node, store, url, self._work, restart)
         await caretaking.look()
         self.supervisor.start("caretaker", caretaking.run)
-        self.supervisor.start("news", caretaking.hear)
+        self.supervisor.start("news", caretaking.follow_other_processes)
 
     async def _work(self) -> None:
         node, supervisor = self.node, self.supervisor

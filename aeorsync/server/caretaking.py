@@ -94,7 +94,7 @@ class Caretaking:
             await self.look()
             await asyncio.sleep(_PAUSE_S)
 
-    async def hear(self) -> None:
+    async def follow_other_processes(self) -> None:
         """Follow the commits of other processes as they happen.
 
         Event streams and peer connections need this. Each request catches up by itself.
