@@ -44,11 +44,11 @@ class Caretaking:
         self._restart = restart
         self._is_working = False
         self._news: News | None = None
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     async def look(self) -> None:
         """Determine the leader, and start the work if this process is the leader."""
-        async with self._turn:
+        async with self._lock:
             try:
                 if self._news is None:
                     self._news = await bridge.run(self._store.news)
