@@ -60,7 +60,7 @@ class OwnCertificate:
         Raises:
             StartupError: The certificate cannot be stored.
         """
-        fresh = await bridge.run(self._look, revoked_until)
+        fresh = await bridge.run(self._usable_certificate, revoked_until)
         if fresh is self._shown:
             return
         self._shown = fresh
@@ -75,7 +75,7 @@ class OwnCertificate:
             except StartupError as error:
                 log.warning("certificate not renewed; tries again", reason=error.message)
 
-    def _look(self, revoked_until: int) -> NodeCertificate:
+    def _usable_certificate(self, revoked_until: int) -> NodeCertificate:
         """Return the current certificate if it is usable, or else a newly issued one."""
         shown = self._shown or self._stored()
         now, names = datetime.fromtimestamp(self._wall.now_ms() / 1000, UTC), [*self._names()]
