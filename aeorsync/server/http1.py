@@ -140,7 +140,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._deadline: TimerHandle | None = None
         self._sending: TimerHandle | None = None
         self._lingering: TimerHandle | None = None
-        self._taken = 0  # the last value of `_progress`
+        self._last_progress = 0  # the last value of `_progress`
         # When the connection began to wait for the next request.
         self.since = self.loop.time()
 
@@ -217,8 +217,8 @@ class BoundedProtocol(HttpToolsProtocol):
         if self.transport.is_closing():
             # TLS would wait until the client closes, too, which an idle one never does.
             self._forget_sending()
-            before, (self._taken, is_waiting) = self._taken, self._progress()
-            if self._taken == before and not is_waiting:
+            before, (self._last_progress, is_waiting) = self._last_progress, self._progress()
+            if self._last_progress == before and not is_waiting:
                 self.transport.abort()
         elif self._running is not None or self.since + IDLE_SECONDS <= self.loop.time():
             super().shutdown()
@@ -398,7 +398,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def _watch_sending(self) -> None:
         """Set the deadline for the client to read the sent data, if any may be waiting."""
         if self._sending is None and self in self.connections and self._may_hold_data():
-            self._taken = self._progress()[0]
+            self._last_progress = self._progress()[0]
             self._sending = self.loop.call_later(SEND_SECONDS, self._end_sending)
 
     def _may_hold_data(self) -> bool:
@@ -425,7 +425,7 @@ class BoundedProtocol(HttpToolsProtocol):
 
     def _end_sending(self) -> None:
         self._sending = None
-        if self._progress()[0] - self._taken >= MIN_SENT:
+        if self._progress()[0] - self._last_progress >= MIN_SENT:
             self._watch_sending()
         elif self._may_hold_data():
             self.cut()
