@@ -150,7 +150,7 @@ class BoundedProtocol(HttpToolsProtocol):
         """Accept the connection or refuse it; asyncio calls this."""
         super().connection_made(transport)
         excess = len(self.connections) - most_connections()
-        if excess > 0 and self._make_room():
+        if excess > 0 and self._evict_idle():
             self._watch()
         elif excess > _TOLD:
             self.transport.abort()
@@ -159,7 +159,7 @@ class BoundedProtocol(HttpToolsProtocol):
         else:
             self._watch()
 
-    def _make_room(self) -> bool:
+    def _evict_idle(self) -> bool:
         """Close the connection that is idle for longest, if it is idle for `IDLE_SECONDS`."""
         latest = self.loop.time() - IDLE_SECONDS
         others = (other for other in self.connections if isinstance(other, BoundedProtocol))
