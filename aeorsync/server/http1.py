@@ -180,7 +180,7 @@ class BoundedProtocol(HttpToolsProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Cancel all timers; asyncio calls this when the connection has ended."""
-        self._forget_deadline()
+        self._cancel_deadline()
         self._forget_sending()
         if self._lingering is not None:
             # Otherwise the timer would keep the connection in memory until it fires.
@@ -318,7 +318,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._pending = self._left = 0
         self._in_body = False
         self._long_body = None
-        self._forget_deadline()
+        self._cancel_deadline()
         super().on_message_complete()
         if self._is_leaving:
             self._close()
@@ -466,7 +466,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def _refuse(self, refusal: Refusal) -> None:
         """Stop reading, send the error unless the last request gets its own answer, and close."""
         self._is_refused = True
-        self._forget_deadline()
+        self._cancel_deadline()
         self.flow.pause_reading()
         cycle = cast("RequestResponseCycle | None", self.cycle)
         if cycle is not None and not cycle.response_complete:
@@ -495,14 +495,14 @@ class BoundedProtocol(HttpToolsProtocol):
         """Set the deadline for the next part of a request, if the client has to send one."""
         is_idle = self.cycle is None or self.cycle.response_complete
         if self._in_body:
-            self._forget_deadline()
+            self._cancel_deadline()
             self._deadline = self.loop.call_later(BODY_SECONDS, self._end_body)
         elif not (self._in_head or is_idle):
-            self._forget_deadline()
+            self._cancel_deadline()
         elif self._deadline is None:
             self._deadline = self.loop.call_later(HEAD_SECONDS, self._end_head)
 
-    def _forget_deadline(self) -> None:
+    def _cancel_deadline(self) -> None:
         if self._deadline is not None:
             self._deadline.cancel()
             self._deadline = None
