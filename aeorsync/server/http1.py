@@ -181,7 +181,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """Cancel all timers; asyncio calls this when the connection has ended."""
         self._cancel_deadline()
-        self._forget_sending()
+        self._cancel_send_timer()
         if self._lingering is not None:
             # Otherwise the timer would keep the connection in memory until it fires.
             self._lingering.cancel()
@@ -216,7 +216,7 @@ class BoundedProtocol(HttpToolsProtocol):
         """Close after the current response; call repeatedly until the connection is gone."""
         if self.transport.is_closing():
             # TLS would wait until the client closes, too, which an idle one never does.
-            self._forget_sending()
+            self._cancel_send_timer()
             before, (self._last_progress, is_waiting) = self._last_progress, self._progress()
             if self._last_progress == before and not is_waiting:
                 self.transport.abort()
@@ -392,7 +392,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def resume_writing(self) -> None:
         """Let the application go on; asyncio calls this when the send buffer has room."""
         if not self.transport.is_closing():
-            self._forget_sending()
+            self._cancel_send_timer()
         super().resume_writing()
 
     def _watch_sending(self) -> None:
@@ -418,7 +418,7 @@ class BoundedProtocol(HttpToolsProtocol):
         flow = sockets.Flow() if wire is None else sockets.flow(wire)
         return flow.taken or -held, bool(held or flow.unsent or flow.is_sending)
 
-    def _forget_sending(self) -> None:
+    def _cancel_send_timer(self) -> None:
         if self._sending is not None:
             self._sending.cancel()
             self._sending = None
