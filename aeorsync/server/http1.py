@@ -509,7 +509,7 @@ class BoundedProtocol(HttpToolsProtocol):
 
     def _end_body(self) -> None:
         self._deadline = None
-        silent_at = BODY_SECONDS + (self._long_body.heard_at if self._long_body else 0.0)
+        silent_at = BODY_SECONDS + (self._long_body.last_read_at if self._long_body else 0.0)
         if self.flow.read_paused:
             self._watch()  # the client waits for us, because reading is paused
         elif silent_at > self.loop.time():
@@ -586,7 +586,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         self._owes = False
         self._timer: asyncio.TimerHandle | None = None
         # When the last byte came, by the clock of the event loop.
-        self.heard_at = connection.loop.time()
+        self.last_read_at = connection.loop.time()
         self._read_with(self)
 
     def get_buffer(self, sizehint: int) -> memoryview:
@@ -596,7 +596,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
 
     def buffer_updated(self, nbytes: int) -> None:
         """Process the bytes that were written to the buffer."""
-        self.heard_at = self._connection.loop.time()
+        self.last_read_at = self._connection.loop.time()
         self._rest.note(nbytes)
         if self._rest.is_due:
             self._hand_over()
