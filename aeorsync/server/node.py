@@ -185,14 +185,14 @@ async def _serve(
     log.info("stopped")
     if next_settings is not None and reloader.asked.is_set():  # while the last requests ended
         reloader.restart()
-        next_settings = await reloader.following()
+        next_settings = await reloader.next_settings()
     return None if stop.is_set() else next_settings
 
 
 async def _until_stopped(stop: asyncio.Event, reloader: Reloader) -> Settings | None:
     """Wait until the node is told to stop; returns the new settings if it is to restart."""
     stopped = asyncio.create_task(stop.wait())
-    change = asyncio.create_task(reloader.following())
+    change = asyncio.create_task(reloader.next_settings())
     await asyncio.wait({stopped, change}, return_when=asyncio.FIRST_COMPLETED)
     stopped.cancel()
     change.cancel()

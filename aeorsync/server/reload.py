@@ -46,7 +46,7 @@ class Reloader:
         self._must_restart = True
         self.asked.set()
 
-    async def following(self) -> Settings:
+    async def next_settings(self) -> Settings:
         """Wait for a reload that requires a restart, and return the settings to use."""
         while True:
             await self.asked.wait()
