@@ -52,7 +52,7 @@ class Reloader:
             await self.asked.wait()
             self.asked.clear()
             try:
-                settings = await bridge.run(self._look)
+                settings = await bridge.run(self._reload)
             except StartupError as error:
                 log.warning("settings not taken; all stays as it was", reason=error.message)
             else:
@@ -62,7 +62,7 @@ class Reloader:
             if self._must_restart:
                 return self._settings
 
-    def _look(self) -> Settings | None:
+    def _reload(self) -> Settings | None:
         """Read the settings, load the certificate, and return the settings if they changed.
 
         Blocking.
