@@ -169,7 +169,7 @@ async def _serve(
     gate = StartupGate(SystemClock())
     web = make_server(settings, gate)
     reloader = Reloader(settings, reread, web.config.ssl)
-    loop.add_signal_handler(signal.SIGHUP, reloader.asked.set)
+    loop.add_signal_handler(signal.SIGHUP, reloader.reload_requested.set)
     async with contextlib.AsyncExitStack() as stack:
         stack.push_async_callback(web.stop)
         stack.callback(gate.close)
@@ -183,7 +183,7 @@ async def _serve(
         next_settings = await _until_stopped(stop, reloader)
         log.info("stopping", data=str(ready.data))
     log.info("stopped")
-    if next_settings is not None and reloader.asked.is_set():  # while the last requests ended
+    if next_settings is not None and reloader.reload_requested.is_set():  # while the last requests ended
         reloader.restart()
         next_settings = await reloader.next_settings()
     return None if stop.is_set() else next_settings

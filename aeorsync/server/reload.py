@@ -34,7 +34,7 @@ class Reloader:
 
     def __init__(self, settings: Settings, reread: Reread, shown: ssl.SSLContext | None) -> None:
         """Remember the present settings; ``shown`` is the TLS context, None without TLS."""
-        self.asked = asyncio.Event()
+        self.reload_requested = asyncio.Event()
         self._settings = replace(settings, merge=False)
         self._reread = reread
         self._shown = shown
@@ -44,13 +44,13 @@ class Reloader:
     def restart(self) -> None:
         """Have the node restart, with the present settings unless they have changed."""
         self._must_restart = True
-        self.asked.set()
+        self.reload_requested.set()
 
     async def next_settings(self) -> Settings:
         """Wait for a reload that requires a restart, and return the settings to use."""
         while True:
-            await self.asked.wait()
-            self.asked.clear()
+            await self.reload_requested.wait()
+            self.reload_requested.clear()
             try:
                 settings = await bridge.run(self._reload)
             except StartupError as error:
