@@ -343,7 +343,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._running, self._sender = cycle, sender
 
         async def serve(scope: Any, *_: object) -> None:  # noqa: ANN401 - passed on
-            sender.hold_sign()
+            sender.delay_continue()
             scope["extensions"] = {
                 socket_writer.EXTENSION: sender.outlets,
                 long_body.EXTENSION: self._lending,

@@ -162,7 +162,7 @@ class Sender:
         is_plain = cycle.transport.get_extra_info("sslcontext") is None
         return has_length and is_open and is_plain and (is_light or not Sender._is_lent)
 
-    def hold_sign(self) -> None:
+    def delay_continue(self) -> None:
         """Delay ``100 Continue`` to a proxy, so that it is not sent with the response."""
         cycle = self._cycle
         is_due = cycle.waiting_for_100_continue and not cycle.more_body
