@@ -168,9 +168,9 @@ class Sender:
         is_due = cycle.waiting_for_100_continue and not cycle.more_body
         if is_due and _is_forwarded(cycle.scope["headers"]):
             cycle.waiting_for_100_continue = False
-            asyncio.get_running_loop().call_later(SIGN_SECONDS, self._sign)
+            asyncio.get_running_loop().call_later(SIGN_SECONDS, self._send_continue)
 
-    def _sign(self) -> None:
+    def _send_continue(self) -> None:
         if not (self._cycle.response_started or self._cycle.transport.is_closing()):
             self._cycle.transport.write(CONTINUE)
 
