@@ -17,7 +17,7 @@ from aeorsync.core.replication.topology import Topology
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.node_facts import NodeFacts
 
-_USUAL_PORT: Final = int(next(one.default for one in SETTINGS if one.name == "port"))
+_DEFAULT_PORT: Final = int(next(one.default for one in SETTINGS if one.name == "port"))
 _RESOLVE_S: Final = 2.0
 _INNER: Final = ("docker", "br-", "veth", "virbr", "cni", "podman", "lxc")
 """Name prefixes of the host-only interfaces for containers and virtual machines."""
@@ -123,7 +123,7 @@ def own_facts(settings: Settings, port: int) -> NodeFacts:
     """
     host, url = socket.gethostname(), known_url(settings, port)
     return NodeFacts(
-        name=settings.name or (host if port == _USUAL_PORT else f"{host}:{port}"),
+        name=settings.name or (host if port == _DEFAULT_PORT else f"{host}:{port}"),
         addresses=() if url is None else (url,),
         version=__version__,
         zone=settings.zone or None,
