@@ -19,7 +19,7 @@ from aeorsync.storage.records.node_facts import NodeFacts
 
 _DEFAULT_PORT: Final = int(next(one.default for one in SETTINGS if one.name == "port"))
 _RESOLVE_S: Final = 2.0
-_INNER: Final = ("docker", "br-", "veth", "virbr", "cni", "podman", "lxc")
+_VIRTUAL_INTERFACES: Final = ("docker", "br-", "veth", "virbr", "cni", "podman", "lxc")
 """Name prefixes of the host-only interfaces for containers and virtual machines."""
 log = get_logger(__name__)
 _ANY = ("0.0.0.0", "::", "127.0.0.1", "::1", "localhost")  # noqa: S104
@@ -96,7 +96,7 @@ async def nearby(settings: Settings) -> str:
 def _lan_address() -> str | None:
     """Return the IPv4 address that others most likely reach, else an IPv6 one."""
     try:
-        adapters = [one for one in ifaddr.get_adapters() if not one.name.startswith(_INNER)]
+        adapters = [one for one in ifaddr.get_adapters() if not one.name.startswith(_VIRTUAL_INTERFACES)]
     except OSError:
         return None
     found = [
