@@ -36,7 +36,7 @@ def own_url(settings: Settings, port: int) -> str:
     return f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}"
 
 
-def spellings(networks: Iterable[str]) -> list[str]:
+def with_ipv4_mapped(networks: Iterable[str]) -> list[str]:
     """Return networks with the IPv6 form that IPv4 addresses have on an IPv6 socket."""
     found = []
     for network in map(ip_network, networks):

@@ -24,7 +24,7 @@ from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.errors import StartupError
 from aeorsync.runtime.log import get_logger
-from aeorsync.server.addresses import spellings
+from aeorsync.server.addresses import with_ipv4_mapped
 from aeorsync.server.endpoints import endpoints
 from aeorsync.server.http1 import IDLE_SECONDS, BoundedProtocol, most_connections
 from aeorsync.storage.data_folder import DataFolder
@@ -144,7 +144,7 @@ def make_server(settings: Settings, gate: StartupGate) -> WebServer:
             # Rate limits and audits use the client's address. Only trusted proxies may state it;
             # any other client could claim any address.
             proxy_headers=bool(settings.trusted_proxies),
-            forwarded_allow_ips=spellings(settings.trusted_proxies),
+            forwarded_allow_ips=with_ipv4_mapped(settings.trusted_proxies),
             timeout_keep_alive=KEEP_ALIVE_SECONDS,
             ssl_certfile=settings.tls_cert,
             ssl_keyfile=settings.tls_key,
