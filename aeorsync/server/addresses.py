@@ -131,7 +131,7 @@ def own_facts(settings: Settings, port: int) -> NodeFacts:
     )
 
 
-def answers_at(settings: Settings, port: int) -> str:
+def advertised_url(settings: Settings, port: int) -> str:
     """Return the URL to advertise to peers, without a host if only the peer can know it."""
     url = own_url(settings, port)
     if settings.advertise_url or settings.host not in _ANY:

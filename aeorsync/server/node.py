@@ -55,7 +55,7 @@ from aeorsync.runtime.resources import (
     search_seldom,
     share_arenas,
 )
-from aeorsync.server.addresses import answers_at, known_url, nearby, own_facts, own_url
+from aeorsync.server.addresses import advertised_url, known_url, nearby, own_facts, own_url
 from aeorsync.server.background import Background, open_search, srv_peers
 from aeorsync.server.joining import Joiner
 from aeorsync.server.open_data import Data, open_data, peer_token
@@ -227,7 +227,7 @@ async def _start(
         sync_interval_s=settings.sync_interval,
         versionless=AeordbPeers(data.repository, aeordb_book, seal_secret, wall),
         own_url=own_url(settings, port),
-        answers_at=answers_at(settings, port),
+        answers_at=advertised_url(settings, port),
         facts=own_facts(settings, port),
         stats=sync_stats,
         commits=bus,
