@@ -63,7 +63,7 @@ _MAX_PRESSED_S: Final = 86_400.0
 """The initial and the maximum pause between collections on a full disk."""
 _MAX_SPARE_S: Final = 3600.0
 """Longest pause between two collections because files belong elsewhere."""
-_SETTLE_S: Final = 600
+_STARTUP_GRACE_S: Final = 600
 """Seconds after startup during which no overdue collection starts, to save resources."""
 _LOOK_S: Final = 10.0
 _REST_S: Final = 120.0
@@ -213,7 +213,7 @@ def keeping_time(node: Node, poll_s: float = _LOOK_S) -> Callable[[], Awaitable[
                 resources.give_back()
             for item in due(node.tasks.timetable.all(), looked_ms, now_ms, node.gc_interval):
                 await _ask(node, item.task_type, item.args, item.id)
-            if node.wall.monotonic() - began > _SETTLE_S and await _is_overdue(node, now_ms):
+            if node.wall.monotonic() - began > _STARTUP_GRACE_S and await _is_overdue(node, now_ms):
                 await _ask(node, "gc", {}, OVERDUE)
             looked_ms = now_ms
 
