@@ -65,7 +65,7 @@ _MAX_SPARE_S: Final = 3600.0
 """Longest pause between two collections because files belong elsewhere."""
 _STARTUP_GRACE_S: Final = 600
 """Seconds after startup during which no overdue collection starts, to save resources."""
-_LOOK_S: Final = 10.0
+_POLL_S: Final = 10.0
 _REST_S: Final = 120.0
 _KEYS_PAUSE_S: Final = 1.0
 """Seconds between scans of newly written files for exposed keys."""
@@ -191,7 +191,7 @@ def srv_peers(settings: Settings, member: Member) -> SrvPeers:
 # Scheduled tasks
 
 
-def keeping_time(node: Node, poll_s: float = _LOOK_S) -> Callable[[], Awaitable[None]]:
+def keeping_time(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitable[None]]:
     """Return a background loop that submits tasks when they are due."""
 
     async def loop() -> None:
