@@ -66,7 +66,7 @@ _MAX_SPARE_S: Final = 3600.0
 _STARTUP_GRACE_S: Final = 600
 """Seconds after startup during which no overdue collection starts, to save resources."""
 _POLL_S: Final = 10.0
-_REST_S: Final = 120.0
+_CACHE_TRIM_S: Final = 120.0
 _KEYS_PAUSE_S: Final = 1.0
 """Seconds between scans of newly written files for exposed keys."""
 
@@ -205,7 +205,7 @@ def keeping_time(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitable[
             await spare.look()
             await asyncio.sleep(poll_s)
             now_ms = node.wall.now_ms()
-            if node.wall.monotonic() - rested > _REST_S:
+            if node.wall.monotonic() - rested > _CACHE_TRIM_S:
                 rested = node.wall.monotonic()
                 node.repository.rest()
                 node.files.sorted_folders.rest()
