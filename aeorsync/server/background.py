@@ -109,7 +109,7 @@ class Background:
         await open_task_queue(node)
         node.member.keeper.on_change = partial(announce_placement, node)
         supervisor.start("tasks", partial(node.tasks.serve, runner(node)))
-        supervisor.start("timetable", keeping_time(node))
+        supervisor.start("timetable", scheduler_loop(node))
         supervisor.start("srv", self.srv.run)
         purging = await bridge.run(self._purging)
         supervisor.start("purges", partial(purge_regularly, node.repository, purging))
@@ -191,7 +191,7 @@ def srv_peers(settings: Settings, member: Member) -> SrvPeers:
 # Scheduled tasks
 
 
-def keeping_time(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitable[None]]:
+def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitable[None]]:
     """Return a background loop that submits tasks when they are due."""
 
     async def loop() -> None:

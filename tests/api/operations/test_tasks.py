@@ -14,7 +14,7 @@ from aeorsync.api.operations.jobs import open_task_queue, runner
 from aeorsync.errors import FullError
 from aeorsync.runtime import resources
 from aeorsync.runtime.concurrency.supervisor import Supervisor
-from aeorsync.server.background import OVERDUE, PRESSED, due, keeping_time
+from aeorsync.server.background import OVERDUE, PRESSED, due, scheduler_loop
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.storage.records import tasks
 from aeorsync.storage.records.tasks import CronItem, TaskBook
@@ -214,7 +214,7 @@ def passing(
     node, looks = call.here.node, Mock()
     monkeypatch.setattr(resources, "give_back", Mock())  # what all tests made is much to search
     monkeypatch.setattr(type(node.repository.store.room), "keep", looks)
-    keeping = loop.get_loop().create_task(keeping_time(node, 0.002)())
+    keeping = loop.get_loop().create_task(scheduler_loop(node, 0.002)())
     call.run(pass_ms(0))
     yield pass_ms
     keeping.cancel()
