@@ -88,7 +88,7 @@ class Background:
 
         ``restart`` restarts the node within its process.
         """
-        self.supervisor.start("keys", watching_keys(self.node))
+        self.supervisor.start("keys", exposed_keys_loop(self.node))
         if self.settings.shared is None:
             await self._work()
             return
@@ -282,7 +282,7 @@ async def _ask(node: Node, task_type: str, args: dict[str, object], cron: str) -
         log.warning("task not begun", task=task_type, cron=cron, reason=error.message)
 
 
-def watching_keys(node: Node) -> Callable[[], Awaitable[None]]:
+def exposed_keys_loop(node: Node) -> Callable[[], Awaitable[None]]:
     """Return a background loop that keeps `ExposedKeys.found` up to date."""
 
     async def loop() -> None:
