@@ -197,8 +197,8 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
     async def loop() -> None:
         looked_ms = node.wall.now_ms()
         began = rested = node.wall.monotonic()
-        pressed = _Pressed(node, PRESSED, lambda: node.repository.store.room.is_pressed)
-        spare = _Pressed(node, SPARE, lambda: node.member.holdings.has_surplus, _MAX_SPARE_S)
+        pressed = _GcTrigger(node, PRESSED, lambda: node.repository.store.room.is_pressed)
+        spare = _GcTrigger(node, SPARE, lambda: node.member.holdings.has_surplus, _MAX_SPARE_S)
         while True:
             await bridge.run(node.repository.store.room.keep)
             await pressed.look()
@@ -220,7 +220,7 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
     return loop
 
 
-class _Pressed:
+class _GcTrigger:
     """Submits garbage collections with backoff while a condition, such as a full disk, holds."""
 
     def __init__(
