@@ -211,7 +211,7 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
                 node.files.sorted_folders.rest()
                 node.files.told.tidy()
                 resources.give_back()
-            for item in due(node.tasks.timetable.all(), looked_ms, now_ms, node.gc_interval):
+            for item in due_items(node.tasks.timetable.all(), looked_ms, now_ms, node.gc_interval):
                 await _ask(node, item.task_type, item.args, item.id)
             if node.wall.monotonic() - began > _STARTUP_GRACE_S and await _is_overdue(node, now_ms):
                 await _ask(node, "gc", {}, OVERDUE)
@@ -249,7 +249,7 @@ class _GcTrigger:
             await _ask(self._node, "gc", {}, self._cron)
 
 
-def due(items: list[CronItem], after_ms: int, now_ms: int, gc_interval: int) -> list[CronItem]:
+def due_items(items: list[CronItem], after_ms: int, now_ms: int, gc_interval: int) -> list[CronItem]:
     """Return the enabled items that fell due after ``after_ms`` and until now."""
     return [
         item

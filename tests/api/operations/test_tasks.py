@@ -14,7 +14,7 @@ from aeorsync.api.operations.jobs import open_task_queue, runner
 from aeorsync.errors import FullError
 from aeorsync.runtime import resources
 from aeorsync.runtime.concurrency.supervisor import Supervisor
-from aeorsync.server.background import OVERDUE, PRESSED, due, scheduler_loop
+from aeorsync.server.background import OVERDUE, PRESSED, due_items, scheduler_loop
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.storage.records import tasks
 from aeorsync.storage.records.tasks import CronItem, TaskBook
@@ -258,6 +258,6 @@ def test_without_an_interval_the_clock_collects_nothing() -> None:
         CronItem(id="c", task_type="cleanup", schedule="0 3 * * *"),
         CronItem(id="off", task_type="cleanup", schedule="0 3 * * *", enabled=False),
     ]
-    assert [item.id for item in due(items, 0, 24 * HOUR, 24)] == ["gc", "c"]
-    assert [item.id for item in due(items, 0, 24 * HOUR, 0)] == ["c"]
-    assert due(items, 5 * HOUR, 4 * HOUR, 24) == []
+    assert [item.id for item in due_items(items, 0, 24 * HOUR, 24)] == ["gc", "c"]
+    assert [item.id for item in due_items(items, 0, 24 * HOUR, 0)] == ["c"]
+    assert due_items(items, 5 * HOUR, 4 * HOUR, 24) == []
