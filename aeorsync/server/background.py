@@ -212,9 +212,9 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
                 node.files.told.tidy()
                 resources.give_back()
             for item in due_items(node.tasks.timetable.all(), looked_ms, now_ms, node.gc_interval):
-                await _ask(node, item.task_type, item.args, item.id)
+                await _submit_task(node, item.task_type, item.args, item.id)
             if node.wall.monotonic() - began > _STARTUP_GRACE_S and await _is_overdue(node, now_ms):
-                await _ask(node, "gc", {}, OVERDUE)
+                await _submit_task(node, "gc", {}, OVERDUE)
             looked_ms = now_ms
 
     return loop
@@ -246,7 +246,7 @@ class _GcTrigger:
         elif now >= self._next_at:
             self._next_at = now + self._pause_s
             self._pause_s = min(2 * self._pause_s, self._max_pause_s)
-            await _ask(self._node, "gc", {}, self._cron)
+            await _submit_task(self._node, "gc", {}, self._cron)
 
 
 def due_items(items: list[CronItem], after_ms: int, now_ms: int, gc_interval: int) -> list[CronItem]:
@@ -272,7 +272,7 @@ async def _is_overdue(node: Node, now_ms: int) -> bool:
     return abs(now_ms - last_ms) >= node.gc_interval * _HOUR_MS
 
 
-async def _ask(node: Node, task_type: str, args: dict[str, object], cron: str) -> None:
+async def _submit_task(node: Node, task_type: str, args: dict[str, object], cron: str) -> None:
     """Submit a task, unless the last one of the same item has not ended yet."""
     if any(task.cron == cron and task.is_open for task in node.tasks.all()):
         return
