@@ -19,7 +19,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.processes import BEAT_S, News
 from aeorsync.storage.shared.store import SharedStore
 
-_LOOK_S: Final = 1.0
+_POLL_S: Final = 1.0
 _PAUSE_S: Final = 0.5
 
 log = get_logger(__name__)
@@ -103,7 +103,7 @@ class Caretaking:
             if self._news is not None:
                 with suppress(AeorError):
                     await self._follow(self._news)
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_S)
             await self.look()
 
     async def _follow(self, news: News) -> None:
@@ -120,7 +120,7 @@ class Caretaking:
         try:
             while news.is_open:
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(_LOOK_S):
+                    async with asyncio.timeout(_POLL_S):
                         await heard.wait()
                 heard.clear()
                 await self._node.caretaker.catch_up()
