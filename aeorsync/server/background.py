@@ -92,11 +92,11 @@ class Background:
         if self.settings.shared is None:
             await self._work()
             return
-        from aeorsync.server.caretaking import Caretaking  # noqa: PLC0415  # needs psycopg
+        from aeorsync.server.caretaking import LeaderElection  # noqa: PLC0415  # needs psycopg
 
         store = cast("SharedStore", self.node.repository.store)
         url = process_url(self.settings, port, await bridge.run(store.own_address))
-        caretaking = Caretaking(self.node, store, url, self._work, restart)
+        caretaking = LeaderElection(self.node, store, url, self._work, restart)
         await caretaking.look()
         self.supervisor.start("caretaker", caretaking.run)
         self.supervisor.start("news", caretaking.follow_other_processes)

@@ -25,7 +25,7 @@ _PAUSE_S: Final = 0.5
 log = get_logger(__name__)
 
 
-class Caretaking:
+class LeaderElection:
     """Competes for the lease, and starts the leader's work once this process has it."""
 
     def __init__(

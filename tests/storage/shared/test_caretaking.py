@@ -4,14 +4,14 @@ from contextlib import suppress
 from unittest.mock import AsyncMock, Mock, patch
 
 from aeorsync.errors import UnavailableError
-from aeorsync.server.caretaking import Caretaking
+from aeorsync.server.caretaking import LeaderElection
 from tests.support.loops import until
 
 
 async def test_a_process_that_fails_while_it_takes_over_begins_anew() -> None:
     store = Mock(has_lost=False, beat=Mock(side_effect=["http://another", None]))
     work, restart = AsyncMock(side_effect=UnavailableError("the database went away")), Mock()
-    caretaking = Caretaking(Mock(), store, "http://this", work, restart)
+    caretaking = LeaderElection(Mock(), store, "http://this", work, restart)
     await caretaking.look()
     with suppress(UnavailableError):
         await caretaking.look()
@@ -25,5 +25,5 @@ async def test_the_lease_is_kept_while_the_work_takes_long_to_begin() -> None:
         await until(lambda: store.beat.call_count > 3)
 
     with patch("aeorsync.server.caretaking.BEAT_S", 0.001):
-        await Caretaking(Mock(), store, "http://this", work, restart).look()
+        await LeaderElection(Mock(), store, "http://this", work, restart).look()
     restart.assert_not_called()
