@@ -21,7 +21,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.disk.durable import write_once
 from aeorsync.runtime.log import get_logger
 
-LOOK_S: Final = 60.0
+CHECK_S: Final = 60.0
 """Seconds between checks of the clock and the machine's addresses."""
 
 log = get_logger(__name__)
@@ -69,7 +69,7 @@ class OwnCertificate:
     async def keep(self) -> None:
         """Renew the certificate whenever that is due; runs until cancelled."""
         while True:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(CHECK_S)
             try:
                 await self.renew()
             except StartupError as error:
