@@ -11,7 +11,7 @@ from aeorsync.api.console.pages import HOME
 from aeorsync.api.web import openapi
 from aeorsync.api.web.endpoint import Endpoint
 
-_OTHERS: Final = (
+_COMPATIBILITY_ROUTES: Final = (
     *(*active_debian_sync.routes, *dashboard.routes, *operations.routes),
     *(*my_events.routes, *share_links.routes),
 )
@@ -20,7 +20,7 @@ _OTHERS: Final = (
 
 def endpoints(*, has_console: bool = True) -> tuple[Endpoint, ...]:
     """Return the route table of a node, with or without its web console."""
-    rows = tuple(row for row in (*API, *_OTHERS) if has_console or not row.path.startswith(HOME))
+    rows = tuple(row for row in (*API, *_COMPATIBILITY_ROUTES) if has_console or not row.path.startswith(HOME))
     return (*rows, openapi.endpoint(rows))
 
 
