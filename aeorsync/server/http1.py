@@ -98,7 +98,7 @@ _SLOW = Refusal(
 _FULL = Refusal(503, UnavailableError.code, "too many connections are open; try again later")
 
 
-def most_connections() -> int:
+def max_connections() -> int:
     """Return how many connections may be open at a time, by our limit and the system's."""
     files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return min(limits.MAX_CONNECTIONS, max(files - RESERVED_FILES, files // 4))
@@ -149,7 +149,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def connection_made(self, transport: Transport) -> None:  # type: ignore[override]
         """Accept the connection or refuse it; asyncio calls this."""
         super().connection_made(transport)
-        excess = len(self.connections) - most_connections()
+        excess = len(self.connections) - max_connections()
         if excess > 0 and self._evict_idle():
             self._watch()
         elif excess > _MAX_REFUSED:

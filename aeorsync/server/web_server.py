@@ -26,7 +26,7 @@ from aeorsync.errors import StartupError
 from aeorsync.runtime.log import get_logger
 from aeorsync.server.addresses import with_ipv4_mapped
 from aeorsync.server.endpoints import endpoints
-from aeorsync.server.http1 import IDLE_SECONDS, BoundedProtocol, most_connections
+from aeorsync.server.http1 import IDLE_SECONDS, BoundedProtocol, max_connections
 from aeorsync.storage.data_folder import DataFolder
 
 DRAIN_SECONDS = 20
@@ -86,7 +86,7 @@ class WebServer:
     async def _await_room(self) -> None:
         """Wait until another handshake may begin; the oldest gives way after `IDLE_SECONDS`."""
         while len(self._handshakes) >= max(
-            most_connections() - len(self.state.connections), _SPARE_HANDSHAKES
+            max_connections() - len(self.state.connections), _SPARE_HANDSHAKES
         ):
             oldest, since = next(iter(self._handshakes.items()))
             if since + IDLE_SECONDS <= asyncio.get_running_loop().time():
