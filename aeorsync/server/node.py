@@ -118,13 +118,13 @@ def run(
                 finally:
                     signal.signal(signal.SIGHUP, signal.SIG_IGN)
 
-            _serve_on(settings, serve, announce)
+            _serve_with_restarts(settings, serve, announce)
             return Exit.OK
     except CorruptError as error:
         raise StartupError(error.message, Exit.DATA_UNUSABLE) from error
 
 
-def _serve_on(
+def _serve_with_restarts(
     settings: Settings,
     serve: Callable[[Settings, Callable[[Ready], None]], Settings | None],
     announce: Callable[[Ready], None],

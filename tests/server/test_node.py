@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 from aeorsync.config.settings import Settings, load
 from aeorsync.runtime.resources import search_seldom
-from aeorsync.server.node import _serve_on
+from aeorsync.server.node import _serve_with_restarts
 
 
 def test_a_restart_frees_the_node_that_ran_before() -> None:
@@ -18,5 +18,5 @@ def test_a_restart_frees_the_node_that_ran_before() -> None:
         former.append(weakref.ref(node))
         return settings if len(former) == 1 else None
 
-    _serve_on(load({}, {}), serve, Mock())
+    _serve_with_restarts(load({}, {}), serve, Mock())
     assert former[0]() is None
