@@ -138,7 +138,7 @@ async def _open_folder(
         keys = await bridge.run(identity_keys, settings, None)
         node_id = new_node_id()
         if settings.join:
-            settings, dial = await _approach(settings, settings.join, dial)
+            settings, dial = await _prepare_join(settings, settings.join, dial)
         granted = await ask_to_join(settings, gate, node_id, port, dial)
         was_there = folder.path.exists()
         folder.make()
@@ -158,7 +158,7 @@ async def _open_folder(
         try:
             keys = await bridge.run(identity_keys, settings, repository)
             if settings.join and not _has_joined(folder, repository, settings.join):
-                settings, dial = await _approach(settings, settings.join, dial)
+                settings, dial = await _prepare_join(settings, settings.join, dial)
             ask = partial(ask_to_join, settings, gate, repository.head.node, port, dial)
             identity = None if keys is None else keys.identity
             granted = await join_existing(settings, folder, repository, identity, dial, ask)
@@ -173,7 +173,7 @@ async def _open_folder(
 # Joining a cluster first
 
 
-async def _approach(settings: Settings, address: str, dial: Dial) -> tuple[Settings, Dial]:
+async def _prepare_join(settings: Settings, address: str, dial: Dial) -> tuple[Settings, Dial]:
     """Establish trust in the node to join, and redeem an invitation code for a token."""
     name, secret = settings.name or gethostname(), settings.join_token or ""
     token, known = await redeem_code(address, secret, settings.fingerprint, name)
