@@ -14,7 +14,7 @@ from typing import Final
 
 from uvicorn.protocols.http.httptools_impl import RequestResponseCycle
 
-from aeorsync.server.response import CONTINUE, OLD
+from aeorsync.server.response import CONTINUE, HTTP_1_0
 
 PROBE_SECONDS = 0.5
 """How long a response may take to begin before the probe is sent."""
@@ -38,7 +38,7 @@ class ResetWatcher:
         self._checking.cancel()
 
     def _probe(self, cycle: RequestResponseCycle) -> None:
-        may_probe = cycle.scope["http_version"] != OLD and not cycle.response_started
+        may_probe = cycle.scope["http_version"] != HTTP_1_0 and not cycle.response_started
         if may_probe and not self._transport.is_closing():
             self._transport.write(CONTINUE)
             self._checking.cancel()

@@ -41,7 +41,7 @@ from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.runtime import long_body, socket_writer, sockets
 from aeorsync.runtime.long_body import GATHERED, Lender, LongBody
 from aeorsync.server.half_close import ResetWatcher
-from aeorsync.server.response import OLD, Sender, date_field, end_by_reset
+from aeorsync.server.response import HTTP_1_0, Sender, date_field, end_by_reset
 from aeorsync.wire import limits
 from aeorsync.wire.limits import KIB
 
@@ -294,7 +294,7 @@ class BoundedProtocol(HttpToolsProtocol):
         if b"#" in self.url and DAV in self.url:
             # The parser drops what follows it, and WebDAV deletes a folder without a question.
             raise _RefusedError(_FRAGMENT)
-        if version == OLD:
+        if version == HTTP_1_0:
             self.expect_100_continue = False
         if len(self.pipeline) >= limits.MAX_WAITING:
             raise _RefusedError(_TOO_MANY)
@@ -543,14 +543,14 @@ def head_fault(version: str, fields: Iterable[tuple[bytes, bytes]]) -> Refusal |
         if name == b"host":
             hosts.append(value)
         elif name == b"transfer-encoding":
-            if version == OLD:
+            if version == HTTP_1_0:
                 return _OLD_CODED
             if value.strip(b" \t").lower() != b"chunked":
                 return _CODED
     if len(hosts) > 1:
         return _HOSTS
     if not hosts:
-        return None if version == OLD else _NO_HOST
+        return None if version == HTTP_1_0 else _NO_HOST
     return None if _HOST.match(hosts[0].strip(b" \t")) else _BAD_HOST
 
 

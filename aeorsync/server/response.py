@@ -30,7 +30,7 @@ from aeorsync.runtime.socket_writer import SocketWriter
 from aeorsync.wire import limits
 from aeorsync.wire.dates import print_date
 
-OLD: Final = "1.0"
+HTTP_1_0: Final = "1.0"
 """The version of HTTP that has neither chunks nor ``100 Continue``."""
 CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 _OF_PROXIES: Final = frozenset({b"x-forwarded-for", b"forwarded", b"via"})
@@ -203,7 +203,7 @@ class Sender:
         if cycle.more_body:
             # Some clients and proxies skip the rest of the body and send the next request.
             cycle.keep_alive = False
-        if cycle.scope["http_version"] == OLD and not any(
+        if cycle.scope["http_version"] == HTTP_1_0 and not any(
             name.lower() == b"content-length" for name, _ in message.get("headers", ())
         ):
             self._is_unframed, cycle.chunked_encoding = True, False
