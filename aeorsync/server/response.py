@@ -35,7 +35,7 @@ HTTP_1_0: Final = "1.0"
 CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 _OF_PROXIES: Final = frozenset({b"x-forwarded-for", b"forwarded", b"via"})
 
-SIGN_SECONDS = 0.5
+CONTINUE_DELAY_SECONDS = 0.5
 """Delay before a proxy gets ``100 Continue`` although the body has arrived. aeorsync clients treat
 it as a heartbeat, for which they wait 1.5 seconds."""
 HEAR_SECONDS = 2.0
@@ -168,7 +168,7 @@ class Sender:
         is_due = cycle.waiting_for_100_continue and not cycle.more_body
         if is_due and _is_forwarded(cycle.scope["headers"]):
             cycle.waiting_for_100_continue = False
-            asyncio.get_running_loop().call_later(SIGN_SECONDS, self._send_continue)
+            asyncio.get_running_loop().call_later(CONTINUE_DELAY_SECONDS, self._send_continue)
 
     def _send_continue(self) -> None:
         if not (self._cycle.response_started or self._cycle.transport.is_closing()):

@@ -90,13 +90,13 @@ async def test_http_1_0_gets_no_interim_answer_and_a_proxy_none_with_the_answer(
 ) -> None:
     direct = ASKS + b"Connection: close\r\n\r\n"
     forwarded = direct.replace(b"Host", b"X-Forwarded-For: ::1\r\nHost")
-    with patch.object(response, "SIGN_SECONDS", 30):
+    with patch.object(response, "CONTINUE_DELAY_SECONDS", 30):
         assert await site.hear(direct + b"abc") == [100, 200]
         assert await site.hear(direct.replace(b"1.1", b"1.0") + b"abc") == [200]
         assert await site.hear(forwarded + b"abc") == [200]
         assert await site.hear(forwarded, b"abc", after=1) == [100, 200]
     site.may_answer.clear()
-    with patch.object(response, "SIGN_SECONDS", 0.05):
+    with patch.object(response, "CONTINUE_DELAY_SECONDS", 0.05):
         reader, writer = await site.connect(forwarded + b"abc")
         assert statuses(await reader.readuntil(b"\r\n\r\n")) == [100]
     site.may_answer.set()
