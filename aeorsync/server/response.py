@@ -38,7 +38,7 @@ _OF_PROXIES: Final = frozenset({b"x-forwarded-for", b"forwarded", b"via"})
 CONTINUE_DELAY_SECONDS = 0.5
 """Delay before a proxy gets ``100 Continue`` although the body has arrived. aeorsync clients treat
 it as a heartbeat, for which they wait 1.5 seconds."""
-HEAR_SECONDS = 2.0
+DRAIN_SECONDS = 2.0
 """How long an error response waits for the rest of the request body."""
 _LONG_PIECE: Final = 64 * limits.KIB
 
@@ -188,7 +188,7 @@ class Sender:
         if self._cycle.waiting_for_100_continue:
             return
         with suppress(TimeoutError):
-            async with asyncio.timeout(HEAR_SECONDS):
+            async with asyncio.timeout(DRAIN_SECONDS):
                 while self._cycle.more_body:
                     if (await self._receive())["type"] == "http.disconnect":
                         return

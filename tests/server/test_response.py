@@ -124,10 +124,10 @@ async def test_a_refusal_waits_a_while_for_its_body_and_what_follows_half_of_one
     site: Site,
 ) -> None:
     site.app = REFUSING
-    with patch.object(response, "HEAR_SECONDS", 30), patch.object(http1, "LINGER_SECONDS", 0.5):
+    with patch.object(response, "DRAIN_SECONDS", 30), patch.object(http1, "LINGER_SECONDS", 0.5):
         sent = PUT + b"Content-Length: 6\r\n\r\n", b"abc", b"def" + GET % 1, b"junk\r\n"
         assert await site.hear(*sent, after=2) == [401, 401, 400]
-    with patch.object(response, "HEAR_SECONDS", 0.01):
+    with patch.object(response, "DRAIN_SECONDS", 0.01):
         rest = (GET % 1).ljust(96, b"a") + GET % 2
         answer = await site.say(PUT + b"Content-Length: 99\r\n\r\nabc", rest, after=1)
     assert (statuses(answer), b"connection: close" in answer) == ([401], True)
@@ -136,7 +136,7 @@ async def test_a_refusal_waits_a_while_for_its_body_and_what_follows_half_of_one
 async def test_who_sends_for_ever_what_is_not_wanted_is_let_go(site: Site) -> None:
     site.app = REFUSING
     with (
-        patch.object(response, "HEAR_SECONDS", 0.01),
+        patch.object(response, "DRAIN_SECONDS", 0.01),
         patch.object(http1, "UNWANTED_SECONDS", 0.2),
     ):
         _, writer = await site.connect(b"PUT / HTTP/1.0\r\nContent-Length: 99999999999\r\n\r\n")
