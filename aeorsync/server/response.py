@@ -33,7 +33,7 @@ from aeorsync.wire.dates import print_date
 HTTP_1_0: Final = "1.0"
 """The version of HTTP that has neither chunks nor ``100 Continue``."""
 CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
-_OF_PROXIES: Final = frozenset({b"x-forwarded-for", b"forwarded", b"via"})
+_PROXY_HEADERS: Final = frozenset({b"x-forwarded-for", b"forwarded", b"via"})
 
 CONTINUE_DELAY_SECONDS = 0.5
 """Delay before a proxy gets ``100 Continue`` although the body has arrived. aeorsync clients treat
@@ -233,4 +233,4 @@ class Sender:
 
 def _is_forwarded(fields: Iterable[tuple[bytes, bytes]]) -> bool:
     """Whether a request says that it came through a proxy."""
-    return any(name in _OF_PROXIES for name, _ in fields)
+    return any(name in _PROXY_HEADERS for name, _ in fields)
