@@ -406,7 +406,9 @@ class PushReceiver:
     def __init__(self) -> None:
         self._expected: dict[int, frozenset[bytes]] = {}
 
-    async def receive_offer(self, repository: Repository, offer: Offer, policy: PushPolicy) -> OfferReply:
+    async def receive_offer(
+        self, repository: Repository, offer: Offer, policy: PushPolicy
+    ) -> OfferReply:
         """Apply an offer, or request the missing chunks first.
 
         If the offer was applied, that is durable on return.

@@ -96,7 +96,9 @@ async def nearby(settings: Settings) -> str:
 def _lan_address() -> str | None:
     """Return the IPv4 address that others most likely reach, else an IPv6 one."""
     try:
-        adapters = [one for one in ifaddr.get_adapters() if not one.name.startswith(_VIRTUAL_INTERFACES)]
+        adapters = [
+            one for one in ifaddr.get_adapters() if not one.name.startswith(_VIRTUAL_INTERFACES)
+        ]
     except OSError:
         return None
     found = [

@@ -213,7 +213,9 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
                 resources.give_back()
             for item in due_items(node.tasks.timetable.all(), looked_ms, now_ms, node.gc_interval):
                 await _submit_task(node, item.task_type, item.args, item.id)
-            if node.wall.monotonic() - began > _STARTUP_GRACE_S and await _is_overdue(node, now_ms):
+            if node.wall.monotonic() - began > _STARTUP_GRACE_S and await _is_overdue(
+                node, now_ms
+            ):
                 await _submit_task(node, "gc", {}, OVERDUE)
             looked_ms = now_ms
 
@@ -249,7 +251,9 @@ class _GcTrigger:
             await _submit_task(self._node, "gc", {}, self._cron)
 
 
-def due_items(items: list[CronItem], after_ms: int, now_ms: int, gc_interval: int) -> list[CronItem]:
+def due_items(
+    items: list[CronItem], after_ms: int, now_ms: int, gc_interval: int
+) -> list[CronItem]:
     """Return the enabled items that fell due after ``after_ms`` and until now."""
     return [
         item

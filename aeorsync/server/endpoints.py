@@ -20,7 +20,11 @@ _COMPATIBILITY_ROUTES: Final = (
 
 def endpoints(*, has_console: bool = True) -> tuple[Endpoint, ...]:
     """Return the route table of a node, with or without its web console."""
-    rows = tuple(row for row in (*API, *_COMPATIBILITY_ROUTES) if has_console or not row.path.startswith(HOME))
+    rows = tuple(
+        row
+        for row in (*API, *_COMPATIBILITY_ROUTES)
+        if has_console or not row.path.startswith(HOME)
+    )
     return (*rows, openapi.endpoint(rows))
 
 

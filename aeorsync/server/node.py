@@ -183,7 +183,9 @@ async def _serve(
         next_settings = await _until_stopped(stop, reloader)
         log.info("stopping", data=str(ready.data))
     log.info("stopped")
-    if next_settings is not None and reloader.reload_requested.is_set():  # while the last requests ended
+    if (
+        next_settings is not None and reloader.reload_requested.is_set()
+    ):  # while the last requests ended
         reloader.restart()
         next_settings = await reloader.next_settings()
     return None if stop.is_set() else next_settings

@@ -293,7 +293,9 @@ def _load_keys(
             folder.keep_unshown(keys.new_root_key)
         key = keys.begin(repository)
         accounts = Accounts(repository, (keys.identity.root_key,))
-        return Data(repository, accounts, key, _unshown_root_key(folder, accounts), joined, shares_keys)
+        return Data(
+            repository, accounts, key, _unshown_root_key(folder, accounts), joined, shares_keys
+        )
     key = kept_or_new(folder, repository)
     accounts = Accounts(repository)
     # An AeorDB node does not replicate its API keys, so this node needs a root key of its own.
@@ -304,7 +306,9 @@ def _load_keys(
         text, record = new_root_key(SystemClock().now_ms())
         folder.keep_unshown(text)
         accounts.save(record).result()
-    return Data(repository, accounts, key, _unshown_root_key(folder, accounts), joined, shares_keys)
+    return Data(
+        repository, accounts, key, _unshown_root_key(folder, accounts), joined, shares_keys
+    )
 
 
 def _unshown_root_key(folder: DataFolder, accounts: Accounts) -> str | None:

@@ -55,7 +55,9 @@ class _Spelled(bytes):
         return self
 
 
-_OF_WEBDAV: Final = {name.lower(): _Spelled(name) for name in (b"DAV", b"ETag", b"Lock-Token")}
+_WEBDAV_HEADERS: Final = {
+    name.lower(): _Spelled(name) for name in (b"DAV", b"ETag", b"Lock-Token")
+}
 
 
 @lru_cache(maxsize=1)
@@ -199,7 +201,9 @@ class Sender:
         self._fields = message.get("headers", ())
         if cycle.scope["path"].startswith("/dav"):
             headers = message["headers"]
-            message["headers"] = [(_OF_WEBDAV.get(name, name), text) for name, text in headers]
+            message["headers"] = [
+                (_WEBDAV_HEADERS.get(name, name), text) for name, text in headers
+            ]
         if cycle.more_body:
             # Some clients and proxies skip the rest of the body and send the next request.
             cycle.keep_alive = False

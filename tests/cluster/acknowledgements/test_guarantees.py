@@ -284,7 +284,9 @@ async def test_what_was_taken_in_part_is_not_acknowledged(cluster: Cluster) -> N
     await cluster.begin(3)
     vote, link = cluster.guarantees.vote, LinkRecord(id=2, address="http://peer", node_id=2)
     assert (await vote.acknowledge_pull(link, Report(reached="cursor"))).cursor == "cursor"
-    assert (await vote.acknowledge_pull(link, Report(reached="cursor", problem_count=1))).cursor is None
+    assert (
+        await vote.acknowledge_pull(link, Report(reached="cursor", problem_count=1))
+    ).cursor is None
 
 
 async def test_a_peer_lags_since_the_change_it_lacks_or_at_least_since_this_node_started(
