@@ -92,7 +92,7 @@ class Background:
         if self.settings.shared is None:
             await self._work()
             return
-        from aeorsync.server.caretaking import LeaderElection  # noqa: PLC0415  # needs psycopg
+        from aeorsync.server.leader_election import LeaderElection  # noqa: PLC0415  # needs psycopg
 
         store = cast("SharedStore", self.node.repository.store)
         url = process_url(self.settings, port, await bridge.run(store.own_address))

@@ -4,7 +4,7 @@ from contextlib import suppress
 from unittest.mock import AsyncMock, Mock, patch
 
 from aeorsync.errors import UnavailableError
-from aeorsync.server.caretaking import LeaderElection
+from aeorsync.server.leader_election import LeaderElection
 from tests.support.loops import until
 
 
@@ -24,6 +24,6 @@ async def test_the_lease_is_kept_while_the_work_takes_long_to_begin() -> None:
     async def work() -> None:
         await until(lambda: store.beat.call_count > 3)
 
-    with patch("aeorsync.server.caretaking.BEAT_S", 0.001):
+    with patch("aeorsync.server.leader_election.BEAT_S", 0.001):
         await LeaderElection(Mock(), store, "http://this", work, restart).look()
     restart.assert_not_called()
