@@ -177,11 +177,11 @@ class FileEvent:
         """The serialized event, cached for all streams."""
         root = "" if self.head is None else self.head.root.hex()
         payload = Versions(self.versions) if self.versions else Entries(self.entries, root)
-        data = encode_envelope(self.kind, self.place, self.now_ms, payload)
-        return format_event(self.kind, data, self.place)
+        data = encode_envelope(self.kind, self.event_id, self.now_ms, payload)
+        return format_event(self.kind, data, self.event_id)
 
     @property
-    def place(self) -> str:
+    def event_id(self) -> str:
         """The event id."""
         return format_event_id(self.seq, self.epoch)
 
