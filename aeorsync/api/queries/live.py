@@ -147,7 +147,7 @@ class _Transition:
     before: _QueryScope  # the query and permissions at the start
     after: _QueryScope  # the current query and permissions
     name: str  # names both trees in event ids
-    told: int = 0  # number of events generated
+    generated: int = 0  # number of events generated
     known: int = 0  # number of events that the client had when it reconnected
 
 
@@ -175,7 +175,7 @@ class _Client:
     def mark(self) -> str:
         """The event id of the client's current position."""
         if self._transition is not None:
-            return f"{self._transition.name}-{max(self._transition.told, self._transition.known)}"
+            return f"{self._transition.name}-{max(self._transition.generated, self._transition.known)}"
         return f"{2 * self._scope.name(_root(self._at))}-0"
 
     def begin(self, last: str | None) -> list[bytes]:
@@ -290,8 +290,8 @@ class _Client:
             kind, payload = "leave", Left(was.path, was.kind)
         else:
             return None
-        transition.told += 1
-        return self._format(kind, payload) if transition.told > transition.known else None
+        transition.generated += 1
+        return self._format(kind, payload) if transition.generated > transition.known else None
 
     def _format(self, kind: str, payload: object) -> bytes:
         mark = self.mark
