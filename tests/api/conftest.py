@@ -260,7 +260,7 @@ async def running(
         member.versionless = versionless_peers(repository, clock)
     usual = NoMember()
     usual.guarantees = guarantees_alone(repository, clock)
-    for name in ("guarantees", "refusal", "refusal_at"):
+    for name in ("guarantees", "write_refusal", "write_refusal_at"):
         if not hasattr(member, name):
             setattr(member, name, getattr(usual, name))
     accounts = Accounts(repository)
