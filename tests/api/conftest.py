@@ -90,7 +90,7 @@ if "sniffio" not in sys.modules and find_spec("sniffio") is None:
 class NoPast:
     """Nobody to ask for what is not here."""
 
-    async def bring(self, contents: Sequence[Content]) -> None:
+    async def fetch_contents(self, contents: Sequence[Content]) -> None:
         pass
 
 
