@@ -97,7 +97,7 @@ class NoPast:
 class NoHoldings:
     """Nobody keeps anything for this node, or it for them."""
 
-    has_spare = False
+    has_surplus = False
 
     async def release(self) -> Released:
         return NOTHING
