@@ -102,7 +102,7 @@ class NoHoldings:
     async def release(self) -> Released:
         return NOTHING
 
-    def whole(self, trees: Sequence[str]) -> list[int]:
+    def complete_trees(self, trees: Sequence[str]) -> list[int]:
         del trees
         return []
 
