@@ -116,7 +116,7 @@ class NoLinks:
 
     all: Mapping[int, Link] = {}
 
-    def given(self, node_id: int | None) -> PeerScope:
+    def scope_for(self, node_id: int | None) -> PeerScope:
         """Nobody has said anything."""
         del node_id
         return ALL
