@@ -144,7 +144,7 @@ class NoMember:
     absence = Absence(cast("Repository", None), FakeClock(), None)
     shut_out = SimpleNamespace(reason=None)
 
-    async def refusal(self) -> str | None:
+    async def write_refusal(self) -> str | None:
         return None
 
     def refusal_at(self, _: TreePath) -> str | None:
