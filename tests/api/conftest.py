@@ -147,7 +147,7 @@ class NoMember:
     async def write_refusal(self) -> str | None:
         return None
 
-    def refusal_at(self, _: TreePath) -> str | None:
+    def write_refusal_at(self, _: TreePath) -> str | None:
         return None
 
     def names(self) -> dict[int, str]:
