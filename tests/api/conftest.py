@@ -156,7 +156,7 @@ class NoMember:
     def peers(self) -> list[object]:
         return []
 
-    def ways(self) -> list[PeerClient]:
+    def dial_active_peers(self) -> list[PeerClient]:
         return []
 
     def silenced(self) -> list[PeerClient]:
