@@ -159,7 +159,7 @@ class NoMember:
     def dial_active_peers(self) -> list[PeerClient]:
         return []
 
-    def silenced(self) -> list[PeerClient]:
+    def dial_restricted_peers(self) -> list[PeerClient]:
         return []
 
     @property
