@@ -166,7 +166,7 @@ class NoMember:
     def source(self) -> "NoMember":
         return self
 
-    async def bring(self, chunks: Collection[bytes], *_: object) -> bool:
+    async def fetch_chunks(self, chunks: Collection[bytes], *_: object) -> bool:
         return not chunks
 
     async def files(self, contents: Collection[object], **_: object) -> tuple[list[object], None]:
