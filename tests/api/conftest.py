@@ -169,7 +169,9 @@ class NoMember:
     async def fetch_chunks(self, chunks: Collection[bytes], *_: object) -> bool:
         return not chunks
 
-    async def files(self, contents: Collection[object], **_: object) -> tuple[list[object], None]:
+    async def fetch_files(
+        self, contents: Collection[object], **_: object
+    ) -> tuple[list[object], None]:
         return [*contents], None
 
 
