@@ -69,7 +69,9 @@ class FakeMember:
         peer = peer_state(node_id, parse_address(address), terms.label or None)
         return self.links.setdefault(node_id, peer)
 
-    async def welcome(self, address: str, terms: PeerTerms, node_id: int | None) -> PeerState:
+    async def admit_joining_node(
+        self, address: str, terms: PeerTerms, node_id: int | None
+    ) -> PeerState:
         return await self.add_peer(address, terms, node_id)
 
     async def change_peer(self, node_id: int, terms: PeerTerms) -> PeerState:
