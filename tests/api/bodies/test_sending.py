@@ -36,7 +36,7 @@ class Helper(NoMember):
     holds: bool = True
     asked: list[set[bytes]] = field(default_factory=list)
 
-    async def bring(self, chunks: Collection[bytes], *_: object) -> bool:
+    async def fetch_chunks(self, chunks: Collection[bytes], *_: object) -> bool:
         self.asked.append(set(chunks))
         if self.holds and self.repository is not None:
             self.repository.store_small(b"precious")
