@@ -1,8 +1,8 @@
-"""Sends answers in frames (`wire.framing`), and receives the chunks that a client sends in frames.
+"""Sends framed responses (`wire.framing`) and receives chunks in framed requests.
 
-Answers are compressed as the client asks (`wire.compression`). Of a request, each group of chunks
-is checked and stored while the next one arrives. If the body breaks off, the chunks that arrived
-whole are kept, so that the client need not send them again.
+Responses are compressed as the client requests (`wire.compression`). In a request, each group of
+chunks is verified and stored while the next group arrives. If the body is truncated, the complete
+chunks are kept, so that the client need not resend them.
 """
 
 import asyncio
@@ -35,16 +35,16 @@ ENCODING_PARAMETER = Parameter(
 )
 CHUNK_FRAME: Final = MAX_CHUNK + KIB
 _GROUP: Final = 2 * MIB
-"""Bytes that are stored at a time, at least; the last group may be smaller."""
+"""Minimum number of bytes stored at a time. The last group may be smaller."""
 _NAME_COST: Final = 128
-"""Bytes that each chunk counts for until its request ends, which remembers its id."""
+"""Memory charged per chunk for remembering its id until the request ends, in bytes."""
 
 Heard = Callable[[Sequence[StoredChunk], Taken], None]
-"""Called with chunks that were stored, in a thread, one call at a time."""
+"""A callback for stored chunks. It runs in a thread, never concurrently."""
 
 
 def wants_frames(request: Request) -> bool:
-    """Whether the client asks for an answer in frames."""
+    """Whether the client requests a framed response."""
     return FRAMES_TYPE in request.headers.get("accept", "")
 
 
@@ -54,7 +54,7 @@ def wanted_encoding(request: Request) -> Encoding:
 
 
 async def framed(request: Request, frames: bytes | AsyncIterator[bytes]) -> Response:
-    """Return the answer that carries the frames, compressed as the client asks."""
+    """Return a response that carries the frames, with the requested compression."""
     is_gzip = wanted_encoding(request) is Encoding.GZIP
     headers = _GZIP if is_gzip else None
     if isinstance(frames, bytes):
@@ -98,7 +98,7 @@ class ChunkReceiver:
         self.exists = 0  # chunks that were here before, or came twice
 
     async def take(self, frames: Sequence[Frame]) -> None:
-        """Take frames, which may be CHUNK or END, and store the chunks once they are enough."""
+        """Buffer CHUNK and END frames, and store the chunks once there are enough."""
         size = sum(FRAME_COST + len(frame.payload) for frame in frames)
         self._share.take(size + _NAME_COST * len(frames))
         self._size += size
@@ -111,7 +111,7 @@ class ChunkReceiver:
             await self._store()
 
     async def add(self, chunks: Sequence[StoredChunk]) -> None:
-        """As `take`, for chunks that came in no frames."""
+        """Like `take`, for chunks that did not arrive in frames."""
         size = sum(len(chunk.data) for chunk in chunks)
         self._share.take(size + _NAME_COST * len(chunks))
         self._size += size
@@ -168,7 +168,7 @@ class ChunkReceiver:
             self._storing = asyncio.create_task(bridge.run(self._store_group, group))
 
     async def _wait_stored(self) -> None:
-        """Wait until the group that is being stored is done, and give its memory back."""
+        """Wait until the current group is stored, and release its memory."""
         storing, self._storing = self._storing, None
         if storing is not None:
             try:

@@ -73,18 +73,18 @@ _HEADER_SAFE = re.compile(r"[ -~]{1,255}\Z")
 def content_type(stated: bytes | None, name: str, head: bytes) -> str:
     """Return the media type to store with a file.
 
-    ``head`` has its first bytes: at least `HEAD_SIZE`, or all.
+    ``head`` is the start of the file: at least `HEAD_SIZE` bytes, or all of it.
     """
     return stated_type(stated, name) or type_of_bytes(head)
 
 
 def type_of_bytes(data: bytes | memoryview) -> str:
-    """Return the media type that the first bytes of a file tell, at least `HEAD_SIZE` or all."""
+    """Detect the media type from the first `HEAD_SIZE` bytes of a file."""
     return "text/plain" if _is_text(bytes(data[:HEAD_SIZE])) else UNKNOWN
 
 
 def stated_type(stated: bytes | None, name: str) -> str | None:
-    """Return the media type that the client states or the name tells; None if neither does."""
+    """Return the media type as declared or by file extension, or None if neither gives one."""
     text = "" if stated is None else stated.decode("latin-1").strip()
     stem, _, ending = name.rpartition(".")
     named = _TYPES.get(ending.lower()) if stem else None
@@ -98,17 +98,17 @@ def stated_type(stated: bytes | None, name: str) -> str | None:
 
 
 def printable(kept: str) -> bytes:
-    """Return the Content-Type header for a stored type; one from a peer may not fit a header."""
+    """Return the Content-Type value for a stored type, which may be invalid if from a peer."""
     return (kept if _HEADER_SAFE.match(kept) else UNKNOWN).encode("ascii")
 
 
 def for_page(fields: list[tuple[bytes, bytes]], data: bytes) -> list[tuple[bytes, bytes]]:
-    """Return the headers of a file for a browser that shows it: a text in UTF-8 says so.
+    """Adjust a file's headers for display in a browser, by declaring UTF-8 text as such.
 
-    Without a charset, browsers take it for an older encoding. Markdown is called plain text,
-    since some would only save it. Programs get the type as stored.
+    Without a charset, browsers assume a legacy encoding. Markdown is served as plain text, because
+    some browsers would otherwise download it. Programs receive the stored type.
 
-    ``data`` has its first bytes: at least `HEAD_SIZE`, or all.
+    ``data`` is the start of the file: at least `HEAD_SIZE` bytes, or all of it.
     """
     kind = dict(fields)[b"content-type"].decode()
     if kind.startswith(_MARKDOWN):

@@ -1,14 +1,14 @@
-"""Sends long answers in bounded memory, and fetches from peers the chunks that they lack.
+"""Sends large responses in bounded memory, fetching missing chunks from peers.
 
-    `FileResponse`     a file, a range of it, or another body of known length
-    `streamed`         what a blocking generator makes, which reads files by `GeneratedBody`
+    `FileResponse`     a file, a byte range, or another body of known length
+    `streamed`         the output of a blocking generator that reads files with `GeneratedBody`
     `with_recovery`    any other code that reads chunks
 
-Threads read and check the chunks. If the server offers it (`runtime.socket_writer`), the thread of
-a file also writes to the socket; else the event loop sends batch by batch.
+Threads read and verify the chunks. If the server supports it (`runtime.socket_writer`), the same
+thread also writes to the socket. Otherwise the event loop sends one batch at a time.
 
-If a chunk is missing or damaged, it is fetched from a peer while the client waits. If no peer has
-it, the connection is cut: the client never takes a short or padded file for the whole.
+A missing or damaged chunk is fetched from a peer while the client waits. If no peer has it, the
+connection is dropped, so the client never mistakes a truncated or padded file for a complete one.
 """
 
 import asyncio
@@ -39,9 +39,9 @@ from aeorsync.storage.content.files import LostChunkError
 from aeorsync.wire.limits import MIB
 
 BATCH = MIB
-"""Bytes read and sent at a time, at least."""
+"""Minimum number of bytes read and sent at a time."""
 SMALL_BATCH = MIB // 8
-"""Bytes read and sent at a time, at least, where memory is short."""
+"""Minimum number of bytes read and sent at a time when memory is low."""
 COPIES = 6
 """Batches in memory at a time: chunks being read and joined, one being sent, one in the socket."""
 
@@ -52,24 +52,24 @@ T = TypeVar("T")
 
 _RESCUE_S: Final = 120
 _BORROWS: Final = 5
-"""How often the same chunks are borrowed from other nodes, should memory be short."""
+"""Maximum number of times that the same chunks are borrowed from peers when memory is low."""
 
 
 # Bodies of known length
 
 
 class Source(Protocol):
-    """Writes a body bit by bit."""
+    """Writes a response body incrementally."""
 
     is_ended: bool
-    is_light: bool  # whether it does next to nothing but write; see `Outlets`
+    is_light: bool  # whether it does little besides writing; see `Outlets`
 
     def pour(self, sink: ByteSink) -> None:
         """Write the next bytes to ``sink``, until it is full or the body ends. Blocking.
 
         Raises:
-            LostChunkError: The next chunk is missing or damaged. Once it is here again, another
-                call goes on at the same place.
+            LostChunkError: The next chunk is missing or damaged. Once it is recovered, another
+                call resumes at the same offset.
             CorruptError: The rest cannot be read.
         """
 
@@ -78,7 +78,7 @@ class Source(Protocol):
 
 
 class Pieces:
-    """Reads a file in order, from an offset on; can go on after a lost chunk is back."""
+    """Reads a file sequentially from an offset, and can resume after a chunk is recovered."""
 
     is_light = False
 
@@ -107,8 +107,8 @@ class Pieces:
                 if not sink.take(piece):
                     return
         except LostChunkError:
-            # The pieces before the lost chunk are right, so they are sent first. The next call
-            # raises the error again, unless the chunk is back.
+            # The pieces before the lost chunk are valid, so they are sent first. The next call
+            # raises the error again, unless the chunk has been recovered.
             self._rest = None
             if self._at == start:
                 raise
@@ -141,10 +141,10 @@ class Batch:
 
 
 class FileResponse(Response):
-    """An answer that sends a long body of known length.
+    """A response with a large body of known length.
 
-    ``headers`` include Content-Length. ``pieces`` writes what follows the ``first`` batch, if
-    anything does; ``node`` fetches its lost chunks from peers.
+    ``headers`` include Content-Length. ``pieces`` writes any bytes after the ``first`` batch.
+    ``node`` fetches lost chunks from peers.
     """
 
     def __init__(
@@ -163,11 +163,11 @@ class FileResponse(Response):
         self._node = node
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Send the answer; see `Response`.
+        """Send the response; see `Response`.
 
         Raises:
             CorruptError: A chunk is missing or damaged, and no peer has it. Fewer bytes were sent
-                than Content-Length says.
+                than Content-Length declares.
         """
         head = {"status": self.status_code, "headers": self.raw_headers}
         await send({"type": "http.response.start", **head})
@@ -209,7 +209,7 @@ async def _until_gone(receive: Receive) -> None:
         pass
 
 
-# Bodies that a generator makes
+# Generated bodies
 
 
 class GeneratedBody:
@@ -223,7 +223,7 @@ class GeneratedBody:
         """Yield the bytes of a file, in pieces of about `BATCH`. Blocking.
 
         Raises:
-            LostChunkError: A chunk is damaged or missing, and no peer could give it.
+            LostChunkError: A chunk is damaged or missing, and no peer could supply it.
         """
         tree = self._node.tree
         pieces = Pieces(lambda at: tree.read(content, at, stop), start)
@@ -241,7 +241,7 @@ class GeneratedBody:
             yield batch
 
     def borrow(self, chunks: Collection[bytes]) -> bool:
-        """Fetch chunks that are not here; return whether all can be read now. Blocking."""
+        """Fetch missing chunks from peers, and return whether all are now readable. Blocking."""
         return self._wait(self._node.member.source.fetch_chunks(chunks))
 
     def _fetch(self, lost: LostChunkError) -> bool:
@@ -260,7 +260,7 @@ async def streamed(
     made: Generator[bytes, None, None],
     run: Callable[[Callable[[], bytes]], Awaitable[bytes]] = bridge.run,
 ) -> AsyncGenerator[bytes, None]:
-    """Have a blocking generator ``run`` in threads; yield its bytes in pieces of about `BATCH`."""
+    """Run a blocking generator in threads, and yield its bytes in pieces of about `BATCH`."""
     try:
         while batch := await run(partial(gather, made)):
             yield batch
@@ -293,7 +293,7 @@ async def with_recovery(node: Node, read: Callable[P, T], *args: P.args, **kwarg
 
 
 async def recovered(node: Node, read: Callable[[], Awaitable[T]]) -> T:
-    """Do as `with_recovery`, for work that finds its thread by itself."""
+    """Like `with_recovery`, for an async function that schedules its own thread."""
     tried = Counter[bytes]()
     while True:
         try:
@@ -307,9 +307,9 @@ async def recovered(node: Node, read: Callable[[], Awaitable[T]]) -> T:
 
 
 def _is_vain(node: Node, tried: Counter[bytes], lost: LostChunkError) -> bool:
-    """Return whether it is no use to fetch chunks again.
+    """Return whether fetching the chunks again would be futile.
 
-    If a chunk is lost again that was stored here, the disk damages it.
+    If a chunk that was stored locally is lost again, the disk is corrupting it.
     """
     most = _BORROWS if node.repository.placement.is_limited else 1
     return min(tried[name] for name in lost.chunks) >= most

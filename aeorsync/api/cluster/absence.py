@@ -12,20 +12,20 @@ routes = Routes()
 
 
 class AbsenceRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What was decided.
+    """The decision about files that other nodes deleted while this node was offline.
 
     Attributes:
-        files: ``delete`` them here, too, or ``keep`` them, so that they come back on all nodes.
+        files: ``delete`` deletes them on this node too. ``keep`` restores them on all nodes.
     """
 
     files: Literal["delete", "keep"]
 
 
 class AbsenceReply(msgspec.Struct, frozen=True):
-    """What was deleted here.
+    """The result of the decision.
 
     Attributes:
-        deleted: How many files; each can be restored.
+        deleted: Number of files deleted on this node. Each can be restored.
     """
 
     deleted: int
@@ -40,7 +40,7 @@ class AbsenceReply(msgspec.Struct, frozen=True):
     is_local=True,
 )
 async def decide(call: Call) -> Json[AbsenceReply]:
-    """Decide what becomes of files that others deleted while this node was away."""
+    """Delete or keep the files that other nodes deleted while this node was offline."""
     permissions.require_person(call, "cannot decide this")
     request = await call.body(AbsenceRequest)
     member = call.node.member

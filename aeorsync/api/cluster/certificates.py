@@ -1,6 +1,6 @@
-"""``/sync/certificates``: lists the certificates of the members, and revokes those of one.
+"""``/sync/certificates``: lists and revokes the certificates of cluster members.
 
-``/system/authority.pem`` is for clients that do not trust the cluster yet.
+``/system/authority.pem`` serves the CA certificate to clients that do not trust the cluster yet.
 """
 
 import msgspec
@@ -19,7 +19,7 @@ from aeorsync.remote.authorities import PATH
 from aeorsync.runtime import bridge
 
 MEDIA = "application/x-x509-ca-cert"
-"""Browsers offer to trust what comes under this type."""
+"""Browsers offer to install a certificate with this media type."""
 
 routes = Routes()
 
@@ -28,12 +28,13 @@ class CertificateState(msgspec.Struct, frozen=True, kw_only=True):
     """The certificate of a member. Times are milliseconds since the Unix epoch.
 
     Attributes:
-        node_id: The member.
-        is_self: Whether it is the one that answers.
-        name: What it calls itself; null when unknown.
-        serial: Serial number, in hex; null if it has shown none to this node since its start.
-        signed_at: When it was signed; null if it is not known.
-        revoked_at: When it was revoked; null if it was not.
+        node_id: Id of the member.
+        is_self: Whether the member is the responding node.
+        name: Name of the member, or null if unknown.
+        serial: Serial number in hex. Null if the member has presented no certificate since this
+            node started.
+        signed_at: When the certificate was signed, or null if unknown.
+        revoked_at: When the certificate was revoked, or null if it was not.
     """
 
     node_id: int
@@ -45,11 +46,11 @@ class CertificateState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CertificatesReply(ListReply, frozen=True):
-    """The certificates of all members, ascending by node id.
+    """The certificates of all members, sorted by node id.
 
     Attributes:
-        fingerprint: SHA-256 of the certificate of the cluster's authority, which signed them.
-        items: One for each member that was not removed.
+        fingerprint: SHA-256 of the cluster's CA certificate, which signed them.
+        items: One item for each member that has not been removed.
     """
 
     fingerprint: str
@@ -58,7 +59,7 @@ class CertificatesReply(ListReply, frozen=True):
 
 @routes.add("GET", PATH, access=Access.OPEN, media=(MEDIA,))
 async def show_authority(call: Call) -> Response:
-    """Send the certificate of the cluster's authority, for clients to trust."""
+    """Download the cluster's CA certificate, for clients to trust."""
     authority = await bridge.run(authority_of, call.node.signing_key)
     return Response(authority.certificate, media_type=MEDIA)
 
@@ -83,7 +84,7 @@ async def list_certificates(call: Call) -> Json[CertificatesReply]:
     parameters=(ID,),
 )
 async def revoke(call: Call) -> Json[CertificateState]:
-    """Revoke the certificate of a member: it is shut out until it gets a new key."""
+    """Revoke a member's certificate, which excludes the member until it has a new key."""
     permissions.require_person(call, "cannot revoke a certificate")
     node_id, node = parse_id(call.request.path_params["node_id"]), call.node
     if node_id == node.member.node_id:
@@ -92,7 +93,7 @@ async def revoke(call: Call) -> Json[CertificateState]:
         raise NotFoundError(f"node {node_id} is no member of this cluster")
     revocations, now = node.member.roster.revocations, node.wall.now_ms() // 1000
     shown = revocations.shown(node_id)
-    # A key that followed a revocation may count as made later than now.
+    # A key created after a revocation may have a creation time in the future.
     latest = revocations.until(node_id) + 1 if shown is None else Serial.of(shown).key_made
     made = max(now, latest)
     await bridge.run(revocations.add, [int(Serial(node_id, made, now))], call.intent)

@@ -1,14 +1,14 @@
 """``POST /sync/chunks``: sends chunks by id, in batches, so that memory stays bounded.
 
-frames    chunks as they are stored; the receiver checks them
-          plain chunks, checked here, if it asks for that (`wire.compression`)
-          deltas where they are shorter, if it names delta bases (`storage.transfer.deltas`)
-JSON      plain chunks, checked here, in the order of the request; unknown or damaged ones are
-          left out
+frames    chunks as they are stored; the receiver verifies them
+          uncompressed chunks, verified here, on request (`wire.compression`)
+          deltas where they are shorter, if the request names bases (`storage.transfer.deltas`)
+JSON      uncompressed chunks, verified here, in request order; unknown or damaged chunks are
+          omitted
 
-Where it can, it sends frames from the files of the store without reading them (`StoredFrames`).
-That answer states its length, so that a thread can write it to the socket, and the receiver need
-not search it for its end.
+Where possible, frames are sent directly from the store's files without reading them
+(`StoredFrames`). Such a response declares its length, so that a thread can write it to the socket
+and the receiver need not scan for its end.
 """
 
 import re
@@ -72,7 +72,7 @@ _MISSING_MAX = limits.MAX_FRAME // HASH_SIZE
 _HELD, _OWN = "held", "own"
 _MAX_LOST = 1_000
 _FETCHED = 64
-"""Chunks that are fetched from other nodes at a time, for whoever asked this one."""
+"""Number of chunks fetched from other nodes at a time on behalf of a caller."""
 _NAME = re.compile(rf"[0-9A-Fa-f]{{{HASH_SIZE * 2}}}").fullmatch
 _encode = msgspec.json.Encoder().encode
 
@@ -87,16 +87,16 @@ _Read = Callable[[Repository, Sequence[bytes], list[bytes]], list[Buffer]]
 HEADER: Final = framing.encode(framing.Kind.HEADER, pack({}))
 END: Final = framing.encode(framing.Kind.END, pack({}))
 _BATCH: Final = 2 * MIB
-"""Bytes that are read at a time, at least, where no thread can write to the socket."""
+"""Minimum number of bytes read at a time if no thread can write to the socket."""
 _MOST: Final = 400
-"""Chunks that are read at a time there."""
+"""Maximum number of chunks read at a time in that case."""
 _log = get_logger(__name__)
 
 routes = Routes()
 
 
 class ChunksRefusal(msgspec.Struct, frozen=True):
-    """The chunks asked for do not fit into one answer."""
+    """The error for a request whose chunks do not fit into one response."""
 
     error: str
     code: str
@@ -128,7 +128,7 @@ class ChunksRefusal(msgspec.Struct, frozen=True):
     ),
 )
 async def chunks(call: Call) -> Json[ChunksReply] | Response:
-    """Send chunks by name."""
+    """Download chunks by id."""
     permissions.require_login(call)
     wanted, bases = await _wanted(call)
     repository = call.node.repository
@@ -162,7 +162,7 @@ async def chunks(call: Call) -> Json[ChunksReply] | Response:
         return await framed(call.request, frames)
     shown = set(allowed)
     pairs = [(text, name) for text, name in wanted.items() if name in shown]
-    # A versionless peer asks for all chunks at once; if refused, it would repeat that for ever.
+    # A versionless peer requests all chunks at once, and would retry a rejection forever.
     is_bounded = not call.caller.is_peer
     if is_bounded and len(pairs) * projected(limits.MAX_CHUNK) > PROJECTED_MAX:
         fitting = await bridge.run(_fitting, repository, pairs)
@@ -172,7 +172,7 @@ async def chunks(call: Call) -> Json[ChunksReply] | Response:
 
 
 async def _wanted(call: Call) -> tuple[dict[str, bytes], Bases]:
-    """Read the request: the chunk ids by their spelling, and the delta bases for some of them."""
+    """Read the request: chunk ids keyed by their text, and delta bases for some of them."""
     given = call.request.headers.get("content-type", "")
     read: Callable[[bytes], tuple[dict[str, bytes], Bases]] = partial(_hex_ids, call)
     if given.startswith(WANTS_TYPE):
@@ -187,7 +187,7 @@ async def _wanted(call: Call) -> tuple[dict[str, bytes], Bases]:
 
 
 def _hex_ids(call: Call, body: bytes) -> tuple[dict[str, bytes], Bases]:
-    """Read chunk ids in hex, by their spelling. Texts that are no ids count as unknown chunks."""
+    """Parse hex chunk ids, keyed by their text. Invalid ids count as unknown chunks."""
     hashes = call.parse(body, ChunksRequest).hashes
     _check_count(len(hashes))
     return {text: parse_hash(text) for text in hashes if _NAME(text)}, {}
@@ -213,7 +213,7 @@ def _check_count(count: int) -> None:
 
 
 def _fitting(repository: Repository, pairs: Sequence[tuple[str, bytes]]) -> int:
-    """Return how many of the chunks, from the first on, fit into one answer."""
+    """Return how many of the leading chunks fit into one response."""
     room = PROJECTED_MAX
     for at in range(0, len(pairs), _BATCH_MIN):
         part = pairs[at : at + _BATCH_MIN]
@@ -275,7 +275,7 @@ def _plain(repository: Repository, chunk: StoredChunk) -> bytes | memoryview | N
 
 
 def _reading(request: Request, repository: Repository, bases: Bases) -> _Read:
-    """Return the function that reads chunks in the form that the caller asks for."""
+    """Return the function that reads chunks in the requested form."""
     if wanted_encoding(request) is not Encoding.ZSTD:
         return _plain_batch  # checks them, too
     if request.headers.get(CHUNKS_HEADER, "") not in {"", _OWN}:
@@ -383,7 +383,7 @@ def _checked_batch(
 
 
 def _lost(repository: Repository, names: Sequence[bytes]) -> list[bytes]:
-    """Return the missing chunks that other nodes may have: lost here, or kept there only."""
+    """Return the missing chunks that other nodes may have: lost here, or stored only there."""
     if repository.placement.is_limited:
         return list(names)
     return [name for name in names if repository.damage.is_lost(name)][:_MAX_LOST]
@@ -473,11 +473,11 @@ class StoredFrames:
         return [sink.take(part) for part in parts][-1]
 
     def _read(self, names: Sequence[bytes]) -> list[StoredChunk]:
-        """Read chunks where they lie by now.
+        """Read chunks from their current location.
 
         Raises:
-            LostChunkError: One was lost meanwhile.
-            CorruptError: One has another form by now, which does not fit into the answer.
+            LostChunkError: A chunk was lost in the meantime.
+            CorruptError: A chunk is now stored in a form that does not match the declared length.
         """
         found = self._repository.stored_chunks(names)
         if len(found) < len(names):
@@ -491,7 +491,10 @@ class StoredFrames:
 
 
 def answer_of(node: Node, names: Sequence[bytes]) -> FileResponse | None:
-    """Return the answer with some chunks; None if some lie in no file. Blocking."""
+    """Return a response sent directly from the store's files, or None if it cannot be.
+
+    Blocking.
+    """
     ranges = node.repository.store.ranges(names)
     if len(ranges) < len(names):
         return None

@@ -1,16 +1,17 @@
-"""Lets nodes compare what they have.
+"""Endpoints with which nodes compare their data.
 
-``POST /sync/nodes`` sends tree nodes by id, so that a peer can find where two trees differ. A
-request without ids gets only the roots; if they are equal, the trees are. The trees of these roots
-stay readable for a while (`storage.tree.views`). If a tree node is gone all the same, the answer
-lists it as *missing*, and the peer begins again at the present roots. One answer holds some MiB;
-what did not fit is neither sent nor missing, and the peer asks for it again.
+``POST /sync/nodes`` returns tree nodes by id, so that a peer can find where two trees differ. A
+request without ids returns only the root hashes, and equal roots mean equal trees. The trees of
+these roots stay readable for a while (`storage.tree.views`). If a tree node is gone nevertheless,
+the response lists it as *missing*, and the peer starts over at the current roots. A response holds
+a few MiB. Nodes that do not fit are neither sent nor listed as missing, and the peer requests them
+again.
 
-``POST /sync/holding`` tells which files this node keeps, to one that is about to drop its own
-copies or to leave. Every file is read and checked first, so the answer may take a while.
-``POST /sync/fetch-past`` has this node fetch the old versions that a leaving node names.
+``POST /sync/holding`` confirms which files this node stores, for a peer that is about to drop its
+own copies or to leave. Every file is read and verified first, so the response may be slow. ``POST
+/sync/fetch-past`` makes this node fetch the old versions that a leaving node lists.
 
-``POST /sync/repair`` has this node compare its trees with those of its peers now.
+``POST /sync/repair`` makes this node compare its trees with its peers' trees immediately.
 """
 
 import asyncio
@@ -72,7 +73,7 @@ routes = Routes()
     ),
 )
 async def nodes(call: Call) -> Json[NodesReply] | Response:
-    """Send nodes of the Merkle trees by id."""
+    """Download Merkle tree nodes by id."""
     check_reader(call.caller)
     await require_not_away(call)
     await admit_caller(call)
@@ -106,7 +107,7 @@ async def nodes(call: Call) -> Json[NodesReply] | Response:
 
 
 def _read_ids(call: Call, body: bytes) -> tuple[list[bytes], bool]:
-    """Return the ids in a body, each once, and whether it asks for the system namespace."""
+    """Return the distinct ids in a body, and whether it requests the system namespace."""
     if call.request.headers.get("content-type", "").startswith(IDS_TYPE):
         names, sees_system = parse_ids(body), False
     else:
@@ -158,7 +159,7 @@ def _frames(node: Node, head: Head, found: NodeBodies) -> bytes:
 
 @routes.add("POST", "/sync/holding", request=HoldingRequest)
 async def holding(call: Call) -> Json[HoldingReply]:
-    """Tell which files this node keeps, once it has read them."""
+    """Confirm which files this node stores, after reading and verifying them."""
     request = await call.body(HoldingRequest, limits.MAX_BLOBS_JSON)
     if max(len(request.files), len(request.trees)) > MAX_PER_REQUEST:
         raise TooLargeError(
@@ -172,7 +173,7 @@ async def holding(call: Call) -> Json[HoldingReply]:
 
 @routes.add("POST", "/sync/fetch-past", request=FetchPastRequest)
 async def fetch_past_versions(call: Call) -> Json[FetchPastReply]:
-    """Fetch the bytes of deleted files and old versions from other nodes."""
+    """Fetch the data of deleted files and old versions from other nodes."""
     request = await call.body(FetchPastRequest, limits.MAX_BLOBS_JSON)
     if len(request.files) > MAX_PER_REQUEST:
         raise TooLargeError(f"one request names at most {MAX_PER_REQUEST} files")
@@ -190,7 +191,7 @@ async def fetch_past_versions(call: Call) -> Json[FetchPastReply]:
     ),
 )
 async def repair(call: Call) -> Json[RepairReply]:
-    """Compare the trees with the peers now, take over what differs, and tell how it went."""
+    """Compare trees with the peers now, pull the differences, and report the result."""
     peer = Query.of(call).integer("peer", 1)
     repaired = await call.node.member.repair(peer)
     root = call.node.repository.head.root.hex()

@@ -1,6 +1,6 @@
-"""``/sync/trigger`` runs cycles with peers now, and ``/sync/stop`` stops those that run.
+"""``/sync/trigger`` starts sync cycles with peers, and ``/sync/stop`` stops them.
 
-By ``/sync/cycles``, peers tell of those that they ran with this node, and how far they are.
+With ``/sync/cycles``, peers report the cycles that they ran with this node, and their progress.
 """
 
 import msgspec
@@ -21,7 +21,7 @@ routes = Routes()
 
 
 class StopReply(msgspec.Struct, frozen=True):
-    """The cycles that were stopped; none if none ran."""
+    """The sync cycles that were stopped. Empty if none were running."""
 
     stopped: list[CycleStopped]
 
@@ -45,7 +45,7 @@ class StopReply(msgspec.Struct, frozen=True):
     ),
 )
 async def trigger(call: Call) -> Json[TriggerReport]:
-    """Run a cycle with every peer, or one, now, and tell how it went."""
+    """Run a sync cycle with one or all peers now, and report the result."""
     query = Query.of(call)
     direction = query.text("direction") or "pull"
     if direction not in _DIRECTIONS:
@@ -65,7 +65,7 @@ async def trigger(call: Call) -> Json[TriggerReport]:
     parameters=(Parameter("peer", {"type": "integer"}, "Node id of the only peer to ask."),),
 )
 async def stop(call: Call) -> Json[StopReply]:
-    """Stop the cycles that run with every peer, or one; what they have taken stays."""
+    """Stop the running sync cycles with one or all peers. Data already received is kept."""
     query = Query.of(call)
     return json_response(StopReply(call.node.member.stop_cycles(query.integer("peer", 1))))
 
@@ -77,9 +77,9 @@ async def stop(call: Call) -> Json[StopReply]:
     parameters=(Parameter(FROM_HEADER, {"type": "integer"}, "Node id of the caller.", "header"),),
 )
 async def hear(call: Call) -> Json[CyclesNoted]:
-    """Be told how cycles went that the caller ran with this node, for the history.
+    """Report the sync cycles that the caller ran with this node, for the history.
 
-    The caller also says how far it has taken the changes here.
+    The caller also reports how far it has replicated this node's changes.
     """
     request, peer = await call.body(CyclesTold), caller_id(call.request.scope)
     if peer is None:

@@ -1,8 +1,8 @@
-"""``POST /sync/trash``: tells a client without records which of its files were deleted.
+"""``POST /sync/trash``: tells a client without a ledger which of its files were deleted.
 
-The client first looks up the paths that only it has, and compares the kept versions with its
-files. For those that match, it asks whether they can be restored. This node fetches missing bytes
-from its peers before it says so.
+The client first looks up the paths that exist only locally, and compares the retained versions
+with its files. For those that match, it checks whether they can be restored. This node fetches
+missing data from its peers before it confirms that.
 
 A caller learns only what the history of a path that it may read would show.
 """
@@ -49,7 +49,7 @@ from aeorsync.wire.deleted import (
 _VERSIONS_PER_PATH: Final = 100
 _VERSIONS_PER_RESPONSE: Final = 2_000
 _SEAL_BYTES: Final = 8 * limits.KIB
-"""Bytes that are read of a file in a private folder; they hold the seal of the longest path."""
+"""Bytes read from a file in a private folder: enough for the header of the longest path."""
 
 routes = Routes()
 
@@ -63,7 +63,7 @@ class _Deleted(NamedTuple):
     "POST", "/sync/trash", access=Access.SYNC, request=TrashRequest, sees=Revisions.PRESENT
 )
 async def deleted_paths(call: Call) -> Json[TrashReply]:
-    """Tell which paths were deleted, and which of their versions can be restored."""
+    """Check which paths were deleted, and which of their versions can be restored."""
     permissions.require_login(call)
     await require_not_away(call)
     request = await call.body(TrashRequest, limits.MAX_BLOBS_JSON)
@@ -91,7 +91,10 @@ class _DeletedPaths:
         self._has_tombstones: dict[TreePath, bool] = {}
 
     def find(self, text: str) -> _Deleted | None:
-        """Return what is kept of a path; None if it is hidden, or was not deleted or purged."""
+        """Return the retained versions of a path.
+
+        None if it is hidden, or not deleted or purged.
+        """
         path = _readable(text, self._access)
         if path is None or path == ROOT:
             return None
@@ -161,7 +164,7 @@ def _readable(text: str, access: rules.Access) -> TreePath | None:
 def _look_up(
     repository: Repository, some: Sequence[str], access: rules.Access
 ) -> tuple[list[_Deleted], list[str]]:
-    """Return the deleted ones among some paths, and the paths that did not fit."""
+    """Return the deleted paths among the given ones, and the paths that did not fit."""
     found: list[_Deleted] = []
     count = 0
     with repository.view() as view:
@@ -214,7 +217,7 @@ def _described(repository: Repository, version: Version) -> DeletedVersion:
 
 
 def _first_bytes(repository: Repository, content: Content) -> bytes:
-    """Return the beginning of a file, which holds its first chunk; empty if that is missing."""
+    """Return the start of a file, within its first chunk, or empty bytes if that is missing."""
     with suppress(CorruptError):
         first = next((size for _, size in check_references(content.refs)), 0)
         return b"".join(repository.read(content, 0, min(first, _SEAL_BYTES)))

@@ -1,16 +1,16 @@
-"""``POST /sync/diff``: sends the changes since an earlier answer, page by page.
+"""``POST /sync/diff``: returns the changes since an earlier response, page by page.
 
-aeorsync nodes get frames, all other clients JSON; see `wire.sync`. Each page is read from one view
-of the tree, in a thread.
+aeorsync nodes receive frames, and all other clients receive JSON; see `wire.sync`. Each page is
+read from one view of the tree, in a thread.
 
-The last page of JSON has the root of the tree, and each earlier page has a token in its place. A
-client sends either back as ``since_root_hash`` and gets the next page, so it need not know
-that there are pages.
+The last JSON page carries the root hash of the tree, and each earlier page carries a token in the
+same field. A client sends either value back as ``since_root_hash`` and receives the next page, so
+it need not be aware of pagination.
 
-A caller with rules gets JSON only, because frames hold all versions and what their writers knew.
-It gets the paths that it may read, deletions included, and an encrypted token
-(`api.request.positions`). Before the last page, its pages are never empty: an empty page would
-show how many changes are hidden.
+A caller with rules receives only JSON, because frames contain all versions and their version
+vectors. It receives the paths that it may read, including deletions, and an encrypted token
+(`api.request.positions`). Only its last page can be empty, because empty pages would reveal how
+many changes are hidden.
 """
 
 from collections.abc import Callable
@@ -85,13 +85,13 @@ from aeorsync.wire.sync import (
 _HEX = frozenset("0123456789abcdefABCDEF")
 _MAX_NODE = 1 << 64
 _MAX_GIVEN = 16 * limits.GIB
-"""Bytes of files on a page for a node that is given only some paths. Their chunks are noted, so
-that the node may fetch them."""
+"""Maximum total file size of a page for a node that receives only some paths. The chunks of the
+files are recorded, so that the node may fetch them."""
 _encode = msgspec.json.Encoder().encode
 
 
 PROJECTED_MAX = 512 * limits.MIB
-"""Bytes of JSON that one answer of ``/sync/chunks`` may have, as `projected` counts them."""
+"""Maximum JSON size of one response of ``/sync/chunks``, as `projected` computes it."""
 _PAGE_WEIGHT = 16 * limits.MIB
 _CHANGE_WEIGHT = 512
 _CHUNK_WEIGHT = 2 * 67
@@ -113,7 +113,7 @@ routes = Routes()
     ),
 )
 async def diff(call: Call) -> Json[DiffReply] | Response:
-    """Tell what changed since an earlier answer."""
+    """Get the changes since an earlier response."""
     if wants_frames(call.request):
         check_reader(call.caller)
     permissions.require_login(call)
@@ -134,8 +134,8 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         return await framed(call.request, body)
     since = _check_hex(request.since_root_hash)
     if call.caller.is_peer and request.current_root_hash is not None:
-        # Only versionless peers ask like this. They must not get our system namespace, since they
-        # would take it for their own.
+        # Only versionless peers send such a request. They must not receive this node's system
+        # namespace, which they would treat as their own.
         host = call.request.client.host if call.request.client is not None else ""
         public = msgspec.structs.replace(reader_filter, shows_system=False)
         states = StatesRequest(since, request.current_root_hash, host, public)
@@ -161,7 +161,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
 
 
 def check_reader(caller: Caller) -> None:
-    """Refuse a caller that may not read the whole tree."""
+    """Reject a caller that may not read the whole tree."""
     if not (caller.is_root or caller.is_peer):
         raise DeniedError("only root and the nodes of the cluster may sync the whole tree")
 
@@ -212,11 +212,11 @@ def _check_hex(since: str | None) -> str | None:
 
 
 class DiffOptions(msgspec.Struct, frozen=True):
-    """What a node that asks for frames says about itself."""
+    """The state and options that a node sends with a request for frames."""
 
     held: tuple[str, str] | None = None  # hex roots of its trees: live entries, and tombstones
     knows: bool = False  # whether it asks for the knowledge of this node
-    same: str | None = None  # its mark, for a short answer if nothing changed (`wire.brief`)
+    same: str | None = None  # its state digest, for a short reply if unchanged (`wire.brief`)
     along: str | None = None  # the first digits of its live tree's root, if it wants inline files
 
 
@@ -296,7 +296,7 @@ def _wants_inline_files(options: DiffOptions, root: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class _Base:
-    """Where a page of JSON begins."""
+    """The position at which a JSON page starts."""
 
     place: FeedPosition
     full: bool  # whether the page is part of a full listing, not of a difference
@@ -313,7 +313,7 @@ def _base(
 
 
 def _place(repository: Repository, since: str, positions: FeedPositions) -> FeedPosition | None:
-    """Return the position in a token; None if it is not valid any more."""
+    """Return the position in a token, or None if the token is no longer valid."""
     if not positions.access.is_everything:
         return positions.decrypt_position(since)
     token = parse_hex(since)
@@ -375,7 +375,7 @@ def _page(
 
 
 def _policies(node: Node, reader_filter: ReaderFilter) -> str:
-    """Return the mark of where somebody has to decide, of the folders the reader may know of."""
+    """Return a digest of the conflict policies of the folders visible to the reader."""
     return node.repository.policies.table.mark(reader_filter.rules.may_enter)
 
 
@@ -396,7 +396,7 @@ class DiffPage:
 
     A page ends after `limits.MAX_PAGE` changes or about `_PAGE_WEIGHT` bytes. A versionless peer
     fetches all chunks of a page in one request, so a page for a peer also ends when its chunks
-    would not fit into one answer. A single file may exceed all these limits.
+    would not fit into one response. A single file may exceed all these limits.
     """
 
     def __init__(
@@ -440,7 +440,7 @@ class DiffPage:
             return False
         if not self._bounds_chunks or step.entry is None:
             return True
-        # Chunks are not smaller than 16 KiB on average, save the only one of a file.
+        # Chunks average at least 16 KiB, except for files with a single chunk.
         size = visible_versions(step.entry).winner.content.size
         return self._chunk_weight + projected(size) + size // 128 <= PROJECTED_MAX
 
@@ -482,14 +482,14 @@ class DiffPage:
 
     @property
     def told(self) -> set[bytes]:
-        """The chunks that the page names, those of losers in conflicts included."""
+        """The chunks that the page references, including those of losing versions."""
         return self._loser_chunks.union(self._chunks)
 
     def reply(self, token: str, *, more: bool, full: bool, begins: bool = False) -> DiffReply:
-        """Return the page; nothing may be added afterwards.
+        """Return the page. Nothing may be added afterwards.
 
-        The client sends ``token`` with its next request, at once if there is ``more``. A ``full``
-        page is part of a listing, which ``begins`` here or before.
+        The client sends ``token`` with its next request, immediately if ``more`` is true. A
+        ``full`` page is part of a complete listing, and ``begins`` marks its first page.
         """
         for name in Changes.__struct_fields__:
             getattr(self._changes, name).sort(key=_path)
@@ -549,7 +549,8 @@ class DiffPage:
             mtime=version.mtime // NS_PER_MS,
             executable=version.executable,
             mode=f"{version.mode:o}",
-            # An edit that had not seen a chmod 600 must not open the copies again.
+            # An edit made without knowledge of a chmod 600 must not make the copies readable
+            # again.
             reopened=version.is_reopened and not any(one.closed for one in entry.versions),
             version=version.id,
             updated_at=version.updated,

@@ -1,7 +1,8 @@
-"""``GET /sync/diverged``: lists what was changed on this node and stays here.
+"""``GET /sync/diverged``: lists local changes that are not replicated.
 
-Where a node may not write (`cluster.peers.scope`), its changes go nowhere. It cannot tell these
-from older ones, which went everywhere. So it asks another node which of them that has ever seen.
+Changes in paths where a node may not write (`cluster.peers.scope`) are not replicated. The node
+cannot distinguish them from older changes that were replicated. It therefore queries another node
+for the versions that it has seen.
 """
 
 from collections.abc import Iterator
@@ -30,11 +31,11 @@ routes = Routes()
 
 
 class DivergedPath(msgspec.Struct, frozen=True):
-    """A path whose state here no other node has.
+    """A path whose state on this node exists on no other node.
 
     Attributes:
-        path: Where.
-        deleted: Whether it was deleted here.
+        path: The path.
+        deleted: Whether the path was deleted on this node.
         updated_at: When it was changed, in milliseconds since the Unix epoch.
     """
 
@@ -44,11 +45,11 @@ class DivergedPath(msgspec.Struct, frozen=True):
 
 
 class DivergedReply(msgspec.Struct, frozen=True):
-    """What was changed on this node and stays here, by path.
+    """A page of local changes that are not replicated, sorted by path.
 
     Attributes:
-        more: Whether there may be others, behind ``next``.
-        next: The path to go on after; null at the end.
+        more: Whether there may be more after ``next``.
+        next: Cursor for the next page, or null on the last page.
     """
 
     items: list[DivergedPath]
@@ -58,7 +59,7 @@ class DivergedReply(msgspec.Struct, frozen=True):
 
 @routes.add("GET", "/sync/diverged", parameters=BY_NAME)
 async def list_diverged(call: Call) -> Json[DivergedReply]:
-    """List what was changed on this node where it may not write, and stays here."""
+    """List local changes that are not replicated because this node may not write there."""
     node = call.node
     paging = Paging.read(Query.of(call), _ROWS, _ROWS)
     rights = node.member.rights.writable_paths(node.member.node_id)
@@ -76,7 +77,7 @@ async def list_diverged(call: Call) -> Json[DivergedReply]:
 
 
 def _own(node: Node, passing: Filter, after: bytes) -> Iterator[tuple[TreePath, Version]]:
-    """Yield what this node changed last where it may not write, in tree order."""
+    """Yield this node's latest changes in paths where it may not write, in tree order."""
     with node.repository.view() as view:
         for key, data in merge(view.walk(after=after), view.tombstones(after=after)):
             if is_wanted(passing, key):

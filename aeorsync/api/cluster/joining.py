@@ -1,4 +1,4 @@
-"""``POST /sync/joining``: makes this node, while it runs, join the cluster of another."""
+"""``POST /sync/joining``: makes this running node join another cluster."""
 
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Joins
@@ -14,13 +14,13 @@ routes = Routes()
 
 @routes.add("POST", "/sync/joining", request=JoiningRequest, errors=(ConflictError,))
 async def join_another(call: Call) -> Json[JoiningReply]:
-    """Join the cluster of another node, and bring all files and keys along."""
+    """Join the cluster of another node, keeping all files and keys."""
     request = await call.body(JoiningRequest)
     return json_response(await joiner_of(call).join(request))
 
 
 def joiner_of(call: Call) -> Joins:
-    """Return what joins clusters."""
+    """Return the service that joins clusters, after checking that the caller is no peer."""
     permissions.require_person(call, "cannot make a node join")
     if call.node.joiner is None:
         raise UnavailableError("this node cannot join another cluster while it runs")

@@ -36,32 +36,33 @@ routes = Routes()
 
 
 class MemberState(msgspec.Struct, frozen=True, kw_only=True):
-    """A node of the cluster. Times are milliseconds since the Unix epoch.
+    """A member of the cluster. Times are milliseconds since the Unix epoch.
 
     Attributes:
-        node_id: The node.
-        is_self: Whether it is the one that answers.
-        address: Base URL by which we are linked to it; null without a link.
-        label: What a person called the link to it here.
-        name: What it calls itself, told apart from members of the same name; null when unknown.
-        presence: Whether it is there: ``active``, ``suspected``, ``failed`` or ``removed``; null
-            without a link to it.
-        phi: How unlikely its silence is; null without a link. See `PeerState`.
-        joined_at: When it was first known.
-        removed_at: When it was removed, for ever; null if it was not.
-        acknowledged_at: When it last told all others what it knows; null if it never did.
-        addresses: Base URLs at which it says that others reach it, the best first.
-        version: Version of its software; null when unknown.
-        zone: Where it stands, as its owner said; null if nobody did.
-        topology: ``mesh`` if it links to all members that say so, too; ``explicit`` if somebody
-            makes its links; null when unknown.
-        is_linked: Whether a link leads there from the node that answers.
-        replica_only: Whether it takes files from the others and gives them none.
-        reject_local_writes: Whether it refuses all changes of files by clients.
-        leaving: Whether it is leaving the cluster; then it refuses them, too.
-        queue_size: Changes of the node that answers which it has not acknowledged, at most 10 000;
-            null if it has not said how far it is.
-        lag_ms: For how many milliseconds the oldest of them has waited; null as above.
+        node_id: Id of the node.
+        is_self: Whether it is the responding node.
+        address: Base URL of the peer connection to the node. Null without a connection.
+        label: The label that a user gave to the peer connection on the responding node.
+        name: Name of the node, disambiguated from members with the same name. Null if unknown.
+        presence: ``active``, ``suspected``, ``failed`` or ``removed``. Null without a peer
+            connection.
+        phi: Failure detector value; see `PeerState`. Null without a peer connection.
+        joined_at: When the node first became known.
+        removed_at: When the node was permanently removed, or null if it was not.
+        acknowledged_at: When the node last announced its knowledge to all others. Null if it never
+            has.
+        addresses: The base URLs that the node advertises, best first.
+        version: Software version of the node, or null if unknown.
+        zone: The configured zone of the node, or null if it has none.
+        topology: ``mesh`` if the node connects to all other mesh members, or ``explicit`` if its
+            peer connections are configured manually. Null if unknown.
+        is_linked: Whether the responding node has a peer connection to it.
+        replica_only: Whether the node receives files from other nodes but sends none.
+        reject_local_writes: Whether the node rejects all file changes from clients.
+        leaving: Whether the node is leaving the cluster, in which case it also rejects them.
+        queue_size: Number of the responding node's changes that it has not acknowledged, up to
+            10,000. Null if it has not reported its progress.
+        lag_ms: Age of the oldest unacknowledged change in milliseconds. Null like ``queue_size``.
     """
 
     node_id: int
@@ -87,14 +88,14 @@ class MemberState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MembersReply(ListReply, frozen=True):
-    """All members, removed ones too, ascending by node id."""
+    """All members, including removed ones, sorted by node id."""
 
     items: list[MemberState]
 
 
 @routes.add("GET", "/sync/members", parameters=BY_NAME)
 async def list_members(call: Call) -> Json[MembersReply]:
-    """List the nodes."""
+    """List the members of the cluster."""
     node = call.node
     known = await node.member.roster.members()
     links = _links(node)
@@ -110,9 +111,9 @@ async def list_members(call: Call) -> Json[MembersReply]:
     parameters=(ID,),
 )
 async def remove_member(call: Call) -> Json[MemberState]:
-    """Remove a node for ever.
+    """Remove a node from the cluster permanently.
 
-    One that has left asks another node to remove it.
+    A node that has left requests its own removal from another node.
     """
     node_id = parse_id(call.request.path_params["node_id"])
     if not (call.caller.is_peer and caller_id(call.request.scope) == node_id):
@@ -141,16 +142,16 @@ def note_pull(call: Call) -> None:
 
 
 def scope_of_caller(call: Call) -> PeerScope:
-    """Return which paths the calling node is given; all paths for a caller that is no node."""
+    """Return the paths that the calling node receives. Other callers receive all paths."""
     if not (call.caller.is_peer and call.is_from_node):
         return ALL
     return call.node.member.links.scope_for(caller_id(call.request.scope))
 
 
 async def require_not_away(call: Call) -> None:
-    """Refuse to exchange files until this node knows what others deleted while it was away.
+    """Reject syncing until this node knows what others deleted while it was offline.
 
-    A node that only compares, and takes nothing, is still answered.
+    Requests from a node that only compares trees are still served.
     """
     if LOOK_HEADER in call.request.headers:
         return
@@ -160,12 +161,12 @@ async def require_not_away(call: Call) -> None:
         await member.absence.require_may_sync(for_node=node_id is not None)
     except AwayError:
         if node_id is not None and member.absence.may_sync:
-            member.wake(node_id)  # so that it is asked while it waits
+            member.wake(node_id)  # query that node while it waits
         raise
 
 
 class _Told(NamedTuple):
-    """What is known of all members, by node id: what they told, their roles, how far they are."""
+    """The acknowledgments, metadata, roles and progress of all members, by node id."""
 
     acks: Mapping[int, Ack]
     facts: Mapping[int, NodeFacts]
@@ -175,7 +176,7 @@ class _Told(NamedTuple):
 
 
 def _told(node: Node, links: Iterable[int]) -> _Told:
-    """Collect it. Blocking."""
+    """Collect the reports of all members. Blocking."""
     facts = node.member.roster.facts
     with node.repository.view() as view:
         acks = Members(node.repository).acks(view)

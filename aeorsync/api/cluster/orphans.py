@@ -1,4 +1,4 @@
-"""``GET /sync/members/{node_id}/orphans``: what a node would leave behind if it went."""
+"""``GET /sync/members/{node_id}/orphans``: reports the effects of removing a node."""
 
 import msgspec
 
@@ -14,13 +14,13 @@ routes = Routes()
 
 
 class OrphansReply(msgspec.Struct, frozen=True):
-    """What nobody takes care of any more once a node has left or was removed.
+    """The items that would be orphaned if a node left or was removed.
 
     Attributes:
-        orphans: All of it.
-        lacking: Files that other nodes should keep and still have to fetch. While the node is
-            away, it may be the only one that has them.
-        lines: The same as sentences for people; none if nothing is left behind.
+        orphans: The orphaned items.
+        lacking: Number of files that other nodes should store but have not fetched yet. The node
+            may have the only copy of them.
+        lines: The same information as human-readable sentences. Empty if nothing is orphaned.
     """
 
     orphans: Orphans
@@ -30,7 +30,7 @@ class OrphansReply(msgspec.Struct, frozen=True):
 
 @routes.add("GET", "/sync/members/{node_id}/orphans", errors=(NotFoundError,))
 async def show_orphans(call: Call) -> Json[OrphansReply]:
-    """Tell what a node would leave behind if it left now."""
+    """Report what would be orphaned if a node left now."""
     permissions.require_person(call, "cannot ask what another one leaves behind")
     node, node_id = call.node, parse_id(call.request.path_params["node_id"])
     member = node.member

@@ -1,11 +1,11 @@
-"""``GET /sync/events``: tells a peer when there is something to pull.
+"""``GET /sync/events``: notifies a peer when there are changes to pull.
 
-hello        first
-root         when the tree changed: once for commits that come together, and not for changes
-             that came from this peer or that it is not given; says whether a client waits for it.
-             Changes that the peer takes from the nodes from which this one has them are told with
-             the next sign of life. Also when the peer is asked how far it is
-heartbeat    every 15 s; the peer compares its clock with ours by it
+hello        the first event
+root         the tree changed. Sent once per batch of commits, and not for changes that came from
+             this peer or that it does not receive. It states whether a client is waiting. Changes
+             that the peer pulls directly from their source are announced with the next keepalive.
+             Also sent to request the peer's progress.
+heartbeat    every 15 s; the peer uses it to compare clocks
 """
 
 from collections.abc import AsyncGenerator
@@ -47,7 +47,7 @@ routes = Routes()
     ),
 )
 async def listen(call: Call) -> Response:
-    """Stream to a peer when there is something to pull."""
+    """Stream notifications to a peer when there are changes to pull."""
     reserve_stream(call)
     query = Query.of(call)
     asker = query.integer("node_id", 1) or 0

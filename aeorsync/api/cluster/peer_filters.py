@@ -1,7 +1,8 @@
-"""Completes the filters of a link with the paths under which the named data is stored.
+"""Extends the filters of a peer connection with the paths where their data is stored.
 
-These are the store of a private folder, and a name in another Unicode form (`core.protection`).
-They are written into the filters because the peer applies these too, and may be older.
+Those paths are the store of a private folder and other Unicode forms of a name
+(`core.protection`). They are written into the filters because the peer also applies the filters,
+and may run an older version.
 """
 
 from collections.abc import Iterator, Sequence
@@ -20,7 +21,7 @@ T = TypeVar("T", bound=PeerTerms)
 
 
 def with_stored_paths(repository: Repository, terms: T) -> T:
-    """Return the terms of a link with completed filters. Blocking."""
+    """Return the settings of a peer connection with extended filters. Blocking."""
     stated = {"sync_paths": terms.sync_paths, "excludes": terms.excludes}
     with repository.view() as view:
         globs = {name: _completed(view, one) for name, one in stated.items() if one}

@@ -1,4 +1,4 @@
-"""``/sync/peers`` and others: the links of this node, joining, waking and comparing clocks."""
+"""``/sync/peers`` and related endpoints: peer connections, joining, wakeups and clocks."""
 
 import re
 from collections.abc import Iterable
@@ -54,19 +54,19 @@ routes = Routes()
 
 
 class PeersReply(ListReply, frozen=True):
-    """The links of this node, oldest first."""
+    """The peer connections of this node, oldest first."""
 
     items: list[PeerState]
 
 
 class RemovedReply(msgspec.Struct, frozen=True):
-    """The link is gone.
+    """The result of removing a peer connection.
 
     Attributes:
-        removed: True.
-        node_id: The peer.
-        peer_told: Whether the peer has dropped its link to this node, too.
-        reason: Why it could not be told.
+        removed: Always true.
+        node_id: Id of the peer.
+        peer_told: Whether the peer has also removed its connection to this node.
+        reason: The reason why the peer could not be notified.
     """
 
     removed: bool
@@ -76,7 +76,7 @@ class RemovedReply(msgspec.Struct, frozen=True):
 
 
 class JoinRecord(msgspec.Struct, frozen=True):
-    """A record that a node was given the cluster's key: a file in the system namespace."""
+    """An audit record, in the system namespace, that a node received the cluster's key."""
 
     at: int
     address: str
@@ -88,17 +88,17 @@ class JoinRecord(msgspec.Struct, frozen=True):
 
 @routes.add("GET", "/sync/peers", parameters=BY_NAME)
 async def list_peers(call: Call) -> Json[PeersReply]:
-    """List the links."""
+    """List the peer connections."""
     return list_response(call, PeersReply(await links_of(call.node)), lambda one: one.node_id)
 
 
 async def links_of(node: Node) -> list[PeerState]:
-    """Return the links of a node, oldest first, as all consoles show them."""
+    """Return the peer connections of a node, oldest first, as all consoles show them."""
     return await named(node, node.member.peers())
 
 
 async def named(node: Node, peers: Iterable[PeerState]) -> list[PeerState]:
-    """Add to the states of links what their peers call themselves."""
+    """Add the peers' names to the states of peer connections."""
     names = await bridge.run(node.member.names)
     return [msgspec.structs.replace(peer, name=names.get(peer.node_id)) for peer in peers]
 
@@ -113,7 +113,7 @@ async def named(node: Node, peers: Iterable[PeerState]) -> list[PeerState]:
     is_local=True,
 )
 async def add_peer(call: Call) -> Json[PeerState]:
-    """Add a link to a peer; adding it twice is adding it once."""
+    """Add a peer connection. Adding an existing connection has no further effect."""
     request = await call.body(PeerRequest)
     if not request.address:
         raise BadRequestError("a peer needs an address")
@@ -131,7 +131,7 @@ async def add_peer(call: Call) -> Json[PeerState]:
     is_local=True,
 )
 async def change_peer(call: Call) -> Json[PeerState]:
-    """Change what is said of a link."""
+    """Update the settings of a peer connection."""
     node_id, terms = _peer_id(call), await call.body(PeerPatch)
     terms = await bridge.run(with_stored_paths, call.node.repository, terms)
     peer = await call.node.member.change_peer(node_id, terms)
@@ -142,7 +142,7 @@ async def change_peer(call: Call) -> Json[PeerState]:
     "DELETE", "/sync/peers/{node_id}", errors=(NotFoundError,), parameters=(ID,), is_local=True
 )
 async def remove_peer(call: Call) -> Json[RemovedReply]:
-    """Remove a link, on both ends if the other one can be reached."""
+    """Remove a peer connection, on both ends if the peer is reachable."""
     removal: LinkRemoval = await call.node.member.remove_peer(_peer_id(call))
     return json_response(
         RemovedReply(
@@ -164,7 +164,7 @@ async def remove_peer(call: Call) -> Json[RemovedReply]:
     ),
 )
 async def join_cluster(call: Call) -> Json[JoinReply]:
-    """Take a node into the cluster: it gets the signing key, and becomes a peer."""
+    """Admit a node to the cluster. The node receives the signing key and becomes a peer."""
     node = call.node
     permissions.require_person(call, "cannot join")
     address = call.request.client.host if call.request.client is not None else "unknown"
@@ -194,9 +194,9 @@ async def join_cluster(call: Call) -> Json[JoinReply]:
 
 
 async def _refuse_taken(node: Node, name: str, joining: int | None) -> None:
-    """Check that no other node that is there now has a name.
+    """Check that no other active node has this name.
 
-    Who has it and is away may be the one that now begins anew, so that is no reason to refuse.
+    An offline node with the name may be the one that is now starting over, so it does not count.
     """
     facts = await bridge.run(node.member.roster.facts.all)
     here = {peer.node_id for peer in node.member.peers() if peer.state == "active"}
@@ -226,7 +226,7 @@ async def _write(call: Call, record: JoinRecord) -> None:
     parameters=(Parameter("brief", {"type": "boolean"}, "Answer in msgpack, without `t0`."),),
 )
 async def compare_clocks(call: Call) -> Json[ClockReply] | Response:
-    """Answer a clock probe."""
+    """Respond to a clock probe."""
     node = call.node
     received = node.wall.now_ms()
     request = await call.body(ClockRequest)
@@ -248,7 +248,7 @@ async def compare_clocks(call: Call) -> Json[ClockReply] | Response:
 
 @routes.add("POST", "/sync/leave", request=LeaveRequest)
 async def leave(call: Call) -> Json[LeaveReply]:
-    """Be told that a peer has no link to this node any more, and drop the one to it."""
+    """Report that a peer removed its connection, so that this node removes its own."""
     request = await call.body(LeaveRequest)
     member = call.node.member
     is_meant = request.told in {None, member.node_id}
@@ -258,7 +258,7 @@ async def leave(call: Call) -> Json[LeaveReply]:
 
 @routes.add("POST", "/sync/wake", request=WakeRequest, status=202)
 async def wake(call: Call) -> Json[WakeReply]:
-    """Be told that a peer has news, and pull from it."""
+    """Report that a peer has new changes, so that this node pulls from it."""
     request = await call.body(WakeRequest)
     address = _caller_address(call) if call.caller.is_peer else None
     call.node.member.wake(request.node_id, repair=request.repair, address=address)

@@ -1,6 +1,6 @@
-"""``/sync/placement``: shows which nodes keep the content of which files (`core.placement`).
+"""``/sync/placement``: reports which nodes store which content (`core.placement`).
 
-By ``/sync/leaving`` this node hands all that only it keeps to others, and leaves the cluster.
+With ``/sync/leaving``, this node transfers the data that only it stores, and leaves the cluster.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.records.placement import EVERYWHERE, Placement, Rule
 
 _ASK_S: Final = 3.0
-"""For so long, other nodes are waited for."""
+"""Timeout for other nodes, in seconds."""
 
 
 routes = Routes()
@@ -35,13 +35,13 @@ routes = Routes()
 
 @routes.add("GET", "/sync/leaving")
 async def show_leaving(call: Call) -> Json[LeavingState]:
-    """Show whether this node is leaving the cluster, and how far it is."""
+    """Get whether this node is leaving the cluster, and its progress."""
     return json_response(call.node.member.leaving.state)
 
 
 @routes.add("PUT", "/sync/leaving", errors=(ConflictError,), parameters=(ID,))
 async def leave(call: Call) -> Json[LeavingState]:
-    """Let this node leave: others take over all that only it has."""
+    """Start leaving the cluster. Other nodes fetch all data that only this node has."""
     permissions.require_person(call, "cannot make a node leave")
     await call.node.member.leaving.begin(call.intent)
     return json_response(call.node.member.leaving.state)
@@ -49,19 +49,19 @@ async def leave(call: Call) -> Json[LeavingState]:
 
 @routes.add("DELETE", "/sync/leaving", parameters=(ID,))
 async def stay(call: Call) -> Json[LeavingState]:
-    """Let this node stay after all."""
+    """Cancel leaving the cluster."""
     permissions.require_person(call, "cannot make a node stay")
     await call.node.member.leaving.stay(call.intent)
     return json_response(call.node.member.leaving.state)
 
 
 class PartitionState(msgspec.Struct, frozen=True):
-    """The nodes that keep the files of one partition.
+    """The nodes that store the files of one partition.
 
     Attributes:
-        partition: Its number, from 0 to 270; the path of a file says in which it is.
-        owner: The first of its holders; null if no node takes part.
-        holders: Ids of the nodes that keep it.
+        partition: The partition number, from 0 to 270. A file's path determines its partition.
+        owner: The first holder, or null if no node participates.
+        holders: Ids of the nodes that store the partition.
     """
 
     partition: int
@@ -70,13 +70,13 @@ class PartitionState(msgspec.Struct, frozen=True):
 
 
 class NodeShare(msgspec.Struct, frozen=True):
-    """How much one node keeps.
+    """The partitions that one node stores.
 
     Attributes:
-        node_id: The node.
-        name: What it is called; null when unknown.
-        copies: How many partitions it holds.
-        owned: How many of these it owns.
+        node_id: Id of the node.
+        name: Name of the node, or null if unknown.
+        copies: Number of partitions that it holds.
+        owned: Number of those partitions that it owns.
     """
 
     node_id: int
@@ -86,15 +86,15 @@ class NodeShare(msgspec.Struct, frozen=True):
 
 
 class FolderPlacement(msgspec.Struct, frozen=True):
-    """Where the files of folders belong that have the same ``copies`` and ``zones``.
+    """The placement of files in the folders with the same ``copies`` and ``zones``.
 
     Attributes:
-        folders: The folders, as ``/photos/**``.
-        copies: How many nodes keep each file, or ``all``.
-        zones: The zones of these nodes; empty for all zones.
-        digest: A text that is equal on two nodes if they know the same holders.
-        nodes: The nodes that take part.
-        partitions: All partitions, or that of the path that was asked for.
+        folders: The folders, in the form ``/photos/**``.
+        copies: Number of nodes that store each file, or ``all``.
+        zones: The zones of those nodes. Empty for all zones.
+        digest: A digest that is equal on two nodes if they agree on the holders.
+        nodes: The participating nodes.
+        partitions: All partitions, or only that of the requested path.
     """
 
     folders: list[str]
@@ -106,15 +106,16 @@ class FolderPlacement(msgspec.Struct, frozen=True):
 
 
 class PlacementReply(ListReply, frozen=True):
-    """Where the content of files belongs. There are at most 101 items.
+    """The placement of file content. There are at most 101 items.
 
     Attributes:
-        moves: What the node that answers still has to fetch, and may drop.
-        failed: Ids of the nodes that have been away for so long that others keep their copies.
+        moves: The data that the responding node still has to fetch, and the data that it may drop.
+        failed: Ids of the nodes that have been offline for so long that others store their copies.
         leaving: Ids of the nodes that are leaving the cluster.
-        complete: Ids of the nodes that keep everything: somebody makes their links.
-        is_here: Whether all bytes of the file that was asked for are on the node that answers;
-            null if there is no such file, or none was named.
+        complete: Ids of the nodes that store everything, because their peer connections are
+            configured manually.
+        is_here: Whether the responding node has all data of the requested file. Null if no file
+            was requested or it does not exist.
     """
 
     items: list[FolderPlacement]
@@ -126,12 +127,12 @@ class PlacementReply(ListReply, frozen=True):
 
 
 class NodeWork(msgspec.Struct, frozen=True):
-    """What one node does for the placement.
+    """The placement progress of one node.
 
     Attributes:
-        node_id: The node.
-        moves: What it still has to fetch, and may drop.
-        leaving: Whether it is leaving, and how far it is.
+        node_id: Id of the node.
+        moves: The data that it still has to fetch, and the data that it may drop.
+        leaving: Whether it is leaving, and its progress.
     """
 
     node_id: int
@@ -140,7 +141,7 @@ class NodeWork(msgspec.Struct, frozen=True):
 
 
 class WorkReply(msgspec.Struct, frozen=True):
-    """What all nodes do that can be reached and know of placement; the one that answers first."""
+    """The progress of all reachable nodes that support placement, the responding node first."""
 
     items: list[NodeWork]
 
@@ -152,7 +153,7 @@ class WorkReply(msgspec.Struct, frozen=True):
     parameters=(*BY_NAME, Parameter("path", {"type": "string"}, "Only where this file belongs.")),
 )
 async def show_placement(call: Call) -> Json[PlacementReply]:
-    """Show which nodes keep the content of which files."""
+    """Get which nodes store the content of which files."""
     text = Query.of(call).text("path")
     path = None if text is None else parse(text)
     present = await call.node.member.roster.present()
@@ -161,7 +162,7 @@ async def show_placement(call: Call) -> Json[PlacementReply]:
 
 
 def _placement(node: Node, present: frozenset[int], path: TreePath | None) -> PlacementReply:
-    """Compute the answer. Blocking."""
+    """Build the response. Blocking."""
     names = node.member.names()
     placement = node.repository.placement
     folders: dict[Rule, list[str]] = {}
@@ -218,9 +219,9 @@ def _is_here(node: Node, path: TreePath) -> bool | None:
     ),
 )
 async def show_work(call: Call) -> Json[WorkReply]:
-    """Show what each node still has to fetch, and which are leaving.
+    """Get the data that each node still has to fetch, and which nodes are leaving.
 
-    Other nodes are asked.
+    This queries the other nodes.
     """
     if Query.of(call).flag("own"):
         return json_response(WorkReply([_own_work(call.node)]))
@@ -228,7 +229,7 @@ async def show_work(call: Call) -> Json[WorkReply]:
 
 
 async def work_of_all(node: Node) -> list[NodeWork]:
-    """Return what all nodes do for the placement that can be reached and know of it."""
+    """Return the placement progress of all reachable nodes that support placement."""
     links = active_nodes(node.member.links.all.values())
     told = await asyncio.gather(*map(_work_of, links))
     return [_own_work(node), *(one for some in told for one in some)]
@@ -239,7 +240,7 @@ def _own_work(node: Node) -> NodeWork:
 
 
 async def _work_of(link: Link) -> list[NodeWork]:
-    """Return what another node does; nothing if it does not say so in time, or is older."""
+    """Return another node's progress, or nothing if it times out or runs an older version."""
     if link.remote is None:
         return []
     try:

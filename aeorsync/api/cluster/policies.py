@@ -1,4 +1,4 @@
-"""``/sync/policies``: shows and changes what is said of folders (`core.policies`)."""
+"""``/sync/policies``: lists and changes folder policies (`core.policies`)."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
@@ -35,26 +35,27 @@ routes = Routes()
 
 
 class _Nodes(NamedTuple):
-    """What the nodes of the cluster are called, by id, and the zones in which one of them is."""
+    """The names of the cluster's nodes by id, and the zones that contain a node."""
 
     names: Mapping[int, str]
     zones: AbstractSet[str | None]
 
 
 class PolicyRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What is said of a folder from now on. Null says nothing; what is left out stays as it is.
+    """Changes to a folder's policy. Null clears a field, and omitted fields are unchanged.
 
     Attributes:
-        path: The folder: ``/photos`` or ``/photos/**``; ``/`` for everything.
-        consistency: How many nodes have a write before it is answered: ``eventual``, ``quorum``,
-            ``strong``, or a number of other nodes.
-        conflicts: ``keep``: somebody decides about concurrent edits. ``newest``: nobody has to,
-            and the version that readers see holds.
-        writers: Names or ids of the nodes that may change files there; empty for all nodes.
-        copies: How many nodes keep the content of files there, from 1 to 100, or ``all``.
-        zones: The zones of these nodes, at most 20; empty for all zones.
-        keep_versions: How long versions that newer ones replace can be had again: ``90d``,
-            ``12h``; ``0`` for not at all.
+        path: The folder: ``/photos`` or ``/photos/**``. ``/`` applies to everything.
+        consistency: The nodes that must store a write before the response is sent: ``eventual``,
+            ``quorum``, ``strong``, or a number of other nodes.
+        conflicts: With ``keep``, a user resolves concurrent edits. With ``newest``, the version
+            that readers see wins automatically.
+        writers: Names or ids of the nodes that may change files in the folder. Empty for all
+            nodes.
+        copies: Number of nodes that store the content of each file, from 1 to 100, or ``all``.
+        zones: The zones of those nodes, at most 20. Empty for all zones.
+        keep_versions: How long replaced versions are retained, such as ``90d`` or ``12h``. ``0``
+            retains none.
     """
 
     path: str
@@ -67,21 +68,19 @@ class PolicyRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class PolicyState(msgspec.Struct, frozen=True):
-    """What is said of a folder. Of each field, the nearest folder that says something decides.
+    """A folder's policy. For each field, the nearest folder that sets it applies.
 
     Attributes:
-        path: The folder, as ``/photos/**``.
-        consistency: The level of writes; null where the folder says nothing.
-        conflicts: ``keep`` or ``newest``; null where the folder says nothing.
-        writers: Ids of the nodes that may change files there, empty for all nodes; null where the
-            folder says nothing.
-        writer_names: What these nodes are called, or their ids as text; null like ``writers``.
-        copies: How many nodes keep the content of files there, or ``all``; null where the folder
-            says nothing.
-        zones: The zones of these nodes, empty for all zones; null where the folder says nothing.
-        warnings: What may lose files there.
-        keep_versions: How long replaced versions can be had again; null where the folder says
-            nothing.
+        path: The folder, in the form ``/photos/**``.
+        consistency: The consistency level of writes. Null if not set.
+        conflicts: ``keep`` or ``newest``. Null if not set.
+        writers: Ids of the nodes that may change files in the folder, or empty for all nodes. Null
+            if not set.
+        writer_names: Names of those nodes, or their ids as text. Null if not set.
+        copies: Number of nodes that store the content of each file, or ``all``. Null if not set.
+        zones: The zones of those nodes, or empty for all zones. Null if not set.
+        warnings: Warnings about settings that could lose files.
+        keep_versions: How long replaced versions are retained. Null if not set.
     """
 
     path: str
@@ -96,10 +95,11 @@ class PolicyState(msgspec.Struct, frozen=True):
 
 
 class PoliciesReply(ListReply, frozen=True):
-    """The policies of all folders, by path.
+    """The policies of all folders, sorted by path.
 
     Attributes:
-        unreadable: How many records cannot be read on this node; what they said before holds.
+        unreadable: Number of policy records that this node cannot read. Their previous settings
+            still apply.
     """
 
     items: list[PolicyState]
@@ -107,7 +107,7 @@ class PoliciesReply(ListReply, frozen=True):
 
 
 class PolicyRemoved(msgspec.Struct, frozen=True):
-    """The folder says nothing any more; those above it decide."""
+    """The result of removing a folder's policy. The policies of its parents now apply."""
 
     removed: bool
     path: str
@@ -115,7 +115,7 @@ class PolicyRemoved(msgspec.Struct, frozen=True):
 
 @routes.add("GET", "/sync/policies", parameters=BY_NAME)
 async def list_policies(call: Call) -> Json[PoliciesReply]:
-    """List what is said of folders."""
+    """List the folder policies."""
     policies = call.node.repository.policies
     table, nodes = await bridge.run(lambda: policies.table), await _nodes(call)
     items = [_state(policy, nodes, table) for policy in table.stated.values()]
@@ -131,7 +131,7 @@ async def list_policies(call: Call) -> Json[PoliciesReply]:
     parameters=(ID,),
 )
 async def change_policy(call: Call) -> Json[PolicyState]:
-    """Say what holds in a folder, on all nodes."""
+    """Set a folder's policy on all nodes."""
     permissions.require_person(call, "cannot change policies")
     request = await call.body(PolicyRequest)
     folder = parse_folder(request.path)
@@ -170,7 +170,7 @@ async def change_policy(call: Call) -> Json[PolicyState]:
     parameters=(ID, Parameter("path", {"type": "string"}, "The folder.")),
 )
 async def remove_policy(call: Call) -> Json[PolicyRemoved]:
-    """Say nothing of a folder any more, so that those above it decide."""
+    """Remove a folder's policy, so that the policies of its parents apply."""
     permissions.require_person(call, "cannot change policies")
     text = Query.of(call).text("path")
     if not text:
@@ -181,7 +181,7 @@ async def remove_policy(call: Call) -> Json[PolicyRemoved]:
 
 
 async def _nodes(call: Call) -> _Nodes:
-    """Return what is known of nodes; a removed one is marked, for another may have its name."""
+    """Return node names and zones. Removed nodes are marked, since names can be reused."""
     names = await bridge.run(call.node.member.names)
     facts = await bridge.run(call.node.member.roster.facts.all)
     gone = await call.node.member.roster.removed()

@@ -1,6 +1,7 @@
-"""``POST /sync/offer`` and ``/sync/offer/chunks``: take changes from a peer that we cannot reach.
+"""``POST /sync/offer`` and ``/sync/offer/chunks``: accept changes that a peer pushes.
 
-This module reads the frames; `cluster.push` decides what to do with them.
+They serve peers that this node cannot reach. This module reads the frames, and `cluster.push`
+processes them.
 """
 
 from collections.abc import AsyncIterator
@@ -33,7 +34,7 @@ routes = Routes()
     takes_bytes=True,
 )
 async def take_offer(call: Call) -> Json[OfferReply]:
-    """Take a page of entries from a peer, or say which chunks it needs first."""
+    """Accept a page of entries from a peer, or list the chunks that are needed first."""
     await require_not_away(call)
     await admit_caller(call)
     offer = await read_offer(_frames(call, MAX_FRAME))
@@ -54,7 +55,7 @@ async def take_offer(call: Call) -> Json[OfferReply]:
     "POST", "/sync/offer/chunks", errors=(StaleError,), parameters=(_TYPE,), takes_bytes=True
 )
 async def take_chunks(call: Call) -> Json[OfferedChunksReply]:
-    """Take chunks that an offer was answered with."""
+    """Accept the chunks that the response to an offer requested."""
     frames = _frames(call, _CHUNK_FRAME)
     return json_response(await call.node.offers.receive_chunks(call.node.repository, frames))
 

@@ -1,4 +1,4 @@
-"""``PATCH /sync/members/{node_id}``: says what a node is there for (`storage.records.roles`)."""
+"""``PATCH /sync/members/{node_id}``: sets the role of a node (`storage.records.roles`)."""
 
 import msgspec
 from msgspec import UNSET, UnsetType
@@ -13,11 +13,11 @@ routes = Routes()
 
 
 class RoleRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What a node is there for from now on. Null unsays a field; what is left out stays.
+    """Changes to a node's role. Null clears a field, and omitted fields are unchanged.
 
     Attributes:
-        replica_only: Whether it takes files from the others and gives them none.
-        reject_local_writes: Whether it refuses all changes of files by clients.
+        replica_only: Whether the node receives files from other nodes but sends none.
+        reject_local_writes: Whether the node rejects all file changes from clients.
     """
 
     replica_only: bool | UnsetType | None = UNSET
@@ -25,13 +25,13 @@ class RoleRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class RoleState(msgspec.Struct, frozen=True):
-    """What a node is there for.
+    """The role of a node.
 
     Attributes:
-        node_id: The node.
-        replica_only: Whether it takes files from the others and gives them none.
-        reject_local_writes: Whether it refuses all changes of files by clients.
-        given: Names of the fields that the node's own settings decide; they win.
+        node_id: Id of the node.
+        replica_only: Whether the node receives files from other nodes but sends none.
+        reject_local_writes: Whether the node rejects all file changes from clients.
+        given: Names of the fields that the node's own settings define, which take precedence.
     """
 
     node_id: int
@@ -48,7 +48,7 @@ class RoleState(msgspec.Struct, frozen=True):
     parameters=(ID,),
 )
 async def change_role(call: Call) -> Json[RoleState]:
-    """Say what a node is there for."""
+    """Set the role of a node."""
     permissions.require_person(call, "cannot change roles")
     node_id = parse_id(call.request.path_params["node_id"])
     request = await call.body(RoleRequest)

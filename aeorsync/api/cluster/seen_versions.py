@@ -1,27 +1,27 @@
-"""``POST /sync/seen`` and ``/sync/deletions``: tell a client what became of versions it has.
+"""``POST /sync/seen`` and ``/sync/deletions``: report the status of a client's versions.
 
-    this node                                            answer
+    this node                                            status
     ---------                                            ------
     shows the version, alone or in a conflict            stands
     has the version that replaced or deleted it, or      past
-      all nodes have forgotten that deletion
+      all nodes have dropped that tombstone
     shows a concurrent version, and no conflict with it  past
     has never seen the version                           in neither list
 
-    has not seen everything that the client has, and     late as well: ask again
-      a peer may have more to send, or a filter keeps
-      the path off (`cluster.peers.lag`),
+    has not seen everything that the client has, and     late as well: retry
+      a peer may have more to send, or a filter
+      excludes the path (`cluster.peers.lag`),
       or a peer has it that may not write there
 
-A client that finds fewer files here than it knew asks this before it takes them for deleted. A
-node that was restored from an older copy, or that lags behind, has never seen the newer files.
-Before this node answers so, it pulls from its own peers.
+A client that finds fewer files on this node than it expected calls this endpoint before it treats
+them as deleted. A node that was restored from an older backup, or that is lagging, has never seen
+the newer files. Before this node reports that, it pulls from its own peers.
 
-The client proves with the ETag that it was given a version, so it learns nothing of others. Paths
-that it may not read are in none of these lists, and those where it may do nothing are called
-hidden: what is here of them was not deleted, it is only out of sight.
+The client proves with an ETag that it received a version, so it learns nothing about other
+versions. Paths that it may not read are in none of these lists. Paths on which it has no
+permission at all are reported as hidden, which means that they are invisible rather than deleted.
 
-For the mass-deletion guard of synced folders, the node also says which deletions were confirmed
+For the mass-deletion guard of synced folders, the node also reports which deletions were confirmed
 (`storage.commit.confirmations`) and when they were made, and accepts later confirmations.
 """
 
@@ -71,7 +71,7 @@ routes = Routes()
 
 
 class VersionStatus(Enum):
-    """What became of a version."""
+    """The status of a client's version on this node."""
 
     STANDS = "stands"
     PAST = "past"
@@ -81,7 +81,7 @@ class VersionStatus(Enum):
 
 @routes.add("POST", "/sync/seen", access=Access.SYNC, request=SeenRequest, sees=Revisions.PRESENT)
 async def seen(call: Call) -> Json[SeenReply]:
-    """Tell what became of versions that a reader holds."""
+    """Get the status of versions that a client holds."""
     permissions.require_login(call)
     await require_not_away(call)
     request = await call.body(SeenRequest, limits.MAX_BLOBS_JSON)
@@ -100,7 +100,7 @@ async def seen(call: Call) -> Json[SeenReply]:
         [path for path in statuses if statuses[path] is status] for status in VersionStatus
     )
     waits = pending_paths(behind, node.member.peers(), node.wall.now_ms(), ahead)
-    if not call.is_from_node:  # nodes that ask each other would never stop
+    if not call.is_from_node:  # nodes querying each other would loop forever
         left = {path: request.versions[path] for path in behind if path not in waits}
         waits += await _kept_back(node, left)
     unknown = (path for path in request.versions if path not in statuses)
@@ -121,7 +121,7 @@ async def seen(call: Call) -> Json[SeenReply]:
     sees=Revisions.PRESENT,
 )
 async def deletions(call: Call) -> Json[DeletionsReply]:
-    """Tell when versions were deleted, and optionally confirm their deletions."""
+    """Get when versions were deleted, and optionally confirm the deletions."""
     permissions.require_login(call)
     request = await call.body(DeletionsRequest, limits.MAX_BLOBS_JSON)
     if len(request.versions) > limits.MAX_PAGE:
@@ -170,7 +170,7 @@ def _confirmed(node: Node, versions: Mapping[str, Held], access: rules.Access) -
 
 
 async def _kept_back(node: Node, versions: Mapping[str, Held]) -> list[str]:
-    """Return the paths whose state comes from a peer that may not give it, by no way."""
+    """Return the paths whose state is on a peer that may not replicate it by any route."""
     found: set[str] = set()
     for remote in node.member.dial_restricted_peers() if versions else ():
         with suppress(AeorError):
@@ -195,7 +195,7 @@ def _diverged(node: Node, some: Iterable[str]) -> list[str]:
 
 
 def _older(node: Node, contents: Mapping[str, str], access: rules.Access) -> list[str]:
-    """Return the paths where such a content was replaced, deleted or given up."""
+    """Return the paths at which the given content was replaced, deleted or discarded."""
     with node.repository.view() as view:
         return [
             text
@@ -205,9 +205,9 @@ def _older(node: Node, contents: Mapping[str, str], access: rules.Access) -> lis
 
 
 def _is_kept(node: Node, view: View, path: paths.TreePath, name: str) -> bool:
-    """Whether a path once had a content that is kept, so that it may give way to the newest one.
+    """Whether this content is retained in a path's history, so a client may replace it.
 
-    What is not kept, or only by its name, may be nowhere but with the reader.
+    Content whose data is not retained may exist only on the client.
     """
     past = chain(overruled(node.repository, view, path), past_versions(view, path))
     kept = (one.version.content for one in past)
@@ -218,7 +218,7 @@ def _is_kept(node: Node, view: View, path: paths.TreePath, name: str) -> bool:
 
 
 def _may_anything(access: rules.Access, path: str) -> bool:
-    """Whether a caller may do anything at a path; that tells nothing about what is there."""
+    """Whether a caller has any permission on a path. This reveals nothing about the entry."""
     return any(access.may(paths.parse(path), op) for op in Op)
 
 
@@ -256,10 +256,10 @@ def _statuses(
 def version_status(
     entry: Entry | None, dot: Dot, context: Vector, known: Knowledge, policy: PathPolicy = OPEN
 ) -> VersionStatus:
-    """Return what became of a version.
+    """Return the status of a version.
 
-    ``context`` has the versions that it covers, itself included; ``known`` is this node's. A
-    version stands only if readers see it under the ``policy`` of its path.
+    ``context`` holds the versions that it covers, including itself. ``known`` is this node's
+    knowledge. A version stands only if readers see it under the ``policy`` of its path.
     """
     if entry is not None:
         sight = policy.shown(visible_versions(entry))
@@ -275,7 +275,7 @@ def version_status(
 
 
 def _folder_status(entry: Entry | None) -> VersionStatus:
-    """Return what became of a folder, for which clients hold no version."""
+    """Return the status of a folder, for which clients hold no version."""
     if entry is None:
         return VersionStatus.UNSEEN
     return VersionStatus.PAST if visible_versions(entry).winner.deleted else VersionStatus.STANDS

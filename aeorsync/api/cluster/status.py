@@ -1,4 +1,4 @@
-"""``GET /sync/status``: shows a node, what it calls itself, and how its links stand."""
+"""``GET /sync/status``: reports the status of a node and its peer connections."""
 
 import msgspec
 
@@ -19,36 +19,36 @@ routes = Routes()
 
 
 class StatusReply(msgspec.Struct, frozen=True):
-    """This node and its links.
+    """The status of this node and its peer connections.
 
     Attributes:
-        node_id: This node.
-        peer_count: How many links it has.
-        peers: The links, oldest first.
-        root_hash: Hex root of its live tree; nodes with equal files have equal roots.
-        seq: Number of the last change in its feed.
-        version: Version of its software.
-        absence: What somebody has to decide before this node exchanges files again; null for
-            nothing.
-        shut_out: Why its cluster refuses it, so that it takes no changes, and what to do; null if
-            it does not.
-        name: What it calls itself.
-        address: Base URL at which others reach it; null when it does not know.
-        cluster: Fingerprint of the signing key: the same on all nodes of the cluster, and no
-            secret.
-        consistency: How many nodes must hold a change before it is answered, where neither the
-            request nor the policy of the folder says it (`--consistency`).
-        srv: What is known of nodes by SRV records (`--peers-srv`); null if none were named.
-        search: How the index for `GET /search` stands; null if it is off.
-        exposed_keys: Files with a key of a cluster, which were uploaded with the data folder of a
-            node: `docs/install.md` says what to do.
-        held_back: Why nothing is removed from the bucket of a shared store, and what to do, if
-            another copy of its database uses it; null if none did within the last hour.
-        lost_packs: What it lacks since it was started without some of its packs,
-            and what to do; null for nothing.
-        full_disk: How full the disk of its data folder is, in words; null up to 90 %.
-        old_versions: Which old versions it evicted for lack of space in the last week, or keeps
-            although uploads are refused, in words; null for none.
+        node_id: Id of this node.
+        peer_count: Number of peer connections.
+        peers: The peer connections, oldest first.
+        root_hash: Root hash of the live tree, in hex. Nodes with the same files have the same
+            hash.
+        seq: Sequence number of the last change in the feed.
+        version: Software version.
+        absence: The decision that is required before this node syncs files again. Null if there is
+            none.
+        shut_out: Why the cluster rejects this node, which then accepts no changes, and how to fix
+            it. Null if it is not rejected.
+        name: Name of this node.
+        address: Base URL at which others reach this node, or null if unknown.
+        cluster: Fingerprint of the signing key. It is the same on all nodes and is not secret.
+        consistency: The default consistency level of writes (`--consistency`), used if neither the
+            request nor the folder's policy sets one.
+        srv: The state of peer discovery by SRV records (`--peers-srv`). Null if not configured.
+        search: The state of the index for `GET /search`. Null if search is off.
+        exposed_keys: Files that contain a cluster key because a node's data folder was uploaded.
+            See `docs/install.md` for what to do.
+        held_back: Why nothing is removed from the bucket of a shared store, and how to fix it, if
+            another copy of the database uses the bucket. Null if none did in the last hour.
+        lost_packs: The data that is missing because the node started without some of its packs,
+            and how to fix it. Null if nothing is missing.
+        full_disk: A warning about how full the data folder's disk is. Null up to 90%.
+        old_versions: A description of the old versions that were evicted for lack of space in the
+            last week, or are retained although uploads are rejected. Null if there are none.
     """
 
     node_id: int
@@ -74,7 +74,7 @@ class StatusReply(msgspec.Struct, frozen=True):
 
 @routes.add("GET", "/sync/status")
 async def show_status(call: Call) -> Json[StatusReply]:
-    """Show this node and its links."""
+    """Get the status of this node and its peer connections."""
     node, member = call.node, call.node.member
     head = node.repository.head
     await member.absence.recheck_clock()

@@ -1,7 +1,7 @@
-"""Events of this node that are in no feed: tasks, garbage collections, imports.
+"""Transient events that are not in the feed: tasks, garbage collections and imports.
 
-Event streams send them. The last `MAX_TOLD` are kept, so that every open stream gets to send them;
-a client that was not connected misses them.
+Event streams send them. The last `MAX_BUFFERED` are buffered, so that every open stream can send
+them. A disconnected client misses them.
 """
 
 from collections import deque
@@ -18,13 +18,13 @@ LINKS_USED: Final = "public_links_used"
 
 
 class LinkUsed(msgspec.Struct, frozen=True):
-    """A download by a public link, or a file that was handed in.
+    """A download or upload through a public link.
 
     Attributes:
-        key_id: The link.
-        label: What its key is called.
-        action: What was done.
-        path: With which file or folder.
+        key_id: Id of the link.
+        label: Label of the link's key.
+        action: The type of use.
+        path: The file or folder.
     """
 
     key_id: UUID
@@ -41,7 +41,7 @@ class LinksUsed(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Bulletin:
-    """One event."""
+    """One transient event."""
 
     number: int  # counts up from 1
     kind: str
@@ -50,7 +50,7 @@ class Bulletin:
 
 
 class Bulletins:
-    """The last events; belongs to one event loop."""
+    """A buffer of the most recent transient events. Used on a single event loop."""
 
     def __init__(self) -> None:
         self.number = 0

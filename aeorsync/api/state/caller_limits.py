@@ -1,14 +1,15 @@
-"""Bounds what callers may use of a node, so that others are served: memory, walks, and attempts.
+"""Limits each caller's use of memory, tree walks and attempts, so that others are served.
 
-Each request takes the memory that it holds from one budget, and gives it back at its end. If the
-budget is used up, the client is told to send the request again, before more of it is read. So
-memory is bounded however many clients call at once, and a slow client holds only what has arrived.
+Each request reserves the memory that it holds from a shared budget, and releases it when it ends.
+If the budget is exhausted, the client is told to retry before more of the request is read. Memory
+is therefore bounded for any number of clients, and a slow client holds only the bytes that have
+arrived.
 
     all requests together    `BYTES`
-    requests of one caller   half of it, so that no caller can take all
-    peers' ids of chunks     not counted, so that large uploads do not stop nodes from syncing
+    requests of one caller   half of that, so that no caller can take everything
+    peers' chunk ids         not counted, so that large uploads do not stop nodes from syncing
 
-Parsed JSON takes more memory than its text; `weigh` estimates how much at most.
+Parsed JSON uses more memory than its text. `estimate_parsed_size` gives an upper bound.
 """
 
 import asyncio
@@ -34,7 +35,7 @@ from aeorsync.wire.limits import MIB
 
 BYTES: Final = 512 * MIB
 MAX_PARSED: Final = 192 * MIB
-"""Bytes that one body may take once it is parsed: less than what one caller may hold."""
+"""Maximum memory of one parsed body, in bytes. It is less than one caller's limit."""
 _STRING, _ITEM, _LIST, _OBJECT = 30, 40, 64, 232
 """Bytes that a quote, a comma, a bracket, a brace of JSON may cost beside its text, at most."""
 
@@ -43,11 +44,11 @@ T = TypeVar("T")
 
 WALKS: Final = 2
 CALLERS: Final = 6
-"""Walks that run at most, if they are of different callers."""
+"""Maximum number of concurrent walks, if they belong to different callers."""
 FEW: Final = 20
-"""Rows that anybody may always read without a turn."""
+"""Number of rows that any caller may always read without a walk slot."""
 WAITING: Final = 64
-"""Walks that may run and wait for one caller."""
+"""Maximum number of running and queued walks per caller."""
 _MOST_WAITING: Final = 8 * WAITING
 
 
@@ -59,7 +60,7 @@ _MOST_PASSWORDS: Final = 1000
 
 
 class Limits:
-    """What callers may use of a node."""
+    """The resource limits and rate limits of a node."""
 
     def __init__(self) -> None:
         # Failed logins by address, with any API key.
@@ -68,7 +69,7 @@ class Limits:
         # What each caller has stored by WebDAV; see `api.dav.locks` and `api.dav.dead_properties`.
         self.dav_locks = PathIndex[Any]()
         self.dav_properties = PathIndex[int]()
-        # Exchanges that were begun with short codes, by address.
+        # Invitation code exchanges that were started, by address.
         self.hellos = RateLimit(limits.MAX_HELLOS, limits.LOGIN_WINDOW_S)
         # Requests to join by address, in a minute and in an hour.
         self.joins = (RateLimit(5, 60), RateLimit(30, 3600))
@@ -89,7 +90,7 @@ def weigh(text: bytes) -> int:
 
 
 class Budget:
-    """Bytes that may be held at once. Safe from any thread."""
+    """The memory budget shared by all requests, in bytes. Thread-safe."""
 
     def __init__(self, limit: int = BYTES) -> None:
         self.left = limit
@@ -106,11 +107,11 @@ class Budget:
         return self._held.get(owner, 0)
 
     def is_half_used(self, owner: bytes) -> bool:
-        """Whether a caller, or all together, hold so much that new requests should use less."""
+        """Whether a caller, or all callers, hold so much that new requests should use less."""
         return self.held(owner) * 2 > self._most or self.left < self._most
 
     def take(self, owner: bytes, size: int) -> bool:
-        """Take bytes if enough are left, and return whether that was so; for `Share`."""
+        """Reserve bytes for a `Share`, and return whether enough were available."""
         with self._lock:
             held = self._held.get(owner, 0) + size
             if size > self.left or held > self._most:
@@ -120,7 +121,7 @@ class Budget:
             return True
 
     def give(self, owner: bytes, size: int) -> None:
-        """Give bytes back; for `Share`."""
+        """Release bytes for a `Share`."""
         with self._lock:
             self.left += size
             held = self._held.get(owner, 0) - size
@@ -130,7 +131,7 @@ class Budget:
 
 
 class Share:
-    """The bytes that one request holds; given back at the end of its ``with`` block."""
+    """The memory reserved by one request, released at the end of its ``with`` block."""
 
     def __init__(self, budget: Budget, owner: bytes) -> None:
         self._budget = budget
@@ -143,28 +144,28 @@ class Share:
         return self._budget.is_half_used(self.owner)
 
     def take(self, size: int) -> None:
-        """Take bytes from the budget; raises `OverloadedError` if not enough are left."""
+        """Reserve bytes from the budget. Raises `OverloadedError` if too few are available."""
         if not self.try_take(size):
             raise OverloadedError(
                 "this node has too much to hold at once; nothing was changed; send it again"
             )
 
     def take_parsed(self, text: bytes) -> None:
-        """Take what JSON needs once it is parsed, beside its text."""
+        """Reserve the memory that parsed JSON needs in addition to its text."""
         weight = weigh(text)
         if weight > MAX_PARSED:
             raise TooLargeError("the body has too many values; nothing was changed; send fewer")
         self.take(weight - len(text))
 
     def try_take(self, size: int) -> bool:
-        """Take bytes from the budget; returns False if not enough are left."""
+        """Reserve bytes from the budget. Returns False if too few are available."""
         if not self._budget.take(self.owner, size):
             return False
         self._held += size
         return True
 
     def give(self, size: int) -> None:
-        """Give bytes back before the request ends."""
+        """Release bytes before the request ends."""
         if size:
             self._budget.give(self.owner, size)
             self._held -= size
@@ -185,12 +186,12 @@ class Share:
 
 
 class WalkLimit:
-    """Lets some long walks of the tree run, and others wait. Belongs to one event loop.
+    """Limits concurrent long tree walks and queues the rest. Used on a single event loop.
 
-    Who asks for many walks waits for his own, not everybody for him: `WALKS` run at a time, and
-    beside them the first one of each other caller, up to `CALLERS`. Beyond that callers take
-    turns. A walk ends when its client leaves. A short walk needs no turn, as long as its caller
-    has only a few of them (`at_once`).
+    A caller that requests many walks delays only itself. `WALKS` run concurrently, plus the first
+    walk of each other caller, up to `CALLERS` in total. Beyond that, callers are served
+    round-robin. A walk is cancelled when its client disconnects. A short walk needs no slot, as
+    long as its caller has only a few of them (`inline_row_limit`).
     """
 
     def __init__(self) -> None:
@@ -202,7 +203,7 @@ class WalkLimit:
 
     @contextmanager
     def at_once(self, owner: bytes, access: Access, rows: int) -> Iterator[int]:
-        """Yield how many of some rows a caller may read now, without a turn. For any thread."""
+        """Yield how many of the rows a caller may read now without a slot. Thread-safe."""
         one = Counter((owner,))
         with self._short_lock:
             self._short += one
@@ -216,14 +217,14 @@ class WalkLimit:
     async def run(
         self, walk: Callable[[], T], owner: bytes = b"", receive: Receive | None = None
     ) -> T:
-        """Wait for a turn, then run a walk in a thread.
+        """Wait for a slot, then run a walk in a thread.
 
-        The walk calls `bridge.wait_for_end` now and then. ``receive`` tells when the client
-        leaves; its request has been read.
+        The walk must call `bridge.wait_for_end` periodically. ``receive`` detects a disconnect, so
+        the request body must already have been read.
 
         Raises:
-            OverloadedError: Too many walks wait already.
-            ClientDisconnect: The client has left.
+            OverloadedError: Too many walks are already queued.
+            ClientDisconnect: The client has disconnected.
         """
         count = self._asked.get(owner, 0)
         if count >= WAITING or sum(self._asked.values()) >= _MOST_WAITING:
@@ -238,7 +239,7 @@ class WalkLimit:
                 del self._asked[owner]
 
     async def go_on(self, walk: Callable[[], T], owner: bytes) -> T:
-        """Wait for a turn, then run a further step of an answer; it is never refused."""
+        """Wait for a slot, then run a further step of a response. This is never rejected."""
         await self._enter(owner)
         try:
             return await bridge.run(walk)
@@ -258,11 +259,11 @@ class WalkLimit:
             await turn
         except asyncio.CancelledError:
             if not turn.cancelled():
-                self._leave(owner)  # it was given the turn just now
+                self._leave(owner)  # it had just been granted the slot
             raise
 
     def _leave(self, done: bytes) -> None:
-        """End a walk of a caller, and give turns to the next ones who wait."""
+        """End a caller's walk, and grant slots to the next callers in the queue."""
         self._running -= Counter((done,))
         while (owner := next(filter(self._has_room, self._turns), None)) is not None:
             turns = self._turns.pop(owner)
@@ -275,7 +276,7 @@ class WalkLimit:
 
 
 async def _while_there(receive: Receive, work: Awaitable[T]) -> T:
-    """Return the result of ``work``; cancel it if the client leaves before."""
+    """Return the result of ``work``, or cancel it if the client disconnects first."""
     working, leaving = asyncio.ensure_future(work), asyncio.create_task(_left(receive))
     try:
         await asyncio.wait((working, leaving), return_when=asyncio.FIRST_COMPLETED)
@@ -289,7 +290,7 @@ async def _while_there(receive: Receive, work: Awaitable[T]) -> T:
 
 
 async def _left(receive: Receive) -> bool:
-    """Wait until the client has left; False if a server does not tell that."""
+    """Wait until the client disconnects. Return False if the server does not report that."""
     for _ in range(2):  # the first message may be the end of the request
         if (await receive())["type"] == "http.disconnect":
             return True
@@ -300,17 +301,17 @@ async def _left(receive: Receive) -> bool:
 
 
 class RateLimit:
-    """Counts attempts in this process; for one event loop, lost at a restart.
+    """A sliding-window rate limit, held in memory and used on a single event loop.
 
-    A name may make ``limit`` attempts in any window. Beyond ``max_names``, the name that tried
-    least lately is forgotten.
+    Each name may make ``limit`` attempts in any window. Beyond ``max_names``, the least recently
+    used name is evicted.
     """
 
     def __init__(self, limit: int, window_s: float, max_names: int = MAX_NAMES) -> None:
         self._limit = limit
         self._window_s = window_s
         self._max_names = max_names
-        # The name that tried last comes last.
+        # Ordered from least to most recently used.
         self._times: dict[str, deque[float]] = {}
 
     def take(self, name: str, now: float) -> None:
@@ -332,10 +333,10 @@ class RateLimit:
 
 
 class LinkPasswords:
-    """Checks the passwords of public links, one at a time. Belongs to one event loop.
+    """Verifies the passwords of public links, one at a time. Used on a single event loop.
 
-    A right password is remembered, so a whole class may open a link at once. Of others, one
-    address may try ten a minute, and all together thirty for one link.
+    A correct password is cached, so that many people can open a link at the same time. Other
+    attempts are limited to ten per minute per address, and thirty per minute per link.
     """
 
     def __init__(self) -> None:

@@ -1,10 +1,10 @@
-"""Lets several processes be one node: one of them is the caretaker, all know what the others did.
+"""Tracks the leader among the processes of one node, and keeps each process up to date.
 
-The *caretaker* runs what a node does by itself: links, tasks, garbage collection. The others
-forward to it what only it can answer (`api.forwarding`).
+The *leader* runs the node's background work: peer connections, tasks and garbage collection. The
+other processes forward to it the requests that only it can handle (`api.forwarding`).
 
-Whoever wrote something through one process may read it through another. So each request first asks
-the store for the newest head; requests that arrive meanwhile share the next question.
+A client that writes through one process may read through another. Each request therefore first
+queries the store for the newest head. Requests that arrive during a query share the next one.
 """
 
 import asyncio
@@ -15,23 +15,23 @@ from aeorsync.runtime import bridge
 
 
 class Caretaker:
-    """The caretaker, as this process knows it. Belongs to one event loop."""
+    """This process's view of the leader. Used on a single event loop."""
 
     def __init__(self, learn: Callable[[], None] | None = None) -> None:
-        """Begin as the caretaker; ``learn`` learns what other processes did, if any. It blocks."""
-        self.address: str | None = None  # base URL of that process; None if it is this one
-        # Set when that process did not answer, since another may have taken over.
+        """Start as the leader. ``learn`` loads the changes of other processes, and blocks."""
+        self.address: str | None = None  # base URL of the leader; None if it is this process
+        # Set when the leader did not respond, since another process may have taken over.
         self.is_doubted = asyncio.Event()
         self._learn = learn
         self._turn = asyncio.Lock()
-        self._next: asyncio.Task[None] | None = None  # a question that was not asked yet
+        self._next: asyncio.Task[None] | None = None  # a query that has not started yet
         self._failure: UnavailableError | None = None
 
     async def catch_up(self) -> None:
-        """Return when this process knows all that was answered before this call.
+        """Wait until this process has seen every write that completed before this call.
 
         Raises:
-            UnavailableError: The store does not answer.
+            UnavailableError: The store is not responding.
         """
         if self._learn is None:
             return
@@ -43,7 +43,8 @@ class Caretaker:
         async with self._turn:
             self._next = None
             if self._failure is not None and self._failure is not failure:
-                # It was away for long: nobody who waits already has to wait as long again.
+                # The store just timed out. Requests that already waited need not wait as long
+                # again.
                 raise self._failure
             try:
                 await bridge.run(learn)

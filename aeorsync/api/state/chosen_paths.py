@@ -1,7 +1,6 @@
-"""Remembers what somebody chose to download, until the browser asks for the archive.
+"""Remembers the paths that a user selected, until the browser requests their archive.
 
-A browser saves to the disk, as it comes, only what it gets by an address, and an address has no
-room for many paths.
+A browser streams a download to disk only if it comes from a URL, and a URL cannot hold many paths.
 """
 
 from collections.abc import Sequence
@@ -13,21 +12,21 @@ from aeorsync.wire.limits import MIB
 
 LIFE_S: Final = 5 * 60
 MAX_OWN: Final = 16 * MIB
-"""Bytes that the choices of one caller take; a further choice replaces its oldest ones."""
+"""Maximum size of one caller's selections in bytes. A new selection evicts the oldest ones."""
 MAX_HELD: Final = 64 * MIB
 _COST: Final = 4096  # bytes that a choice counts beside its paths
 _SIZE: Final = 16  # random bytes
 
 
 class ChosenPaths:
-    """The choices of this process; for one event loop, lost at a restart."""
+    """The download selections of this process, held in memory and used on one event loop."""
 
     def __init__(self) -> None:
         # By owner and name, the oldest first: the paths, joined, and until when.
         self._kept: dict[tuple[bytes, str], tuple[bytes, float]] = {}
 
     def keep(self, owner: bytes, paths: Sequence[str], now: float) -> str:
-        """Return the name of a new choice of tree paths; ``now`` is in monotonic seconds."""
+        """Store a selection of paths and return its name. ``now`` is in monotonic seconds."""
         joined = "\0".join(paths).encode()
         self._kept = {key: one for key, one in self._kept.items() if now < one[1]}
         sizes = {key: len(one[0]) + _COST for key, one in self._kept.items()}
@@ -43,6 +42,6 @@ class ChosenPaths:
         return name
 
     def find(self, owner: bytes, name: str, now: float) -> list[str] | None:
-        """Return the paths of a choice; None if it is too old, or not of this owner."""
+        """Return the paths of a selection, or None if it expired or has another owner."""
         joined, until = self._kept.get((owner, name), (b"", now))
         return joined.decode().split("\0") if now < until else None

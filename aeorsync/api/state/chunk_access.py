@@ -57,14 +57,14 @@ class ChunkAccess:
         repository.follow(self._notice, SYSTEM)
 
     async def readable(self, access: Access, ids: Collection[bytes]) -> set[bytes]:
-        """Return those of some chunks that a caller with this access may read."""
+        """Return the given chunks that a caller with this access may read."""
         if access.is_everything:
             return set(ids) - await self.hidden()
         async with self._taking_turns(access) as readable:
             return await bridge.run(readable.find, ids)
 
     async def usable(self, owner: bytes, access: Access, ids: Collection[bytes]) -> set[bytes]:
-        """Return those of some chunks that a caller may commit: readable, or uploaded by it."""
+        """Return the given chunks that a caller may commit: readable, or uploaded by it."""
         found = await self.readable(access, ids)
         rest = [name for name in ids if name not in found]
         return found | await bridge.run(self._uploaded.held, owner, rest) if rest else found
@@ -80,7 +80,7 @@ class ChunkAccess:
         return await bridge.run(self._uploaded.note, owner, noted) if noted else noted
 
     async def tell(self, access: Access, ids: Collection[bytes]) -> None:
-        """Let callers with this access read chunks for a while, because an answer names them."""
+        """Let callers with this access read chunks for a while, because a response lists them."""
         if ids and not access.is_everything:
             await bridge.run(self._known(access).readable.tell, ids)
 
@@ -161,7 +161,7 @@ def _system_chunks(repository: Repository) -> frozenset[bytes]:
 
 
 def identity_of(path: TreePath, version: Version) -> str:
-    """Return the hash that names a file or symlink in answers; empty for a folder."""
+    """Return the identity hash of a file or symlink, or an empty string for a folder."""
     if version.kind == Kind.SYMLINK:
         return symlink_identity(path, version.target).hex()
     if version.kind == Kind.DIRECTORY:

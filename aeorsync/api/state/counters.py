@@ -60,7 +60,7 @@ class Histogram:
 
 
 class Counters:
-    """Counts for one node; cheap, and safe from any thread."""
+    """The counters of one node. Updates are cheap and thread-safe."""
 
     def __init__(self) -> None:
         self.commits = Histogram(_COMMIT_S)  # durations of commits, until they were durable
@@ -68,7 +68,7 @@ class Counters:
         # Series begin at 0, because Prometheus does not see the first increase of a new series.
         # Requests answered, by method and class of status.
         self.requests = {(method, status): 0 for method in _METHODS for status in _CLASSES}
-        self.latency: dict[str, Histogram] = {}  # time until an answer began, by method
+        self.latency: dict[str, Histogram] = {}  # time until the response started, by method
         self.lock = threading.Lock()
         self._sizes: StoreSizes | None = None
         self._sizes_until = 0.0
@@ -81,7 +81,7 @@ class Counters:
             self.changes += len(committed.changes)
 
     def note_request(self, method: str, status: int, seconds: float) -> None:
-        """Count a request whose answer begins now."""
+        """Count a request whose response is starting."""
         word = method if method in _METHODS else "other"
         key = word, status // 100
         with self.lock:
@@ -108,13 +108,13 @@ class Counters:
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """The figures that are read for each scrape, in the event loop."""
+    """The metrics that are read on the event loop for each scrape."""
 
     node_id: int
     now_ms: int  # time of the scrape, in milliseconds since the Unix epoch
     peers: list[PeerState]
     names: Mapping[int, str]  # what nodes call themselves, by node id
-    # How far behind this node the peers are that say so, by node id.
+    # Replication progress of the peers that report it, by node id.
     progress: Mapping[int, PeerProgress]
     waiting_clients: int  # requests whose clients wait until other nodes hold what they wrote
     sums: Mapping[tuple[int, Direction], CycleSums]  # totals of sync cycles, by peer and direction
@@ -123,4 +123,4 @@ class Facts:
     streams: int  # event streams that are open
     # What this node still has to fetch for folders that limit their copies.
     moves: Moves = NO_MOVES
-    search: SearchState | None = None  # how the index for searches stands; None if there is none
+    search: SearchState | None = None  # state of the search index; None if there is none

@@ -1,4 +1,4 @@
-"""Looks at the disk of the data folder, for those who report on it. Blocking."""
+"""Checks the disk of the data folder for health reports. Blocking."""
 
 import os
 import shutil
@@ -19,7 +19,7 @@ def disk_status(used: float) -> Status:
 
 
 def is_there(folder: Path) -> bool:
-    """Whether a folder has not been moved away, and its disk answers."""
+    """Whether a folder still exists and its disk responds."""
     try:
         folder.stat()
     except OSError:
@@ -28,9 +28,9 @@ def is_there(folder: Path) -> bool:
 
 
 def disk_use(folder: Path | None) -> float:
-    """Return the share of a folder's disk that is in use, as ordinary users see it.
+    """Return the used fraction of a folder's disk, as unprivileged users see it.
 
-    All is in use where nothing can be written: Linux mounts a disk that fails so.
+    A read-only disk counts as full, because Linux remounts a failing disk read-only.
     """
     if folder is None:
         return 0.0
@@ -41,7 +41,7 @@ def disk_use(folder: Path | None) -> float:
 
 
 def disk_warning(used: float) -> str | None:
-    """Return what an operator should know of a disk that is not healthy."""
+    """Return a warning for the operator if the disk is not healthy."""
     if disk_status(used) == "healthy":
         return None
     state = "full, read-only or gone" if used == 1 else f"{int(used * 100)} % full"

@@ -1,4 +1,4 @@
-"""What a node keeps about its files besides them: who wrote and read them, and sorted folders."""
+"""Per-node helpers for files: authors, read tracking, pinned views and sorted folders."""
 
 import threading
 from collections.abc import Mapping
@@ -28,7 +28,7 @@ MAX_SORTED: Final = 32 * MIB
 
 
 class Files:
-    """Made once for a node, and the same for all revisions of its tree."""
+    """The file helpers of a node, shared by all revisions of its tree."""
 
     def __init__(
         self, repository: Repository, accounts: Accounts, key: SigningKey, wall: WallClock
@@ -48,7 +48,7 @@ class Files:
         self.told = PinnedViews(_monotonic, TOLD_PLACES, TOLD_HOLD_S, TOLD_BEHIND)
 
     def _give_up(self, seq: int) -> None:
-        """Close older views that can be done without: who reads them begins again."""
+        """Close older views that are not essential. Their readers start over."""
         self.told.tidy(seq)
         self.compared.tidy(seq)
 
@@ -64,9 +64,9 @@ class Authors:
         repository.follow(self._notice, KEYS, USERS)
 
     def of(self, version: Version) -> Author | None:
-        """Return who wrote a version; None if no key did, or an older node accepted it.
+        """Return who wrote a version, or None if no key did or an older node accepted it.
 
-        Of a key that is not known here any more, only the first digits of its id are left.
+        For a key that is no longer known, only the first digits of its id are available.
         """
         return self.of_mark(version.author)
 
@@ -96,11 +96,11 @@ class Authors:
 
 
 class SortedFolders:
-    """The sorted keys of folders, by question. Safe from any thread.
+    """A thread-safe cache of the sorted keys of folders.
 
-    A page by ``offset`` costs a walk over the whole folder, so the keys are kept for the next
-    pages. They stay valid until something in the folder changes; writes elsewhere do not matter.
-    A question is a hash of the folder's state, the caller's access, the filter and the order.
+    A page by ``offset`` requires a walk of the whole folder, so the keys are cached for later
+    pages. They stay valid until the folder changes, regardless of writes elsewhere. The cache key
+    is a hash of the folder's state, the caller's access, the filter and the order.
     """
 
     def __init__(self) -> None:
@@ -109,7 +109,7 @@ class SortedFolders:
         self._lock = threading.Lock()
 
     def get(self, question: bytes) -> list[bytes] | None:
-        """Return the sorted keys for a question; None if the folder has to be walked."""
+        """Return the cached sorted keys, or None if the folder must be walked."""
         with self._lock:
             found = self._held.pop(question, None)
             if found is None:
@@ -119,7 +119,7 @@ class SortedFolders:
             return found[0]
 
     def keep(self, question: bytes, keys: list[bytes], size: int) -> None:
-        """Keep the sorted keys for a question, of ``size`` bytes; drops the least lately used."""
+        """Cache sorted keys of ``size`` bytes, evicting the least recently used."""
         with self._lock:
             self._held[question] = keys, size
             self._used.add(question)

@@ -1,9 +1,9 @@
-"""Remembers the codes that stand for a key, each once and for a short time (`core.auth.codes`).
+"""Holds the short-lived, single-use invitation codes (`core.auth.codes`).
 
-A code ends when it has been used, after `TRIES` wrong ones, and after `LIFE_S`. Its number stays
-taken until then, so that who comes late is told so. Everything is in memory: after a restart of
-the node there are no codes. A crash between making a key and answering leaves a key that nobody
-has, which is listed like any other.
+A code ends when it is used, after `TRIES` wrong attempts, or after `LIFE_S`. Its number stays
+reserved until then, so that a late guest gets an accurate error. Codes are held only in memory,
+and are lost when the node restarts. A crash between creating a key and responding leaves a key
+that no one has, which is listed like any other.
 """
 
 import asyncio
@@ -24,26 +24,26 @@ from aeorsync.runtime import bridge, randomness
 
 LIFE_S: Final = 15 * 60
 TRIES: Final = 3
-"""Wrong codes that end one."""
+"""Number of wrong attempts that invalidate a code."""
 REPEAT_S: Final = 60
-"""For so long, who used a code gets the same answer again, since the first may be lost."""
+"""Seconds during which a guest's retry gets the same response, in case the first was lost."""
 MAX_OPEN: Final = 20
-"""Codes made with one key that are remembered; a further one replaces the oldest of them."""
+"""Maximum number of codes per inviting key. A new code replaces the oldest."""
 _MAX_EXCHANGES: Final = 16
 
 
 class Terms(msgspec.Struct, frozen=True):
-    """What a code stands for."""
+    """The access that an invitation grants."""
 
     path: TreePath  # the folder that the key opens
     may_write: bool
-    user_id: UUID  # whom the key speaks for
+    user_id: UUID  # the user that the key belongs to
     is_for_node: bool  # whether it lets a node join instead
     maker: UUID | None  # the key it was made with; None for root without one
 
 
 class Admission(msgspec.Struct, frozen=True):
-    """Who used a code, and what they got for it."""
+    """The guest that redeemed a code, and the credential that it received."""
 
     label: str  # what the machine or its key is called
     key: str  # the text of the key, or a token
@@ -57,13 +57,13 @@ Admit = Callable[[], Coroutine[Any, Any, Admission]]
 
 
 class Invitation:
-    """A code, and what becomes of it. Belongs to one event loop."""
+    """An invitation code and its state. Used on a single event loop."""
 
     def __init__(self, code: Code, terms: Terms, until: float) -> None:
         self.code = code
         self.terms = terms
         self.until = until  # when it ends, in monotonic seconds
-        self.tries = TRIES  # wrong codes that it still bears
+        self.tries = TRIES  # remaining wrong attempts
         self.guest: Admission | None = None  # who used it; None if nobody did
         self._secrets: dict[str, Secret] = {}  # of exchanges that nobody has used; oldest first
         self._wrong: dict[str, int] = {}  # exchanges with another code, and the tries left then
@@ -121,21 +121,20 @@ class Invitation:
             raise _refusal(self.count_wrong(now))
 
     def count_wrong(self, now: float) -> int:
-        """Count a wrong code; returns how many more end this one, 0 if it has ended."""
+        """Count a wrong attempt and return the remaining attempts, or 0 if the code has ended."""
         if not self.is_open(now):
             return 0
         self.tries -= 1
         return self.tries
 
     async def use(self, by: str, admit: Admit, now: float) -> Admission:
-        """Use up the code.
+        """Redeem the code.
 
-        If making the key fails, the code is as good as before.
-
-        ``admit`` makes the key. Whom ``by`` names gets the same again for `REPEAT_S`.
+        ``admit`` creates the key. If that fails, the code remains usable. A retry with the same
+        ``by`` receives the same result for `REPEAT_S`.
         """
         if self.is_open(now):
-            # A client that hangs up does not stop it: it will ask again for the answer.
+            # A disconnect does not cancel this, because the client will retry for the response.
             task = asyncio.create_task(admit())
             task.add_done_callback(self._used)
             self._using = by, task
@@ -159,7 +158,7 @@ class Invitations:
         self._known: dict[int, Invitation] = {}
 
     def make(self, terms: Terms, now: float) -> Invitation:
-        """Make a code; its number is the smallest that is free."""
+        """Create a code with the smallest unused number."""
         self._known = {
             number: one for number, one in self._known.items() if now < one.until + REPEAT_S
         }
@@ -185,7 +184,7 @@ def _ended() -> UnauthorizedError:
 
 
 def _refusal(tries: int) -> UnauthorizedError:
-    """Return what to tell who gave a wrong code, or one that has ended."""
+    """Return the error for a wrong code or a code that has ended."""
     ended = "this code has ended: it was used, is too old, or was given wrongly too often"
     error = UnauthorizedError("the code is wrong" if tries else ended)
     error.details["tries_left"] = tries

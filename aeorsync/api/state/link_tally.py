@@ -1,8 +1,8 @@
-"""Keeps the uses of public links that were not written yet.
+"""Buffers the usage counts of public links.
 
-A use is written at once, but of one link at most one a second, so that nobody who downloads again
-and again keeps the disks of all nodes busy. The rest is written a second later, and when the node
-stops. A crash loses that second; links with a number of downloads never wait here.
+A use is written immediately, but at most once per second for each link, so that repeated downloads
+cannot keep the disks of all nodes busy. Buffered uses are written a second later, and when the
+node stops. A crash loses that second. Links with a download limit are never buffered.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ Note = Callable[[KeyRecord, LinkUse], "Future[None]"]
 
 
 class LinkTally:
-    """The uses that this process has not written. Belongs to one event loop."""
+    """The link uses that this process has not written yet. Used on a single event loop."""
 
     def __init__(self) -> None:
         """Begin with none."""
@@ -55,14 +55,14 @@ class LinkTally:
         return True
 
     async def keep(self, note: Note) -> None:
-        """Write what waits, each time a second after it came; runs until it is cancelled."""
+        """Write buffered uses a second after they occur, until cancelled."""
         while True:
             await self._has_some.wait()
             await asyncio.sleep(_EVERY_S)
             await self.flush(note)
 
     async def flush(self, note: Note) -> None:
-        """Write all that waits."""
+        """Write all buffered uses."""
         self._has_some.clear()
         for key_id in list(self._waiting):
             if due := self._waiting.pop(key_id, None):
@@ -71,7 +71,7 @@ class LinkTally:
     async def _write(self, key: KeyRecord, use: LinkUse, note: Note) -> None:
         try:
             await bridge.await_result(note(key, use))
-        except AeorError as error:  # a node that cannot write still gives what it has
+        except AeorError as error:  # a node that cannot write still serves its files
             if not self._is_failing:
                 _log.warning("uses of public links wait to be written", reason=error.message)
             self._is_failing = True
