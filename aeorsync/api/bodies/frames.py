@@ -30,7 +30,8 @@ _GZIP = {"Content-Encoding": "gzip"}
 ENCODING_PARAMETER = Parameter(
     "Accept-Encoding",
     {"type": "string"},
-    "Of frames only: zstd for chunks as they are stored, gzip, identity for plain ones.",
+    "For framed responses only: zstd for chunks as stored, gzip, or identity for "
+    "uncompressed chunks.",
     "header",
 )
 CHUNK_FRAME: Final = MAX_CHUNK + KIB

@@ -115,14 +115,15 @@ class ChunksRefusal(msgspec.Struct, frozen=True):
         Parameter(
             CHUNKS_HEADER,
             {"enum": ["checked", _HELD, _OWN]},
-            "Of frames only: look at each chunk before it is sent; `held`: ask no other node;"
-            " `own`: ask no other node, and look at nothing.",
+            "For framed responses only. `checked` verifies each chunk before it is sent. "
+            "`held` also fetches nothing from other nodes. `own` neither fetches nor "
+            "verifies.",
             "header",
         ),
         Parameter(
             "Content-Type",
             {"type": "string"},
-            f"{IDS_TYPE} for joined raw ids, {WANTS_TYPE} for those with bases.",
+            f"{IDS_TYPE} for concatenated raw ids, or {WANTS_TYPE} for ids with delta bases.",
             "header",
         ),
     ),

@@ -69,7 +69,9 @@ routes = Routes()
     errors=(NotFoundError,),
     parameters=(
         Parameter("Accept", {"type": "string"}, f"{FRAMES_TYPE} for frames.", "header"),
-        Parameter("Content-Type", {"type": "string"}, f"{IDS_TYPE} for joined raw ids.", "header"),
+        Parameter(
+            "Content-Type", {"type": "string"}, f"{IDS_TYPE} for concatenated raw ids.", "header"
+        ),
     ),
 )
 async def nodes(call: Call) -> Json[NodesReply] | Response:
@@ -187,7 +189,7 @@ async def fetch_past_versions(call: Call) -> Json[FetchPastReply]:
     "/sync/repair",
     errors=(NotFoundError,),
     parameters=(
-        Parameter("peer", {"type": "integer"}, "Node id of one peer; all of them without."),
+        Parameter("peer", {"type": "integer"}, "Node id of a single peer. Defaults to all peers."),
     ),
 )
 async def repair(call: Call) -> Json[RepairReply]:

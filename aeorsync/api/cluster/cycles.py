@@ -31,7 +31,7 @@ class StopReply(msgspec.Struct, frozen=True):
     "/sync/trigger",
     errors=(NotFoundError,),
     parameters=(
-        Parameter("peer", {"type": "integer"}, "Node id of the only peer to ask."),
+        Parameter("peer", {"type": "integer"}, "Node id of a single peer. Defaults to all peers."),
         Parameter(
             "direction",
             {"type": "string", "enum": list(_DIRECTIONS)},
@@ -40,7 +40,7 @@ class StopReply(msgspec.Struct, frozen=True):
         Parameter(
             "force_activate",
             {"type": "boolean"},
-            "Pull also from peers whose clocks have not settled.",
+            "Also pull from peers whose clock offset is not yet stable.",
         ),
     ),
 )
@@ -62,7 +62,9 @@ async def trigger(call: Call) -> Json[TriggerReport]:
     "POST",
     "/sync/stop",
     errors=(NotFoundError,),
-    parameters=(Parameter("peer", {"type": "integer"}, "Node id of the only peer to ask."),),
+    parameters=(
+        Parameter("peer", {"type": "integer"}, "Node id of a single peer. Defaults to all peers."),
+    ),
 )
 async def stop(call: Call) -> Json[StopReply]:
     """Stop the running sync cycles with one or all peers. Data already received is kept."""

@@ -107,9 +107,17 @@ routes = Routes()
     parameters=(
         Parameter("Accept", {"type": "string"}, f"{FRAMES_TYPE} for frames.", "header"),
         ENCODING_PARAMETER,
-        Parameter(NODE_HEADER, {"type": "integer"}, "Node id of the asking node.", "header"),
-        Parameter("same", {"type": "string"}, "Where the asking node stands, in frames."),
-        Parameter("along", {"type": "string"}, "Its root, to be sent small files at once."),
+        Parameter(NODE_HEADER, {"type": "integer"}, "Node id of the requesting node.", "header"),
+        Parameter(
+            "same",
+            {"type": "string"},
+            "For framed responses, a digest of the requesting node's state.",
+        ),
+        Parameter(
+            "along",
+            {"type": "string"},
+            "The requesting node's root hash prefix, to receive small files inline.",
+        ),
     ),
 )
 async def diff(call: Call) -> Json[DiffReply] | Response:

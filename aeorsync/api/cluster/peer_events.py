@@ -42,8 +42,12 @@ routes = Routes()
     tells=(PULSES,),
     parameters=(
         PULSES,
-        Parameter("node_id", {"type": "integer", "minimum": 1}, "Who listens; for no echo."),
-        Parameter("brief", {"type": "boolean"}, "Whether hello has nothing but seq."),
+        Parameter(
+            "node_id",
+            {"type": "integer", "minimum": 1},
+            "Node id of the listener, so that its own changes are not echoed.",
+        ),
+        Parameter("brief", {"type": "boolean"}, "Whether the hello event contains only seq."),
     ),
 )
 async def listen(call: Call) -> Response:

@@ -160,7 +160,11 @@ async def remove_peer(call: Call) -> Json[RemovedReply]:
     request=JoinRequest,
     errors=(ConflictError,),
     parameters=(
-        Parameter("name", {"type": "string"}, "Its name: 409 if a node that is there has it."),
+        Parameter(
+            "name",
+            {"type": "string"},
+            "Name of the joining node. Returns 409 if an active node already has it.",
+        ),
     ),
 )
 async def join_cluster(call: Call) -> Json[JoinReply]:
@@ -223,7 +227,7 @@ async def _write(call: Call, record: JoinRecord) -> None:
     "/sync/clock",
     request=ClockRequest,
     media=("application/msgpack",),
-    parameters=(Parameter("brief", {"type": "boolean"}, "Answer in msgpack, without `t0`."),),
+    parameters=(Parameter("brief", {"type": "boolean"}, "Respond in msgpack, without `t0`."),),
 )
 async def compare_clocks(call: Call) -> Json[ClockReply] | Response:
     """Respond to a clock probe."""

@@ -150,7 +150,10 @@ class WorkReply(msgspec.Struct, frozen=True):
     "GET",
     "/sync/placement",
     errors=(NotFoundError,),
-    parameters=(*BY_NAME, Parameter("path", {"type": "string"}, "Only where this file belongs.")),
+    parameters=(
+        *BY_NAME,
+        Parameter("path", {"type": "string"}, "Report only the placement of this file."),
+    ),
 )
 async def show_placement(call: Call) -> Json[PlacementReply]:
     """Get which nodes store the content of which files."""
@@ -215,7 +218,9 @@ def _is_here(node: Node, path: TreePath) -> bool | None:
     "GET",
     "/sync/placement/nodes",
     parameters=(
-        Parameter("own", {"type": "boolean"}, "Only the node that answers; it asks no other."),
+        Parameter(
+            "own", {"type": "boolean"}, "Report only the responding node, without querying others."
+        ),
     ),
 )
 async def show_work(call: Call) -> Json[WorkReply]:
