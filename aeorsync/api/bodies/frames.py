@@ -82,13 +82,13 @@ class ChunkReceiver:
     """Stores the chunks of one request; use it in an ``async with`` block."""
 
     def __init__(
-        self, call: Call, share: Share, heard: Heard | None = None, *, flushes: bool = True
+        self, call: Call, share: Share, on_stored: Heard | None = None, *, flushes: bool = True
     ) -> None:
         """Chunks are durable at the end of the block; without ``flushes``, by the next commit."""
         self._call = call
         self._repository = call.node.repository
         self._share = share
-        self._heard = heard
+        self._heard = on_stored
         self._flushes = flushes
         self._names: list[bytes] = []
         self._waiting: list[StoredChunk] = []
