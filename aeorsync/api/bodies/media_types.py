@@ -97,9 +97,9 @@ def stated_type(stated: bytes | None, name: str) -> str | None:
     return text
 
 
-def printable(kept: str) -> bytes:
+def printable(stored_type: str) -> bytes:
     """Return the Content-Type value for a stored type, which may be invalid if from a peer."""
-    return (kept if _HEADER_SAFE.match(kept) else UNKNOWN).encode("ascii")
+    return (stored_type if _HEADER_SAFE.match(stored_type) else UNKNOWN).encode("ascii")
 
 
 def for_page(fields: list[tuple[bytes, bytes]], data: bytes) -> list[tuple[bytes, bytes]]:
@@ -118,7 +118,7 @@ def for_page(fields: list[tuple[bytes, bytes]], data: bytes) -> list[tuple[bytes
     return [(name, kind.encode() if name == b"content-type" else text) for name, text in fields]
 
 
-def guards(kept: str) -> list[tuple[bytes, bytes]]:
+def guards(stored_type: str) -> list[tuple[bytes, bytes]]:
     """Return headers that keep a file from running scripts with the origin of this node.
 
     Every file gets a sandbox, with two exceptions. Audio and video keep their origin, because the
@@ -126,7 +126,7 @@ def guards(kept: str) -> list[tuple[bytes, bytes]]:
     start in a sandbox. A stored type that lists several types gets no exception, because browsers
     may use the last one.
     """
-    kind = "" if "," in kept else kept.partition(";")[0].strip().lower()
+    kind = "" if "," in stored_type else stored_type.partition(";")[0].strip().lower()
     fields = [(b"x-content-type-options", b"nosniff")]
     if kind.startswith(("audio/", "video/")):
         fields.append((b"content-security-policy", b"sandbox allow-same-origin"))
