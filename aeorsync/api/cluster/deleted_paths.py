@@ -99,10 +99,10 @@ class _DeletedPaths:
         if path is None or path == ROOT:
             return None
         # The record of a purge outlasts its tombstones.
-        ways = (path, *paths.ancestors(path)) if self._history_purged else ()
-        is_history_purged = not self._history_purged.isdisjoint(ways)
-        if place := next(self._tombstones(path), None):
-            at, last = place
+        ancestors = (path, *paths.ancestors(path)) if self._history_purged else ()
+        is_history_purged = not self._history_purged.isdisjoint(ancestors)
+        if tombstone := next(self._tombstones(path), None):
+            at, last = tombstone
             is_directory = last.kind == Kind.DIRECTORY and not last.is_purge
             kept = () if last.kind == Kind.DIRECTORY else past_versions(self._view, at)
             latest = sorted(kept, key=lambda one: one.until, reverse=True)[:_VERSIONS_PER_PATH]
@@ -111,7 +111,7 @@ class _DeletedPaths:
                 return _Deleted(item, [one.version for one in latest])
         if not is_history_purged:
             return None
-        is_purged = not self._purged.isdisjoint(ways) or self._view.live_entry(path) is not None
+        is_purged = not self._purged.isdisjoint(ancestors) or self._view.live_entry(path) is not None
         return _Deleted(DeletedPath(text, path, is_purged=True), []) if is_purged else None
 
     def _tombstones(self, path: TreePath) -> Iterator[tuple[TreePath, Version]]:
