@@ -314,9 +314,9 @@ class _Base:
 def _base(
     repository: Repository, head: Head, since: str | None, positions: FeedPositions
 ) -> _Base:
-    place = None if since is None else _place(repository, since, positions)
-    if place is not None and is_usable(place.cursor, head, repository):
-        return _Base(place, full=place.cursor.phase != 0)
+    position = None if since is None else _place(repository, since, positions)
+    if position is not None and is_usable(position.cursor, head, repository):
+        return _Base(position, full=position.cursor.phase != 0)
     return _Base(FeedPosition(start(repository, head), exact=True), full=True, begins=True)
 
 
@@ -334,10 +334,10 @@ def _place(repository: Repository, since: str, positions: FeedPositions) -> Feed
     return None
 
 
-def _token(place: FeedPosition, head: Head, positions: FeedPositions) -> str:
+def _token(position: FeedPosition, head: Head, positions: FeedPositions) -> str:
     if not positions.access.is_everything:
-        return positions.encrypt_position(place)
-    return head.root.hex() if place.exact else print_hex(place.cursor)
+        return positions.encrypt_position(position)
+    return head.root.hex() if position.exact else print_hex(position.cursor)
 
 
 def _page(
@@ -371,9 +371,9 @@ def _page(
                 page.add(step)
             if positions.access.is_everything or is_done(cursor, head):
                 break
-    place = FeedPosition(cursor, exact=is_done(cursor, head))
-    token = _token(place, head, positions)
-    reply = page.reply(token, more=not place.exact, full=base.full, begins=base.begins)
+    position = FeedPosition(cursor, exact=is_done(cursor, head))
+    token = _token(position, head, positions)
+    reply = page.reply(token, more=not position.exact, full=base.full, begins=base.begins)
     reply = msgspec.structs.replace(
         reply, cluster=node.cluster, policies=_policies(node, reader_filter)
     )
@@ -458,17 +458,17 @@ class DiffPage:
             return
         path = from_key(step.key)
         entry = step.entry
-        sight = None if entry is None else self._shown(path, entry)
-        now = sight.winner.kind if sight is not None and sight.is_live else 0
+        visible = None if entry is None else self._shown(path, entry)
+        now = visible.winner.kind if visible is not None and visible.is_live else 0
         was = 0
         if step.span is not None:
             was = step.span.was
             for kind in deleted_kinds(step.span, now, exact=self._exact):
                 self._weigh(path)
                 self._gone_of(kind).append(PathOnly(path))
-        if entry is not None and sight is not None and now:
+        if entry is not None and visible is not None and now:
             self._weigh(path)
-            self._add_live(path, entry, sight, is_new=now != was)
+            self._add_live(path, entry, visible, is_new=now != was)
 
     def add_for(self, key: bytes, entry: Entry | None, had: int) -> None:
         """Add the changes at one path for a peer whose state there is known.
@@ -476,14 +476,14 @@ class DiffPage:
         ``had`` is the kind of entry that the peer has there; 0 for nothing.
         """
         path = from_key(key)
-        sight = None if entry is None else self._shown(path, entry)
-        now = sight.winner.kind if sight is not None and sight.is_live else 0
+        visible = None if entry is None else self._shown(path, entry)
+        now = visible.winner.kind if visible is not None and visible.is_live else 0
         if had and had != now:
             self._weigh(path)
             self._gone_of(had).append(PathOnly(path))
-        if entry is not None and sight is not None and now:
+        if entry is not None and visible is not None and now:
             self._weigh(path)
-            self._add_live(path, entry, sight, is_new=now != had)
+            self._add_live(path, entry, visible, is_new=now != had)
 
     def _shown(self, path: TreePath, entry: Entry) -> Visible:
         return self._repository.shown(path, visible_versions(entry))
@@ -523,21 +523,21 @@ class DiffPage:
             case Kind.DIRECTORY:
                 return self._changes.directories_deleted
 
-    def _add_live(self, path: TreePath, entry: Entry, sight: Visible, *, is_new: bool) -> None:
+    def _add_live(self, path: TreePath, entry: Entry, visible: Visible, *, is_new: bool) -> None:
         changes = self._changes
-        match Kind(sight.winner.kind):
+        match Kind(visible.winner.kind):
             case Kind.FILE:
                 files = changes.files_added if is_new else changes.files_modified
-                files.append(self._file(path, entry, sight))
+                files.append(self._file(path, entry, visible))
             case Kind.SYMLINK:
                 links = changes.symlinks_added if is_new else changes.symlinks_modified
-                links.append(self._link(path, entry, sight))
+                links.append(self._link(path, entry, visible))
             case Kind.DIRECTORY:
                 # A folder has no content, so it changes only by versions in conflict with it.
-                changes.directories_added.append(self._folder(path, entry, sight))
+                changes.directories_added.append(self._folder(path, entry, visible))
 
-    def _file(self, path: TreePath, entry: Entry, sight: Visible) -> FileAdded:
-        version = sight.winner
+    def _file(self, path: TreePath, entry: Entry, visible: Visible) -> FileAdded:
+        version = visible.winner
         names = []
         for _, name, size in self._repository.references(version.content):
             names.append(name)
@@ -563,12 +563,12 @@ class DiffPage:
             version=version.id,
             updated_at=version.updated,
             mtime_ns=version.mtime,
-            base=self._base(path, entry, sight),
-            losers=self._losers(path, entry, sight),
+            base=self._base(path, entry, visible),
+            losers=self._losers(path, entry, visible),
         )
 
-    def _link(self, path: TreePath, entry: Entry, sight: Visible) -> LinkAdded:
-        version = sight.winner
+    def _link(self, path: TreePath, entry: Entry, visible: Visible) -> LinkAdded:
+        version = visible.winner
         return LinkAdded(
             path=path,
             hash=identity_of(path, version),
@@ -578,27 +578,27 @@ class DiffPage:
             version=version.id,
             updated_at=version.updated,
             mtime_ns=version.mtime,
-            base=self._base(path, entry, sight),
-            losers=self._losers(path, entry, sight),
+            base=self._base(path, entry, visible),
+            losers=self._losers(path, entry, visible),
         )
 
-    def _folder(self, path: TreePath, entry: Entry, sight: Visible) -> FolderAdded:
+    def _folder(self, path: TreePath, entry: Entry, visible: Visible) -> FolderAdded:
         return FolderAdded(
             path=path,
-            mtime_ns=sight.winner.mtime,
-            mode=f"{sight.winner.mode:o}",
-            base=self._base(path, entry, sight),
-            losers=self._losers(path, entry, sight),
+            mtime_ns=visible.winner.mtime,
+            mode=f"{visible.winner.mode:o}",
+            base=self._base(path, entry, visible),
+            losers=self._losers(path, entry, visible),
         )
 
-    def _base(self, path: TreePath, entry: Entry, sight: Visible) -> str | None:
+    def _base(self, path: TreePath, entry: Entry, visible: Visible) -> str | None:
         """Return the ETag that covers the winner but not its losers; None without losers."""
-        if not sight.losers:
+        if not visible.losers:
             return None
-        return self._etag_of(path, entry, lambda it: it not in sight.losers)
+        return self._etag_of(path, entry, lambda it: it not in visible.losers)
 
-    def _losers(self, path: TreePath, entry: Entry, sight: Visible) -> list[Loser]:
-        return [self._loser(path, entry, version) for version in sight.losers]
+    def _losers(self, path: TreePath, entry: Entry, visible: Visible) -> list[Loser]:
+        return [self._loser(path, entry, version) for version in visible.losers]
 
     def _loser(self, path: TreePath, entry: Entry, version: Version) -> Loser:
         is_file = version.kind == Kind.FILE and not version.deleted
