@@ -99,8 +99,8 @@ async def list_members(call: Call) -> Json[MembersReply]:
     node = call.node
     known = await node.member.roster.members()
     links = _links(node)
-    told = await bridge.run(_told, node, links)
-    reply = MembersReply([_state(node, member, links, told) for member in known.values()])
+    reports = await bridge.run(_told, node, links)
+    reply = MembersReply([_state(node, member, links, reports) for member in known.values()])
     return list_response(call, reply, lambda one: one.node_id)
 
 
@@ -189,11 +189,11 @@ def _links(node: Node) -> dict[int, PeerState]:
 
 
 def _state(
-    node: Node, member: Membership, links: Mapping[int, PeerState], told: _Told
+    node: Node, member: Membership, links: Mapping[int, PeerState], reports: _Told
 ) -> MemberState:
-    link, ack = links.get(member.node_id), told.acks.get(member.node_id)
-    facts, role = told.facts.get(member.node_id), told.roles.get(member.node_id, PLAIN)
-    progress = told.progress.get(member.node_id)
+    link, ack = links.get(member.node_id), reports.acks.get(member.node_id)
+    facts, role = reports.facts.get(member.node_id), reports.roles.get(member.node_id, PLAIN)
+    progress = reports.progress.get(member.node_id)
     return MemberState(
         node_id=member.node_id,
         is_self=member.node_id == node.member.node_id,
@@ -202,7 +202,7 @@ def _state(
         joined_at=member.joined_at,
         removed_at=member.removed_at,
         acknowledged_at=None if ack is None else ack.at,
-        name=told.names.get(member.node_id),
+        name=reports.names.get(member.node_id),
         addresses=() if facts is None else facts.addresses,
         version=None if facts is None else facts.version,
         zone=None if facts is None else facts.zone,
