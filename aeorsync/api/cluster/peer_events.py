@@ -79,15 +79,15 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
         yield format_event("hello", _encode(greeting), str(head.seq))
         given, asked = scope_of_caller(call), writers.asked
         relayed: set[int] = set()
-        while (turn := await watch.next_wakeup()) is not None:
+        while (wakeup := await watch.next_wakeup()) is not None:
             before, given = given, scope_of_caller(call)
             asked, is_new = writers.asked, writers.asked != asked or given != before
             via: tuple[int, ...] = ()
-            if not is_new and has_relevant_changes(turn.batch, asker, given):
-                via = senders(turn.batch, asker)
+            if not is_new and has_relevant_changes(wakeup.batch, asker, given):
+                via = senders(wakeup.batch, asker)
                 is_new = not positions.pulls_directly_from(asker, via)
                 relayed.update(via)
-            if not is_new and relayed and (turn.pulse or turn.beat):
+            if not is_new and relayed and (wakeup.pulse or wakeup.beat):
                 is_new, via = True, tuple(sorted(relayed))
             if is_new:
                 head, graves = node.repository.head, ""
@@ -96,7 +96,7 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
                 moved = RootMoved(head.root.hex(), head.seq, writers.is_awaited, via, graves)
                 yield format_event("root", _encode(moved), str(head.seq))
                 relayed.clear()
-            elif turn.pulse is not None:
-                yield turn.pulse
-            if turn.beat is not None:
-                yield format_event("heartbeat", _encode(turn.beat), str(node.repository.head.seq))
+            elif wakeup.pulse is not None:
+                yield wakeup.pulse
+            if wakeup.beat is not None:
+                yield format_event("heartbeat", _encode(wakeup.beat), str(node.repository.head.seq))
