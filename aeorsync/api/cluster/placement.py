@@ -236,8 +236,8 @@ async def show_work(call: Call) -> Json[WorkReply]:
 async def work_of_all(node: Node) -> list[NodeWork]:
     """Return the placement progress of all reachable nodes that support placement."""
     links = active_nodes(node.member.links.all.values())
-    told = await asyncio.gather(*map(_work_of, links))
-    return [_own_work(node), *(one for some in told for one in some)]
+    reported = await asyncio.gather(*map(_work_of, links))
+    return [_own_work(node), *(one for some in reported for one in some)]
 
 
 def _own_work(node: Node) -> NodeWork:
@@ -249,9 +249,9 @@ async def _work_of(link: Link) -> list[NodeWork]:
     if link.remote is None:
         return []
     try:
-        told = await link.remote.connection.call(
+        reported = await link.remote.connection.call(
             "GET", "/sync/placement/nodes?own=true", deadline_s=_ASK_S
         )
-        return msgspec.json.decode(told, type=WorkReply).items
+        return msgspec.json.decode(reported, type=WorkReply).items
     except (AeorError, msgspec.MsgspecError):
         return []
