@@ -136,30 +136,30 @@ async def change_policy(call: Call) -> Json[PolicyState]:
     request = await call.body(PolicyRequest)
     folder = parse_folder(request.path)
     nodes = await _nodes(call)
-    said: dict[str, object] = {}
+    settings: dict[str, object] = {}
     if request.consistency is not UNSET:
         level = request.consistency
-        said["consistency"] = None if level is None else str(parse_level(str(level)))
+        settings["consistency"] = None if level is None else str(parse_level(str(level)))
     if request.conflicts is not UNSET:
-        said["conflicts"] = _conflicts(request.conflicts)
+        settings["conflicts"] = _conflicts(request.conflicts)
     if request.writers is not UNSET:
         there = sorted(await call.node.member.roster.present())
         known = {node: nodes.names.get(node) for node in (call.node.member.node_id, *there)}
-        said["writers"] = _writers(request.writers, known)
+        settings["writers"] = _writers(request.writers, known)
     if request.copies is not UNSET:
         copies = request.copies
-        said["copies"] = None if copies is None else parse_copies(str(copies))
+        settings["copies"] = None if copies is None else parse_copies(str(copies))
     if request.zones is not UNSET:
-        said["zones"] = None if request.zones is None else parse_zones(request.zones)
+        settings["zones"] = None if request.zones is None else parse_zones(request.zones)
     if request.keep_versions is not UNSET:
-        said["keep_versions"] = _keep_versions(request.keep_versions)
-    if not said:
+        settings["keep_versions"] = _keep_versions(request.keep_versions)
+    if not settings:
         text = (
             "say what holds there: consistency, conflicts, writers, copies, zones or keep_versions"
         )
         raise BadRequestError(text)
     policies = call.node.repository.policies
-    policy = await bridge.await_result(policies.change(folder, said, call.intent))
+    policy = await bridge.await_result(policies.change(folder, settings, call.intent))
     return json_response(_state(policy, nodes, await bridge.run(lambda: policies.table)))
 
 
@@ -212,13 +212,13 @@ def _keep_versions(text: str | None) -> int | None:
 
 
 def _writers(
-    asked: Sequence[int | str] | None, known: Mapping[int, str | None]
+    requested: Sequence[int | str] | None, known: Mapping[int, str | None]
 ) -> tuple[int, ...] | None:
     """Return the ids of the nodes that a person named."""
-    if asked is None:
+    if requested is None:
         return None
     found: list[int] = []
-    for one in asked:
+    for one in requested:
         fits = [node for node, name in known.items() if str(one) in {str(node), name}]
         if len(fits) != 1:
             what = "no node of the cluster is" if not fits else f"{len(fits)} nodes are"
