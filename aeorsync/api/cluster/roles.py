@@ -53,14 +53,14 @@ async def change_role(call: Call) -> Json[RoleState]:
     node_id = parse_id(call.request.path_params["node_id"])
     request = await call.body(RoleRequest)
     fields = ((name, getattr(request, name)) for name in RoleRequest.__struct_fields__)
-    said = {name: value for name, value in fields if value is not UNSET}
-    if not said:
+    settings = {name: value for name, value in fields if value is not UNSET}
+    if not settings:
         raise BadRequestError("say what to change: replica_only or reject_local_writes")
     member = call.node.member
     known = (await member.roster.members()).get(node_id)
     if node_id != member.node_id and (known is None or known.is_removed):
         raise NotFoundError(f"node {node_id} is no member of this cluster")
-    await bridge.await_result(member.roles.change(node_id, said, call.intent))
+    await bridge.await_result(member.roles.change(node_id, settings, call.intent))
     role = await bridge.run(member.roles.of, node_id)
     state = RoleState(node_id, role.replica_only, role.reject_local_writes, given=list(role.given))
     return json_response(state)
