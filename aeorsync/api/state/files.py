@@ -108,21 +108,21 @@ class SortedFolders:
         self._used: set[bytes] = set()
         self._lock = threading.Lock()
 
-    def get(self, question: bytes) -> list[bytes] | None:
+    def get(self, cache_key: bytes) -> list[bytes] | None:
         """Return the cached sorted keys, or None if the folder must be walked."""
         with self._lock:
-            found = self._held.pop(question, None)
+            found = self._held.pop(cache_key, None)
             if found is None:
                 return None
-            self._used.add(question)
-            self._held[question] = found
+            self._used.add(cache_key)
+            self._held[cache_key] = found
             return found[0]
 
-    def keep(self, question: bytes, keys: list[bytes], size: int) -> None:
+    def keep(self, cache_key: bytes, keys: list[bytes], size: int) -> None:
         """Cache sorted keys of ``size`` bytes, evicting the least recently used."""
         with self._lock:
-            self._held[question] = keys, size
-            self._used.add(question)
+            self._held[cache_key] = keys, size
+            self._used.add(cache_key)
             while sum(size for _, size in self._held.values()) > MAX_SORTED:
                 del self._held[next(iter(self._held))]
 
