@@ -88,7 +88,7 @@ class ChunkReceiver:
         self._call = call
         self._repository = call.node.repository
         self._share = share
-        self._heard = on_stored
+        self._on_stored = on_stored
         self._flushes = flushes
         self._names: list[bytes] = []
         self._waiting: list[StoredChunk] = []
@@ -194,8 +194,8 @@ class ChunkReceiver:
         self.created += taken.created
         self.exists += len(chunks) - taken.created
         self._names += [chunk.id for chunk in chunks]
-        if self._heard is not None:
-            self._heard(chunks, taken)
+        if self._on_stored is not None:
+            self._on_stored(chunks, taken)
 
 
 def mismatch(chunk: StoredChunk, error: CorruptError) -> BadRequestError:
