@@ -134,15 +134,15 @@ class ChunkReceiver:
                 await self._store()
                 await self._wait_stored()
             except AeorError:
-                await self._keep()
+                await self._store_after_error()
                 raise
             await self._note_all()
         elif issubclass(kind, AeorError):
-            await self._keep()
+            await self._store_after_error()
         elif self._storing is not None:
             await asyncio.gather(self._storing, return_exceptions=True)
 
-    async def _keep(self) -> None:
+    async def _store_after_error(self) -> None:
         """Store the chunks that arrived whole before an error."""
         for step in (self._wait_stored, self._store, self._wait_stored, self._note_all):
             with suppress(AeorError):
