@@ -465,7 +465,7 @@ class DiffPage:
             was = step.span.was
             for kind in deleted_kinds(step.span, now, exact=self._exact):
                 self._weigh(path)
-                self._gone_of(kind).append(PathOnly(path))
+                self._deletions_of(kind).append(PathOnly(path))
         if entry is not None and visible is not None and now:
             self._weigh(path)
             self._add_live(path, entry, visible, is_new=now != was)
@@ -480,7 +480,7 @@ class DiffPage:
         now = visible.winner.kind if visible is not None and visible.is_live else 0
         if had and had != now:
             self._weigh(path)
-            self._gone_of(had).append(PathOnly(path))
+            self._deletions_of(had).append(PathOnly(path))
         if entry is not None and visible is not None and now:
             self._weigh(path)
             self._add_live(path, entry, visible, is_new=now != had)
@@ -514,7 +514,7 @@ class DiffPage:
         self._count += 1
         self._weight += _CHANGE_WEIGHT + len(path)
 
-    def _gone_of(self, kind: int) -> list[PathOnly]:
+    def _deletions_of(self, kind: int) -> list[PathOnly]:
         match Kind(kind):
             case Kind.FILE:
                 return self._changes.files_deleted
