@@ -274,7 +274,7 @@ def list_folder(
 
         return page_response(node, view, page, paging.limit + SHORT, (share, access))
     order = Order(options.sort, options.is_descending, options.limit, options.offset)
-    with node.limits.walks.at_once(share.owner, access, SHORT) as most:
+    with node.limits.walks.inline_row_limit(share.owner, access, SHORT) as most:
         # A search may read far more rows than it finds.
         found = [] if options.name else list(islice(_rows(view, folder, options), most + 1))
         if options.name or len(found) > most:

@@ -124,7 +124,7 @@ def page_response(
     """
     share, access = asker
     try:
-        with node.limits.walks.at_once(share.owner, access, most) as rows:
+        with node.limits.walks.inline_row_limit(share.owner, access, most) as rows:
             reply = json_response(page(view, rows))
     except _LongWalkError:
         return _DeferredPage(node, lambda view: page(view, None), share)

@@ -202,7 +202,7 @@ class WalkLimit:
         self._turns: dict[bytes, deque[asyncio.Future[None]]] = {}  # the next caller first
 
     @contextmanager
-    def at_once(self, owner: bytes, access: Access, rows: int) -> Iterator[int]:
+    def inline_row_limit(self, owner: bytes, access: Access, rows: int) -> Iterator[int]:
         """Yield how many of the rows a caller may read now without a slot. Thread-safe."""
         one = Counter((owner,))
         with self._short_lock:

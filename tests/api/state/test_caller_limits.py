@@ -104,13 +104,13 @@ def test_who_reads_much_at_once_or_has_slow_rules_reads_little_without_a_turn() 
     plain = Access.of([[(f"/team/{number}/**", "-r--l---") for number in range(100)]])
     slow = Access.of([[(f"/team/*a*{number}", "-r--l---") for number in range(100)]])
     with (
-        limit.at_once(b"a", plain, 999) as one,
-        limit.at_once(b"a", EVERYTHING, 999) as two,
-        limit.at_once(b"a", plain, 999) as three,
-        limit.at_once(b"b", plain, 999) as other,
+        limit.inline_row_limit(b"a", plain, 999) as one,
+        limit.inline_row_limit(b"a", EVERYTHING, 999) as two,
+        limit.inline_row_limit(b"a", plain, 999) as three,
+        limit.inline_row_limit(b"b", plain, 999) as other,
     ):
         assert (one, two, three, other) == (999, 999, FEW, 999)
-    with limit.at_once(b"a", plain, 999) as again, limit.at_once(b"c", slow, 999) as slowly:
+    with limit.inline_row_limit(b"a", plain, 999) as again, limit.inline_row_limit(b"c", slow, 999) as slowly:
         assert (again, slowly) == (999, FEW)
 
 
