@@ -22,7 +22,7 @@ def test_only_the_copy_of_a_large_folder_waits_for_a_turn(call: Browser) -> None
     walks = call.here.node.limits.walks
     with (
         patch.object(change_groups, "LARGE", 2),
-        patch.object(walks, "go_on", wraps=walks.go_on) as wait_for_turn,
+        patch.object(walks, "run_continuation", wraps=walks.run_continuation) as wait_for_turn,
     ):
         for name, turns in (("small", 0), ("large", 1)):
             fields = {"destination": f"/dav/{name}2"}

@@ -135,7 +135,7 @@ class _StreamedListing(Response):
         walks, share = self._call.node.limits.walks, self._call.share
         reserved = _STREAM_MEMORY
         while not self._listing.is_complete:
-            page = await walks.go_on(self._listing.next_page, share.owner)
+            page = await walks.run_continuation(self._listing.next_page, share.owner)
             # A file comes with all its conflict copies, which may make a page larger.
             if (excess := _PAGES_HELD * len(page) - reserved) > 0:
                 share.take(excess)

@@ -91,7 +91,7 @@ async def prepare_if_large(
     if not call.node.is_present or await bridge.run(count, limit + 1) <= limit:
         return operation
     # Wait for a slot regardless of the queue length, because this may be one step of several.
-    return await call.node.limits.walks.go_on(prepare, call.share.owner)
+    return await call.node.limits.walks.run_continuation(prepare, call.share.owner)
 
 
 def _count_first_group(call: Call, extents: list[Extent]) -> int:

@@ -495,7 +495,7 @@ class LongListing(Response):
                 await answer(scope, receive, send)
 
     async def _run_queued(self, print_some: Callable[[], bytes]) -> bytes:
-        return await self._node.limits.walks.go_on(print_some, self._share.owner)
+        return await self._node.limits.walks.run_continuation(print_some, self._share.owner)
 
     def _gather(self, held: "_HeldView") -> tuple[list[bytes], int]:
         view = held.begin()

@@ -231,14 +231,14 @@ class WalkLimit:
             raise OverloadedError("this node lists too much at once; ask again")
         self._asked[owner] = count + 1
         try:
-            work = self.go_on(walk, owner)
+            work = self.run_continuation(walk, owner)
             return await (work if receive is None else _while_there(receive, work))
         finally:
             self._asked[owner] -= 1
             if not self._asked[owner]:
                 del self._asked[owner]
 
-    async def go_on(self, walk: Callable[[], T], owner: bytes) -> T:
+    async def run_continuation(self, walk: Callable[[], T], owner: bytes) -> T:
         """Wait for a slot, then run a further step of a response. This is never rejected."""
         await self._enter(owner)
         try:
