@@ -198,7 +198,7 @@ class WalkLimit:
         self._running = Counter[bytes]()
         self._short = Counter[bytes]()
         self._short_lock = threading.Lock()
-        self._asked: dict[bytes, int] = {}
+        self._requested: dict[bytes, int] = {}
         self._turns: dict[bytes, deque[asyncio.Future[None]]] = {}  # the next caller first
 
     @contextmanager
@@ -226,17 +226,17 @@ class WalkLimit:
             OverloadedError: Too many walks are already queued.
             ClientDisconnect: The client has disconnected.
         """
-        count = self._asked.get(owner, 0)
-        if count >= WAITING or sum(self._asked.values()) >= _MOST_WAITING:
+        count = self._requested.get(owner, 0)
+        if count >= WAITING or sum(self._requested.values()) >= _MOST_WAITING:
             raise OverloadedError("this node lists too much at once; ask again")
-        self._asked[owner] = count + 1
+        self._requested[owner] = count + 1
         try:
             work = self.run_continuation(walk, owner)
             return await (work if receive is None else _while_there(receive, work))
         finally:
-            self._asked[owner] -= 1
-            if not self._asked[owner]:
-                del self._asked[owner]
+            self._requested[owner] -= 1
+            if not self._requested[owner]:
+                del self._requested[owner]
 
     async def run_continuation(self, walk: Callable[[], T], owner: bytes) -> T:
         """Wait for a slot, then run a further step of a response. This is never rejected."""
