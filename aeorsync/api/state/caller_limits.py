@@ -199,7 +199,7 @@ class WalkLimit:
         self._short = Counter[bytes]()
         self._short_lock = threading.Lock()
         self._requested: dict[bytes, int] = {}
-        self._turns: dict[bytes, deque[asyncio.Future[None]]] = {}  # the next caller first
+        self._queues: dict[bytes, deque[asyncio.Future[None]]] = {}  # the next caller first
 
     @contextmanager
     def inline_row_limit(self, owner: bytes, access: Access, rows: int) -> Iterator[int]:
@@ -254,7 +254,7 @@ class WalkLimit:
             self._running[owner] += 1
             return
         turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._turns.setdefault(owner, deque()).append(turn)
+        self._queues.setdefault(owner, deque()).append(turn)
         try:
             await turn
         except asyncio.CancelledError:
@@ -265,11 +265,11 @@ class WalkLimit:
     def _leave(self, done: bytes) -> None:
         """End a caller's walk, and grant slots to the next callers in the queue."""
         self._running -= Counter((done,))
-        while (owner := next(filter(self._has_room, self._turns), None)) is not None:
-            turns = self._turns.pop(owner)
+        while (owner := next(filter(self._has_room, self._queues), None)) is not None:
+            turns = self._queues.pop(owner)
             turn = turns.popleft()
             if turns:
-                self._turns[owner] = turns  # behind all others
+                self._queues[owner] = turns  # behind all others
             if not turn.done():
                 turn.set_result(None)
                 self._running[owner] += 1
