@@ -60,7 +60,7 @@ class ChunkAccess:
         """Return the given chunks that a caller with this access may read."""
         if access.is_everything:
             return set(ids) - await self.hidden()
-        async with self._taking_turns(access) as readable:
+        async with self._locked(access) as readable:
             return await bridge.run(readable.find, ids)
 
     async def usable(self, owner: bytes, access: Access, ids: Collection[bytes]) -> set[bytes]:
@@ -86,7 +86,7 @@ class ChunkAccess:
 
     async def find_file(self, access: Access, identity: bytes) -> tuple[TreePath, Version] | None:
         """Return a file with this identity (`identity_of`) that the caller may read."""
-        async with self._taking_turns(access):
+        async with self._locked(access):
             return await bridge.run(_find_file, self._repository, access, identity)
 
     async def hidden(self) -> frozenset[bytes]:
@@ -100,7 +100,7 @@ class ChunkAccess:
         return self._hidden
 
     @asynccontextmanager
-    async def _taking_turns(self, access: Access) -> AsyncIterator[Readable]:
+    async def _locked(self, access: Access) -> AsyncIterator[Readable]:
         known = self._known(access)
         async with known.turn, self._walks:
             yield known.readable
