@@ -54,7 +54,7 @@ class ChunkAccess:
         self._walks = asyncio.Semaphore(_WALKS)
         self._hidden: frozenset[bytes] | None = None
         self._age = 0
-        repository.follow(self._notice, SYSTEM)
+        repository.follow(self._invalidate, SYSTEM)
 
     async def readable(self, access: Access, ids: Collection[bytes]) -> set[bytes]:
         """Return the given chunks that a caller with this access may read."""
@@ -116,7 +116,7 @@ class ChunkAccess:
             del self._rules[next(iter(self._rules))]
         return known
 
-    def _notice(self, _: list[Change]) -> None:
+    def _invalidate(self, _: list[Change]) -> None:
         self._age += 1
         self._hidden = None
 
