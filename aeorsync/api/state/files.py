@@ -34,7 +34,7 @@ class Files:
         self, repository: Repository, accounts: Accounts, key: SigningKey, wall: WallClock
     ) -> None:
         self.authors = Authors(repository, accounts)
-        self.collector = Collector(repository, wall, self._give_up)
+        self.collector = Collector(repository, wall, self._release_views)
         # Views of the trees that peers compare with theirs.
         self.compared = PinnedViews(_monotonic)
         # Finds keys of the cluster among the files.
@@ -47,7 +47,7 @@ class Files:
         # Views of the trees that clients of live queries have.
         self.told = PinnedViews(_monotonic, TOLD_PLACES, TOLD_HOLD_S, TOLD_BEHIND)
 
-    def _give_up(self, seq: int) -> None:
+    def _release_views(self, seq: int) -> None:
         """Close older views that are not essential. Their readers start over."""
         self.told.tidy(seq)
         self.compared.tidy(seq)
