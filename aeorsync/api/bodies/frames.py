@@ -40,7 +40,7 @@ _GROUP: Final = 2 * MIB
 _NAME_COST: Final = 128
 """Memory charged per chunk for remembering its id until the request ends, in bytes."""
 
-Heard = Callable[[Sequence[StoredChunk], Taken], None]
+StoredCallback = Callable[[Sequence[StoredChunk], Taken], None]
 """A callback for stored chunks. It runs in a thread, never concurrently."""
 
 
@@ -82,7 +82,7 @@ class ChunkReceiver:
     """Stores the chunks of one request; use it in an ``async with`` block."""
 
     def __init__(
-        self, call: Call, share: Share, on_stored: Heard | None = None, *, flushes: bool = True
+        self, call: Call, share: Share, on_stored: StoredCallback | None = None, *, flushes: bool = True
     ) -> None:
         """Chunks are durable at the end of the block; without ``flushes``, by the next commit."""
         self._call = call
