@@ -35,7 +35,7 @@ from aeorsync.api.bodies import media_types
 from aeorsync.api.bodies.frames import (
     CHUNK_FRAME,
     ChunkReceiver,
-    framed,
+    framed_response,
     mismatch,
     read_frames,
 )
@@ -299,7 +299,7 @@ async def describe_parts(call: Call) -> Response:
     names = parse_ids(body)
     allowed = await call.node.files.chunk_access.readable(call.caller.access, names)
     shown = [name for name in dict.fromkeys(names) if name in allowed]
-    return await framed(call.request, _parts(call.node.repository, shown))
+    return await framed_response(call.request, _parts(call.node.repository, shown))
 
 
 async def _parts(repository: Repository, names: Sequence[bytes]) -> AsyncIterator[bytes]:

@@ -54,7 +54,7 @@ def wanted_encoding(request: Request) -> Encoding:
     return accepted(request.headers.get("accept-encoding"))
 
 
-async def framed(request: Request, frames: bytes | AsyncIterator[bytes]) -> Response:
+async def framed_response(request: Request, frames: bytes | AsyncIterator[bytes]) -> Response:
     """Return a response that carries the frames, with the requested compression."""
     is_gzip = wanted_encoding(request) is Encoding.GZIP
     headers = _GZIP if is_gzip else None

@@ -23,7 +23,7 @@ from starlette.responses import Response, StreamingResponse
 
 from aeorsync.api.bodies.frames import (
     ENCODING_PARAMETER,
-    framed,
+    framed_response,
     wanted_encoding,
     wants_frames,
 )
@@ -160,7 +160,7 @@ async def chunks(call: Call) -> Json[ChunksReply] | Response:
             read,
             is_held_only=call.request.headers.get(CHUNKS_HEADER, "") in {_HELD, _OWN},
         )
-        return await framed(call.request, frames)
+        return await framed_response(call.request, frames)
     shown = set(allowed)
     pairs = [(text, name) for text, name in wanted.items() if name in shown]
     # A versionless peer requests all chunks at once, and would retry a rejection forever.

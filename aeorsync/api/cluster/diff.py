@@ -21,7 +21,7 @@ import msgspec
 from starlette.responses import Response
 
 from aeorsync import __version__
-from aeorsync.api.bodies.frames import ENCODING_PARAMETER, framed, wanted_encoding, wants_frames
+from aeorsync.api.bodies.frames import ENCODING_PARAMETER, framed_response, wanted_encoding, wants_frames
 from aeorsync.api.bodies.sending import recovered, with_recovery
 from aeorsync.api.cluster.members import admit_caller, note_pull, require_not_away, scope_of_caller
 from aeorsync.api.request import permissions
@@ -139,7 +139,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
             call.node, _frames, call.node.repository, cursor, reader_filter, options
         )
         await call.node.files.chunk_access.tell(reader_filter.rules, named)
-        return await framed(call.request, body)
+        return await framed_response(call.request, body)
     since = _check_hex(request.since_root_hash)
     if call.caller.is_peer and request.current_root_hash is not None:
         # Only versionless peers send such a request. They must not receive this node's system
