@@ -36,7 +36,7 @@ from aeorsync.api.bodies.frames import (
     CHUNK_FRAME,
     ChunkReceiver,
     framed_response,
-    mismatch,
+    chunk_mismatch_error,
     read_frames,
 )
 from aeorsync.api.bodies.sending import with_recovery
@@ -195,7 +195,7 @@ def _store(call: Call, chunk: StoredChunk) -> Taken:
     try:
         taken = repository.take_in([chunk])
     except CorruptError as error:
-        raise mismatch(chunk, error) from error
+        raise chunk_mismatch_error(chunk, error) from error
     repository.flush()
     return taken
 

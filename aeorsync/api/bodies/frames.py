@@ -188,7 +188,7 @@ class ChunkReceiver:
         try:
             self._note([chunk], self._repository.take_in([chunk]))
         except CorruptError as error:
-            raise mismatch(chunk, error) from error
+            raise chunk_mismatch_error(chunk, error) from error
 
     def _note(self, chunks: Sequence[StoredChunk], taken: Taken) -> None:
         self.created += taken.created
@@ -198,7 +198,7 @@ class ChunkReceiver:
             self._on_stored(chunks, taken)
 
 
-def mismatch(chunk: StoredChunk, error: CorruptError) -> BadRequestError:
+def chunk_mismatch_error(chunk: StoredChunk, error: CorruptError) -> BadRequestError:
     """Return the error for a chunk that does not match its id."""
     refusal = BadRequestError(f"{error.message}; it was not stored")
     refusal.details["expected"] = chunk.id.hex()
