@@ -118,7 +118,7 @@ def for_page(fields: list[tuple[bytes, bytes]], data: bytes) -> list[tuple[bytes
     return [(name, kind.encode() if name == b"content-type" else text) for name, text in fields]
 
 
-def guards(stored_type: str) -> list[tuple[bytes, bytes]]:
+def security_headers(stored_type: str) -> list[tuple[bytes, bytes]]:
     """Return headers that keep a file from running scripts with the origin of this node.
 
     Every file gets a sandbox, with two exceptions. Audio and video keep their origin, because the

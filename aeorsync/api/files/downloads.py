@@ -440,5 +440,5 @@ def _file_fields(found: ResolvedEntry, version: Version) -> Fields:
         (b"x-aeorsync-content-hash", version.content.hash.hex().encode()),
         (b"x-aeorsync-mtime", print_mtime(version.mtime).encode()),
         (b"x-aeorsync-mode", b"%o" % version.mode),
-        *media_types.guards(version.media_type),
+        *media_types.security_headers(version.media_type),
     ]
