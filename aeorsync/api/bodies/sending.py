@@ -289,10 +289,10 @@ async def with_recovery(node: Node, read: Callable[P, T], *args: P.args, **kwarg
     Raises:
         LostChunkError: No peer sent the chunk in time.
     """
-    return await recovered(node, partial(bridge.run, read, *args, **kwargs))
+    return await with_async_recovery(node, partial(bridge.run, read, *args, **kwargs))
 
 
-async def recovered(node: Node, read: Callable[[], Awaitable[T]]) -> T:
+async def with_async_recovery(node: Node, read: Callable[[], Awaitable[T]]) -> T:
     """Like `with_recovery`, for an async function that schedules its own thread."""
     tried = Counter[bytes]()
     while True:

@@ -22,7 +22,7 @@ from starlette.responses import Response
 
 from aeorsync import __version__
 from aeorsync.api.bodies.frames import ENCODING_PARAMETER, framed_response, wanted_encoding, wants_frames
-from aeorsync.api.bodies.sending import recovered, with_recovery
+from aeorsync.api.bodies.sending import with_async_recovery, with_recovery
 from aeorsync.api.cluster.members import admit_caller, note_pull, require_not_away, scope_of_caller
 from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
@@ -162,7 +162,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
     if call.caller.is_peer:
         body, named = await with_recovery(call.node, page)
     else:
-        body, named = await recovered(call.node, partial(call.run_queued, page))
+        body, named = await with_async_recovery(call.node, partial(call.run_queued, page))
     call.share.take(len(body))
     await call.node.files.chunk_access.tell(reader_filter.rules, named)
     return Response(body, media_type="application/json")
