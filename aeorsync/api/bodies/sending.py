@@ -50,7 +50,7 @@ Read = Callable[[int], Iterator[bytes | memoryview]]
 P = ParamSpec("P")
 T = TypeVar("T")
 
-_RESCUE_S: Final = 120
+_FETCH_TIMEOUT_S: Final = 120
 _BORROWS: Final = 5
 """Maximum number of times that the same chunks are borrowed from peers when memory is low."""
 
@@ -250,7 +250,7 @@ class GeneratedBody:
     def _wait(self, fetching: Coroutine[Any, Any, bool]) -> bool:
         asked = asyncio.run_coroutine_threadsafe(fetching, self._loop)
         try:
-            return asked.result(_RESCUE_S)
+            return asked.result(_FETCH_TIMEOUT_S)
         except TimeoutError:
             asked.cancel()
             return False
