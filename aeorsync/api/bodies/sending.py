@@ -175,7 +175,7 @@ class FileResponse(Response):
             await send({"type": "http.response.body", "body": self._first})
             return
         # After a disconnect, `send` drops the bytes without an error, so we listen for that.
-        gone = asyncio.create_task(_until_gone(receive))
+        gone = asyncio.create_task(_wait_for_disconnect(receive))
         try:
             outlets = scope.get("extensions", {}).get(EXTENSION, _no_outlets)
             await self._send_all(self._node, self._pieces, gone, send, outlets)
@@ -204,7 +204,7 @@ async def _no_outlets(*, is_light: bool = False) -> AsyncIterator[None]:
     yield None
 
 
-async def _until_gone(receive: Receive) -> None:
+async def _wait_for_disconnect(receive: Receive) -> None:
     while (await receive())["type"] != "http.disconnect":
         pass
 
