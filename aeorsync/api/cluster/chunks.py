@@ -150,7 +150,7 @@ async def chunks(call: Call) -> Json[ChunksReply] | Response:
     if wants_frames(call.request):
         read = _reading(call.request, repository, bases)
         if read is _frame_batch and len(allowed) == len(names):
-            stored = await bridge.run(answer_of, call.node, names)
+            stored = await bridge.run(stored_chunks_response, call.node, names)
             if stored is not None:
                 return stored
         frames = _frames(
@@ -491,7 +491,7 @@ class StoredFrames:
         return found
 
 
-def answer_of(node: Node, names: Sequence[bytes]) -> FileResponse | None:
+def stored_chunks_response(node: Node, names: Sequence[bytes]) -> FileResponse | None:
     """Return a response sent directly from the store's files, or None if it cannot be.
 
     Blocking.

@@ -42,7 +42,7 @@ class Giver:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         node: Any = self
-        answer = await bridge.run(chunks.answer_of, node, NAMES)
+        answer = await bridge.run(chunks.stored_chunks_response, node, NAMES)
         assert answer is not None
         await answer(scope, receive, send)
 
@@ -134,4 +134,4 @@ def test_a_chunk_that_is_lost_meanwhile_comes_from_a_peer_or_the_answer_breaks_o
 
 def test_chunks_that_lie_in_no_file_are_left_to_others(repository: Repository) -> None:
     node: Any = Giver(repository)
-    assert chunks.answer_of(node, [*NAMES, b"x" * 32]) is None
+    assert chunks.stored_chunks_response(node, [*NAMES, b"x" * 32]) is None
