@@ -88,7 +88,7 @@ HEADER: Final = framing.encode(framing.Kind.HEADER, pack({}))
 END: Final = framing.encode(framing.Kind.END, pack({}))
 _BATCH: Final = 2 * MIB
 """Minimum number of bytes read at a time if no thread can write to the socket."""
-_MOST: Final = 400
+_MAX_CHUNKS_PER_READ: Final = 400
 """Maximum number of chunks read at a time in that case."""
 _log = get_logger(__name__)
 
@@ -465,7 +465,7 @@ class StoredFrames:
 
     def _read_next(self, sink: ByteSink) -> bool:
         size, stop = 0, self._at
-        while size < _BATCH and stop < min(len(self._names), self._at + _MOST):
+        while size < _BATCH and stop < min(len(self._names), self._at + _MAX_CHUNKS_PER_READ):
             size += self._ranges[self._names[stop]].stored
             stop += 1
         names = self._names[self._at : stop]
