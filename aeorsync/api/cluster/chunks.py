@@ -148,7 +148,7 @@ async def chunks(call: Call) -> Json[ChunksReply] | Response:
         readable = await call.node.files.chunk_access.readable(given.access, names)
         allowed = readable.union((await call.node.files.chunk_access.hidden()).intersection(names))
     if wants_frames(call.request):
-        read = _reading(call.request, repository, bases)
+        read = _select_reader(call.request, repository, bases)
         if read is _frame_batch and len(allowed) == len(names):
             stored = await bridge.run(stored_chunks_response, call.node, names)
             if stored is not None:
@@ -275,7 +275,7 @@ def _plain(repository: Repository, chunk: StoredChunk) -> bytes | memoryview | N
     return None
 
 
-def _reading(request: Request, repository: Repository, bases: Bases) -> _Read:
+def _select_reader(request: Request, repository: Repository, bases: Bases) -> _Read:
     """Return the function that reads chunks in the requested form."""
     if wanted_encoding(request) is not Encoding.ZSTD:
         return _plain_batch  # checks them, too
