@@ -168,7 +168,7 @@ async def chunks(call: Call) -> Json[ChunksReply] | Response:
     if is_bounded and len(pairs) * projected(limits.MAX_CHUNK) > PROJECTED_MAX:
         fitting = await bridge.run(_fitting, repository, pairs)
         if fitting < len(pairs):
-            return _refusal(fitting)
+            return _too_large_response(fitting)
     return StreamingResponse(_json(call.node, pairs, call.caller), media_type="application/json")
 
 
@@ -226,7 +226,7 @@ def _fitting(repository: Repository, pairs: Sequence[tuple[str, bytes]]) -> int:
     return len(pairs)
 
 
-def _refusal(fitting: int) -> Response:
+def _too_large_response(fitting: int) -> Response:
     text = "the chunks do not fit into one answer; ask for fewer at a time"
     refusal = ChunksRefusal(text, TooLargeError.code, fitting)
     return json_response(refusal, TooLargeError.status)
