@@ -78,7 +78,7 @@ async def stop(call: Call) -> Json[StopReply]:
     request=CyclesTold,
     parameters=(Parameter(FROM_HEADER, {"type": "integer"}, "Node id of the caller.", "header"),),
 )
-async def hear(call: Call) -> Json[CyclesNoted]:
+async def record_cycles(call: Call) -> Json[CyclesNoted]:
     """Report the sync cycles that the caller ran with this node, for the history.
 
     The caller also reports how far it has replicated this node's changes.
