@@ -314,13 +314,13 @@ class _Base:
 def _base(
     repository: Repository, head: Head, since: str | None, positions: FeedPositions
 ) -> _Base:
-    position = None if since is None else _place(repository, since, positions)
+    position = None if since is None else _parse_position(repository, since, positions)
     if position is not None and is_usable(position.cursor, head, repository):
         return _Base(position, full=position.cursor.phase != 0)
     return _Base(FeedPosition(start(repository, head), exact=True), full=True, begins=True)
 
 
-def _place(repository: Repository, since: str, positions: FeedPositions) -> FeedPosition | None:
+def _parse_position(repository: Repository, since: str, positions: FeedPositions) -> FeedPosition | None:
     """Return the position in a token, or None if the token is no longer valid."""
     if not positions.access.is_everything:
         return positions.decrypt_position(since)
