@@ -190,14 +190,14 @@ def _reader_filter(call: Call, request: DiffRequest) -> ReaderFilter:
     return ReaderFilter(
         wanted=wanted,
         shows_system=is_peer or (request.include_system and call.caller.is_root),
-        asker=_asker(call, request) if is_peer else 0,
+        asker=_requesting_node(call, request) if is_peer else 0,
         includes_tombstones=in_frames,
         access=call.caller.access,
         given=scope_of_caller(call),
     )
 
 
-def _asker(call: Call, request: DiffRequest) -> int:
+def _requesting_node(call: Call, request: DiffRequest) -> int:
     text = call.request.headers.get(NODE_HEADER)
     if text is None:
         return request.node_id or 0
