@@ -395,7 +395,7 @@ def projected(size: int) -> int:
     return size * 4 // 3 + 64 + 64
 
 
-def _as_it_is(_path: TreePath, target: str) -> str:
+def _unchanged_target(_path: TreePath, target: str) -> str:
     return target
 
 
@@ -414,7 +414,7 @@ class DiffPage:
         *,
         exact: bool,
         bounds_chunks: bool,
-        target: Callable[[TreePath, str], str] = _as_it_is,
+        target: Callable[[TreePath, str], str] = _unchanged_target,
         packed: bool = False,
     ) -> None:
         """Start empty.
