@@ -165,7 +165,7 @@ async def require_not_away(call: Call) -> None:
         raise
 
 
-class _Told(NamedTuple):
+class _MemberReports(NamedTuple):
     """The acknowledgments, metadata, roles and progress of all members, by node id."""
 
     acks: Mapping[int, Ack]
@@ -175,13 +175,13 @@ class _Told(NamedTuple):
     progress: Mapping[int, PeerProgress | None]
 
 
-def _told(node: Node, links: Iterable[int]) -> _Told:
+def _told(node: Node, links: Iterable[int]) -> _MemberReports:
     """Collect the reports of all members. Blocking."""
     facts = node.member.roster.facts
     with node.repository.view() as view:
         acks = Members(node.repository).acks(view)
     progress = {at: node.member.guarantees.progress(at) for at in links}
-    return _Told(acks, facts.all(), facts.names(), node.member.roles.all(), progress)
+    return _MemberReports(acks, facts.all(), facts.names(), node.member.roles.all(), progress)
 
 
 def _links(node: Node) -> dict[int, PeerState]:
@@ -189,7 +189,7 @@ def _links(node: Node) -> dict[int, PeerState]:
 
 
 def _state(
-    node: Node, member: Membership, links: Mapping[int, PeerState], reports: _Told
+    node: Node, member: Membership, links: Mapping[int, PeerState], reports: _MemberReports
 ) -> MemberState:
     link, ack = links.get(member.node_id), reports.acks.get(member.node_id)
     facts, role = reports.facts.get(member.node_id), reports.roles.get(member.node_id, PLAIN)
