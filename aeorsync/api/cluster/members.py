@@ -99,7 +99,7 @@ async def list_members(call: Call) -> Json[MembersReply]:
     node = call.node
     known = await node.member.roster.members()
     links = _links(node)
-    reports = await bridge.run(_told, node, links)
+    reports = await bridge.run(_collect_reports, node, links)
     reply = MembersReply([_state(node, member, links, reports) for member in known.values()])
     return list_response(call, reply, lambda one: one.node_id)
 
@@ -124,7 +124,7 @@ async def remove_member(call: Call) -> Json[MemberState]:
         return json_response(msgspec.json.decode(told, type=MemberState))
     member = await node.member.remove_member(node_id, call.intent)
     links = _links(node)
-    return json_response(_state(node, member, links, await bridge.run(_told, node, links)))
+    return json_response(_state(node, member, links, await bridge.run(_collect_reports, node, links)))
 
 
 async def admit_caller(call: Call) -> None:
@@ -175,7 +175,7 @@ class _MemberReports(NamedTuple):
     progress: Mapping[int, PeerProgress | None]
 
 
-def _told(node: Node, links: Iterable[int]) -> _MemberReports:
+def _collect_reports(node: Node, links: Iterable[int]) -> _MemberReports:
     """Collect the reports of all members. Blocking."""
     facts = node.member.roster.facts
     with node.repository.view() as view:
