@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 import msgspec
 from starlette.responses import Response
 
-from aeorsync.api.cluster.peers import links_of
+from aeorsync.api.cluster.peers import peer_states
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, json_response
@@ -254,7 +254,7 @@ def _answers(handler: Handler) -> Handler:
 @routes.add("GET", f"{_CLUSTER}/status")
 async def show_status(call: Call) -> Json[ClusterStatus]:
     """This node and the exchange that runs."""
-    node, peers = call.node, await links_of(call.node)
+    node, peers = call.node, await peer_states(call.node)
     names = await bridge.run(node.member.names)
     kinds = {peer.compression.value for peer in peers} or {"zstd"}
     limits = [peer.bandwidth_limit for peer in peers]
@@ -296,7 +296,7 @@ def _replication(node: Node, peers: list[PeerState]) -> Replication:
 @routes.add("GET", f"{_CLUSTER}/stats")
 async def show_stats(call: Call) -> Json[ClusterStats]:
     """Sums of the history."""
-    peers = await links_of(call.node)
+    peers = await peer_states(call.node)
     sums = (await bridge.run(call.node.sync_stats.history.sums)).values()
     size, took_ms = sum(one.bytes for one in sums), sum(one.busy_ms for one in sums)
     speed = size * 1000 / took_ms if took_ms else 0.0
@@ -318,7 +318,7 @@ async def show_stats(call: Call) -> Json[ClusterStats]:
 async def list_nodes(call: Call) -> Json[ClusterNodes]:
     """The links by name."""
     sums = await bridge.run(call.node.sync_stats.history.sums)
-    found = [_node(peer, sums) for peer in await links_of(call.node)]
+    found = [_node(peer, sums) for peer in await peer_states(call.node)]
     return json_response(
         ClusterNodes(sorted(found, key=lambda one: (one.name.casefold(), one.id)))
     )
@@ -438,7 +438,7 @@ async def stop(call: Call) -> Json[Outcome]:
 async def show_history(call: Call) -> Json[ClusterEvents]:
     """Past exchanges, newest first."""
     query = Query.of(call)
-    links = {peer.node_id: peer.called for peer in await links_of(call.node)}
+    links = {peer.node_id: peer.called for peer in await peer_states(call.node)}
     names = {**await bridge.run(call.node.member.names), **links}
     rows = await bridge.run(
         call.node.sync_stats.history.rows,
@@ -474,7 +474,7 @@ def _event(row: CycleRow, names: Mapping[int, str]) -> ClusterEvent:
 
 async def _find(node: Node, name: str) -> int | None:
     """Return the node id of the peer with a name; None if none has it."""
-    return next((one.node_id for one in await links_of(node) if one.called == name), None)
+    return next((one.node_id for one in await peer_states(node) if one.called == name), None)
 
 
 async def _wanted(node: Node, name: str) -> int | None:

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import msgspec
 
-from aeorsync.api.cluster.peers import links_of
+from aeorsync.api.cluster.peers import peer_states
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.cluster.srv_peers import SrvState
@@ -92,7 +92,7 @@ class DashboardData(msgspec.Struct, frozen=True):
 @routes.add("GET", "/stats/dashboard/data")
 async def show(call: Call) -> Json[DashboardData]:
     """This node and its links, for dashboards."""
-    node, peers = call.node, await links_of(call.node)
+    node, peers = call.node, await peer_states(call.node)
     role = await bridge.run(lambda: node.member.roles.own)
     policy = await bridge.run(node.repository.policies.at, ROOT)
     conflicts = "global_lww" if policy.conflicts == "newest" else "causal"

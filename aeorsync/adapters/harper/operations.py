@@ -33,7 +33,7 @@ from aeorsync.adapters.harper.bodies import (
     Subscription,
 )
 from aeorsync.api.cluster.joining import joiner_of
-from aeorsync.api.cluster.peers import links_of
+from aeorsync.api.cluster.peers import peer_states
 from aeorsync.api.request.credentials import read_password
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
@@ -209,7 +209,7 @@ def _key(stated: Credentials | str) -> str:
 
 async def cluster_status(call: Call, _order: ShowCluster) -> ClusterConnections:
     """Show the links."""
-    node, peers = call.node, await links_of(call.node)
+    node, peers = call.node, await peer_states(call.node)
     names = await bridge.run(node.member.names)
     sums = await bridge.run(node.sync_stats.history.sums)
     written = await bridge.run(_last_written, node.repository)

@@ -89,10 +89,10 @@ class JoinRecord(msgspec.Struct, frozen=True):
 @routes.add("GET", "/sync/peers", parameters=BY_NAME)
 async def list_peers(call: Call) -> Json[PeersReply]:
     """List the peer connections."""
-    return list_response(call, PeersReply(await links_of(call.node)), lambda one: one.node_id)
+    return list_response(call, PeersReply(await peer_states(call.node)), lambda one: one.node_id)
 
 
-async def links_of(node: Node) -> list[PeerState]:
+async def peer_states(node: Node) -> list[PeerState]:
     """Return the peer connections of a node, oldest first, as all consoles show them."""
     return await named(node, node.member.peers())
 

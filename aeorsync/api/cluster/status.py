@@ -3,7 +3,7 @@
 import msgspec
 
 from aeorsync import __version__
-from aeorsync.api.cluster.peers import links_of
+from aeorsync.api.cluster.peers import peer_states
 from aeorsync.api.state.data_disk import disk_use, disk_warning
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.cluster.members.absence import Return
@@ -78,7 +78,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
     node, member = call.node, call.node.member
     head = node.repository.head
     await member.absence.recheck_clock()
-    peers = await links_of(node)
+    peers = await peer_states(node)
     names = await bridge.run(node.member.names)
     has_lost = node.repository.placement.has_lost
     return json_response(

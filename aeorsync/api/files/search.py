@@ -15,7 +15,7 @@ from typing import Final, cast
 import msgspec
 
 from aeorsync.api.cluster.members import admit_caller, scope_of_caller
-from aeorsync.api.cluster.peers import links_of
+from aeorsync.api.cluster.peers import peer_states
 from aeorsync.api.files.local_search import (
     MAX_FOUND,
     Match,
@@ -181,7 +181,7 @@ async def _search_all_nodes(
     """Return the merged results of all nodes as a single page."""
     node = call.node
     remotes = {remote.address: remote for remote in node.member.dial_active_peers()}
-    peers = await links_of(node)
+    peers = await peer_states(node)
     body = NodeSearch(
         search_request.words,
         search_request.folder,
