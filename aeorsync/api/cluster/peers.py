@@ -94,10 +94,10 @@ async def list_peers(call: Call) -> Json[PeersReply]:
 
 async def peer_states(node: Node) -> list[PeerState]:
     """Return the peer connections of a node, oldest first, as all consoles show them."""
-    return await named(node, node.member.peers())
+    return await with_peer_names(node, node.member.peers())
 
 
-async def named(node: Node, peers: Iterable[PeerState]) -> list[PeerState]:
+async def with_peer_names(node: Node, peers: Iterable[PeerState]) -> list[PeerState]:
     """Add the peers' names to the states of peer connections."""
     names = await bridge.run(node.member.names)
     return [msgspec.structs.replace(peer, name=names.get(peer.node_id)) for peer in peers]
@@ -119,7 +119,7 @@ async def add_peer(call: Call) -> Json[PeerState]:
         raise BadRequestError("a peer needs an address")
     request = await bridge.run(with_stored_paths, call.node.repository, request)
     peer = await call.node.member.add_peer(request.address, request, request.node_id)
-    return json_response((await named(call.node, [peer]))[0], 201)
+    return json_response((await with_peer_names(call.node, [peer]))[0], 201)
 
 
 @routes.add(
@@ -135,7 +135,7 @@ async def change_peer(call: Call) -> Json[PeerState]:
     node_id, terms = _peer_id(call), await call.body(PeerPatch)
     terms = await bridge.run(with_stored_paths, call.node.repository, terms)
     peer = await call.node.member.change_peer(node_id, terms)
-    return json_response((await named(call.node, [peer]))[0])
+    return json_response((await with_peer_names(call.node, [peer]))[0])
 
 
 @routes.add(
