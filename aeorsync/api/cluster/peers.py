@@ -178,7 +178,7 @@ async def join_cluster(call: Call) -> Json[JoinReply]:
     if not request.node_url:
         raise BadRequestError("node_url is missing")
     if name := Query.of(call).text("name"):
-        await _refuse_taken(node, name, request.node_id)
+        await _reject_duplicate_name(node, name, request.node_id)
     terms = PeerTerms(label=request.label or UNSET)
     peer = await node.member.admit_joining_node(request.node_url, terms, request.node_id)
     key_id = None if call.caller.key_id is None else str(call.caller.key_id)
@@ -197,7 +197,7 @@ async def join_cluster(call: Call) -> Json[JoinReply]:
     return json_response(reply, headers=NO_STORE)
 
 
-async def _refuse_taken(node: Node, name: str, joining: int | None) -> None:
+async def _reject_duplicate_name(node: Node, name: str, joining: int | None) -> None:
     """Check that no other active node has this name.
 
     An offline node with the name may be the one that is now starting over, so it does not count.
