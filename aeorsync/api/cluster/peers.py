@@ -191,7 +191,7 @@ async def join_cluster(call: Call) -> Json[JoinReply]:
         key_id=key_id,
     )
     # The record is written first, so that no node gets the key without one.
-    await _write(call, record)
+    await _write_join_record(call, record)
     left = tuple(sorted(await bridge.run(Members(node.repository).left)))
     reply = JoinReply(node.signing_key.to_text(), node.member.node_id, peer.node_id, left)
     return json_response(reply, headers=NO_STORE)
@@ -210,7 +210,7 @@ async def _reject_duplicate_name(node: Node, name: str, joining: int | None) -> 
             raise ConflictError(f"{text}; choose another --name. Nothing was changed")
 
 
-async def _write(call: Call, record: JoinRecord) -> None:
+async def _write_join_record(call: Call, record: JoinRecord) -> None:
     path = join(AUDIT, f"{record.at}-{_UNSAFE.sub('_', record.address)}.json")
     data = msgspec.json.format(msgspec.json.encode(record))
     repository = call.node.repository
