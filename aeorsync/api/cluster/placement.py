@@ -26,7 +26,7 @@ from aeorsync.errors import AeorError, ConflictError, CorruptError, NotFoundErro
 from aeorsync.runtime import bridge
 from aeorsync.storage.records.placement import EVERYWHERE, Placement, Rule
 
-_ASK_S: Final = 3.0
+_PEER_TIMEOUT_S: Final = 3.0
 """Timeout for other nodes, in seconds."""
 
 
@@ -250,7 +250,7 @@ async def _work_of(link: Link) -> list[NodeWork]:
         return []
     try:
         reported = await link.remote.connection.call(
-            "GET", "/sync/placement/nodes?own=true", deadline_s=_ASK_S
+            "GET", "/sync/placement/nodes?own=true", deadline_s=_PEER_TIMEOUT_S
         )
         return msgspec.json.decode(reported, type=WorkReply).items
     except (AeorError, msgspec.MsgspecError):
