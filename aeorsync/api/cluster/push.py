@@ -33,7 +33,7 @@ routes = Routes()
     parameters=(_TYPE,),
     takes_bytes=True,
 )
-async def take_offer(call: Call) -> Json[OfferReply]:
+async def accept_offer(call: Call) -> Json[OfferReply]:
     """Accept a page of entries from a peer, or list the chunks that are needed first."""
     await require_not_away(call)
     await admit_caller(call)
