@@ -54,7 +54,7 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
 @routes.add(
     "POST", "/sync/offer/chunks", errors=(StaleError,), parameters=(_TYPE,), takes_bytes=True
 )
-async def take_chunks(call: Call) -> Json[OfferedChunksReply]:
+async def accept_chunks(call: Call) -> Json[OfferedChunksReply]:
     """Accept the chunks that the response to an offer requested."""
     frames = _frames(call, _CHUNK_FRAME)
     return json_response(await call.node.offers.receive_chunks(call.node.repository, frames))
