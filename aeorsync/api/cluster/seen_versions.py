@@ -64,7 +64,7 @@ from aeorsync.wire import limits
 from aeorsync.wire.sync import DeletionsReply, DeletionsRequest, Held, SeenReply, SeenRequest
 
 _BITS = 64
-_HEAR_S = 3.0
+_PULL_TIMEOUT_S = 3.0
 """Longest time, in seconds, that a client waits while this node pulls from its peers."""
 
 routes = Routes()
@@ -92,7 +92,7 @@ async def seen(call: Call) -> Json[SeenReply]:
     statuses = await bridge.run(_statuses, node, request.versions, access)
     if _not_caught_up(request.versions, statuses) and node.member.peers():
         with suppress(TimeoutError):
-            async with asyncio.timeout(_HEAR_S):
+            async with asyncio.timeout(_PULL_TIMEOUT_S):
                 await node.member.trigger()
         statuses = await bridge.run(_statuses, node, request.versions, access)
     behind = _not_caught_up(request.versions, statuses)
