@@ -200,11 +200,11 @@ def _older(node: Node, contents: Mapping[str, str], access: rules.Access) -> lis
         return [
             text
             for text, name in contents.items()
-            if access.may(path := paths.parse(text), Op.READ) and _is_kept(node, view, path, name)
+            if access.may(path := paths.parse(text), Op.READ) and _is_retained(node, view, path, name)
         ]
 
 
-def _is_kept(node: Node, view: View, path: paths.TreePath, name: str) -> bool:
+def _is_retained(node: Node, view: View, path: paths.TreePath, name: str) -> bool:
     """Whether this content is retained in a path's history, so a client may replace it.
 
     Content whose data is not retained may exist only on the client.
