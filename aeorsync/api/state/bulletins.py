@@ -13,7 +13,7 @@ import msgspec
 
 from aeorsync.core.paths import TreePath
 
-MAX_TOLD: Final = 256
+MAX_BUFFERED: Final = 256
 LINKS_USED: Final = "public_links_used"
 
 
@@ -54,7 +54,7 @@ class Bulletins:
 
     def __init__(self) -> None:
         self.number = 0
-        self._events: deque[Bulletin] = deque(maxlen=MAX_TOLD)
+        self._events: deque[Bulletin] = deque(maxlen=MAX_BUFFERED)
 
     def post(self, kind: str, at_ms: int, payload: object) -> None:
         """Add an event; streams send it when the bus next wakes them."""
