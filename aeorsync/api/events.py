@@ -40,7 +40,7 @@ from aeorsync.api.operations.stats import recent_stats
 from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPositions
-from aeorsync.api.state.bulletins import Bulletin, LinksUsed
+from aeorsync.api.state.bulletins import TransientEvent, LinksUsed
 from aeorsync.api.web.endpoint import Access, Call, Parameter, Routes
 from aeorsync.api.web.sse import (
     PULSES,
@@ -324,7 +324,7 @@ class _Reader:
             if self._may_receive(one)
         ]
 
-    def _may_receive(self, one: Bulletin) -> bool:
+    def _may_receive(self, one: TransientEvent) -> bool:
         """Whether the client may receive a transient event. Pathless ones require full root."""
         if isinstance(one.payload, LinksUsed):
             return self._wanted.accepts(one.kind) and self._wanted.has(one.payload.links[0].path)

@@ -40,7 +40,7 @@ class LinksUsed(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Bulletin:
+class TransientEvent:
     """One transient event."""
 
     number: int  # counts up from 1
@@ -54,14 +54,14 @@ class Bulletins:
 
     def __init__(self) -> None:
         self.number = 0
-        self._events: deque[Bulletin] = deque(maxlen=MAX_BUFFERED)
+        self._events: deque[TransientEvent] = deque(maxlen=MAX_BUFFERED)
 
     def post(self, kind: str, at_ms: int, payload: object) -> None:
         """Add an event; streams send it when the bus next wakes them."""
         self.number += 1
-        self._events.append(Bulletin(self.number, kind, at_ms, payload))
+        self._events.append(TransientEvent(self.number, kind, at_ms, payload))
 
-    def after(self, number: int) -> list[Bulletin]:
+    def after(self, number: int) -> list[TransientEvent]:
         """Return the events after a number, oldest first."""
         if number >= self.number:
             return []
