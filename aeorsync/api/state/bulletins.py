@@ -49,7 +49,7 @@ class TransientEvent:
     payload: object  # data of the event; its type depends on ``kind``
 
 
-class Bulletins:
+class TransientEvents:
     """A buffer of the most recent transient events. Used on a single event loop."""
 
     def __init__(self) -> None:

@@ -10,7 +10,7 @@ from uuid import UUID
 
 from starlette.types import Scope
 
-from aeorsync.api.state.bulletins import Bulletins
+from aeorsync.api.state.bulletins import TransientEvents
 from aeorsync.api.state.caller_limits import Limits
 from aeorsync.api.state.caretaker import Caretaker
 from aeorsync.api.state.chosen_paths import ChosenPaths
@@ -148,7 +148,7 @@ class Node:
     # Receives changes from peers that this node cannot connect to.
     offers: PushReceiver = field(default_factory=PushReceiver)
     tasks: TaskBoard = field(default_factory=TaskBoard)
-    bulletins: Bulletins = field(default_factory=Bulletins)
+    bulletins: TransientEvents = field(default_factory=TransientEvents)
     # Hours after which garbage is collected at the latest; 0 for never by itself.
     gc_interval: int = 24
     underway: PendingRequests = field(default_factory=PendingRequests)
