@@ -82,7 +82,7 @@ class Limits:
 # Memory
 
 
-def weigh(text: bytes) -> int:
+def estimate_parsed_size(text: bytes) -> int:
     """Return an upper bound of the bytes that JSON takes once it is parsed, its text included."""
     count = text.count
     extra = _STRING * count(b'"') + _ITEM * count(b",")
@@ -152,7 +152,7 @@ class Share:
 
     def take_parsed(self, text: bytes) -> None:
         """Reserve the memory that parsed JSON needs in addition to its text."""
-        weight = weigh(text)
+        weight = estimate_parsed_size(text)
         if weight > MAX_PARSED:
             raise TooLargeError("the body has too many values; nothing was changed; send fewer")
         self.take(weight - len(text))

@@ -18,7 +18,7 @@ from aeorsync.api.state.caller_limits import (
     Budget,
     RateLimit,
     WalkLimit,
-    weigh,
+    estimate_parsed_size,
 )
 from aeorsync.core.auth.access import EVERYTHING, Access
 from aeorsync.errors import OverloadedError, RateLimitedError
@@ -162,4 +162,4 @@ def test_json_weighs_at_least_what_it_takes() -> None:
     words = ['"a"', '"é"', f'"{"x" * 99}"', '{"a":"b"}', '{"a":{}}']
     for piece in (*words, "[]", "{}", "1.5", "[[]]"):
         text = f"[{','.join([piece] * 2000)}]".encode()
-        assert weigh(text) * 1.1 > size(msgspec.json.decode(text)), piece
+        assert estimate_parsed_size(text) * 1.1 > size(msgspec.json.decode(text)), piece
