@@ -232,7 +232,7 @@ class WalkLimit:
         self._requested[owner] = count + 1
         try:
             work = self.run_continuation(walk, owner)
-            return await (work if receive is None else _while_there(receive, work))
+            return await (work if receive is None else _cancel_on_disconnect(receive, work))
         finally:
             self._requested[owner] -= 1
             if not self._requested[owner]:
@@ -275,7 +275,7 @@ class WalkLimit:
                 self._running[owner] += 1
 
 
-async def _while_there(receive: Receive, work: Awaitable[T]) -> T:
+async def _cancel_on_disconnect(receive: Receive, work: Awaitable[T]) -> T:
     """Return the result of ``work``, or cancel it if the client disconnects first."""
     working, leaving = asyncio.ensure_future(work), asyncio.create_task(_left(receive))
     try:
