@@ -277,7 +277,7 @@ class WalkLimit:
 
 async def _cancel_on_disconnect(receive: Receive, work: Awaitable[T]) -> T:
     """Return the result of ``work``, or cancel it if the client disconnects first."""
-    working, leaving = asyncio.ensure_future(work), asyncio.create_task(_left(receive))
+    working, leaving = asyncio.ensure_future(work), asyncio.create_task(_wait_for_disconnect(receive))
     try:
         await asyncio.wait((working, leaving), return_when=asyncio.FIRST_COMPLETED)
         if not working.done() and leaving.result():
@@ -289,7 +289,7 @@ async def _cancel_on_disconnect(receive: Receive, work: Awaitable[T]) -> T:
         await asyncio.gather(working, leaving, return_exceptions=True)
 
 
-async def _left(receive: Receive) -> bool:
+async def _wait_for_disconnect(receive: Receive) -> bool:
     """Wait until the client disconnects. Return False if the server does not report that."""
     for _ in range(2):  # the first message may be the end of the request
         if (await receive())["type"] == "http.disconnect":
