@@ -49,7 +49,7 @@ FEW: Final = 20
 """Number of rows that any caller may always read without a walk slot."""
 WAITING: Final = 64
 """Maximum number of running and queued walks per caller."""
-_MOST_WAITING: Final = 8 * WAITING
+_MAX_TOTAL_WAITING: Final = 8 * WAITING
 
 
 MAX_NAMES = 10_000
@@ -227,7 +227,7 @@ class WalkLimit:
             ClientDisconnect: The client has disconnected.
         """
         count = self._requested.get(owner, 0)
-        if count >= WAITING or sum(self._requested.values()) >= _MOST_WAITING:
+        if count >= WAITING or sum(self._requested.values()) >= _MAX_TOTAL_WAITING:
             raise OverloadedError("this node lists too much at once; ask again")
         self._requested[owner] = count + 1
         try:
