@@ -56,7 +56,7 @@ MAX_NAMES = 10_000
 
 
 _PASSWORD_WINDOW_S: Final = 60
-_MOST_PASSWORDS: Final = 1000
+_MAX_CACHED_PASSWORDS: Final = 1000
 
 
 class Limits:
@@ -365,6 +365,6 @@ class LinkPasswords:
             )
         if is_right:
             self._known[name] = None
-            if len(self._known) > _MOST_PASSWORDS:
+            if len(self._known) > _MAX_CACHED_PASSWORDS:
                 del self._known[next(iter(self._known))]
         return is_right
