@@ -30,7 +30,7 @@ from aeorsync.adapters.aeordb.peers import AeordbPeers
 from aeorsync.adapters.dnsplane.port import ClusterPort, with_changes
 from aeorsync.api.console.links import first_link
 from aeorsync.api.snapshots.import_export import remove_unfinished_imports
-from aeorsync.api.state.caretaker import Caretaker
+from aeorsync.api.state.caretaker import LeaderTracker
 from aeorsync.api.state.counters import Counters
 from aeorsync.api.state.files import Files
 from aeorsync.api.state.node import Node, Sharing
@@ -269,7 +269,7 @@ async def _start(
         srv_peers=srv,
         joiner=Joiner(settings, folder, data, member, gate, port, dialer(tls.trust), restart),
         called=tls.called,
-        caretaker=Caretaker(data.repository.catch_up),
+        caretaker=LeaderTracker(data.repository.catch_up),
         forwarder=Forwarder(tls.trust),
         search=open_search(settings, data, bus, wall),
         sharing=Sharing(settings.share, settings.share_url),

@@ -31,7 +31,7 @@ from starlette.types import Message
 
 from aeorsync.api.app import App
 from aeorsync.api.console.pages import Pages
-from aeorsync.api.state.caretaker import Caretaker
+from aeorsync.api.state.caretaker import LeaderTracker
 from aeorsync.api.state.files import Files
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.router import Router
@@ -280,7 +280,7 @@ async def running(
         jwt_expiry=JWT_EXPIRY,
         started_ms=clock.now_ms(),
         folder=folder,
-        caretaker=Caretaker(repository.catch_up),
+        caretaker=LeaderTracker(repository.catch_up),
     )
     node = replace(node, **changes)
     gate = StartupGate(clock)

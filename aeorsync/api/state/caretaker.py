@@ -14,7 +14,7 @@ from aeorsync.errors import UnavailableError
 from aeorsync.runtime import bridge
 
 
-class Caretaker:
+class LeaderTracker:
     """This process's view of the leader. Used on a single event loop."""
 
     def __init__(self, learn: Callable[[], None] | None = None) -> None:

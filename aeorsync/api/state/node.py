@@ -12,7 +12,7 @@ from starlette.types import Scope
 
 from aeorsync.api.state.bulletins import TransientEvents
 from aeorsync.api.state.caller_limits import Limits
-from aeorsync.api.state.caretaker import Caretaker
+from aeorsync.api.state.caretaker import LeaderTracker
 from aeorsync.api.state.chosen_paths import ChosenPaths
 from aeorsync.api.state.counters import Counters
 from aeorsync.api.state.files import Files
@@ -166,7 +166,7 @@ class Node:
     sharing: Sharing = field(default_factory=Sharing)
     # Names by which callers with all rights reached the node over HTTPS.
     called: set[str] = field(default_factory=set)
-    caretaker: Caretaker = field(default_factory=Caretaker)
+    caretaker: LeaderTracker = field(default_factory=LeaderTracker)
     forwarder: Forwarder = field(default_factory=Forwarder)  # reaches the caretaker
 
     @property

@@ -3,7 +3,7 @@
 import asyncio
 import threading
 
-from aeorsync.api.state.caretaker import Caretaker
+from aeorsync.api.state.caretaker import LeaderTracker
 from aeorsync.errors import UnavailableError
 
 
@@ -17,7 +17,7 @@ async def test_who_waits_for_a_store_that_is_away_waits_once() -> None:
         if len(asked) == 1:
             raise UnavailableError("away")
 
-    caretaker = Caretaker(learn)
+    caretaker = LeaderTracker(learn)
     waiting = [asyncio.create_task(caretaker.catch_up()) for _ in range(50)]
     await asyncio.sleep(0.05)
     goes_on.set()
@@ -30,7 +30,7 @@ async def test_who_waits_for_a_store_that_is_away_waits_once() -> None:
 
 async def test_an_answer_covers_only_what_was_asked_before_it() -> None:
     written, known = [0], [0]
-    caretaker = Caretaker(lambda: known.append(written[-1]))
+    caretaker = LeaderTracker(lambda: known.append(written[-1]))
     for number in range(20):
         written.append(number)
         await asyncio.gather(*(caretaker.catch_up() for _ in range(3)))
@@ -38,4 +38,4 @@ async def test_an_answer_covers_only_what_was_asked_before_it() -> None:
 
 
 async def test_a_node_alone_asks_nobody() -> None:
-    await Caretaker().catch_up()
+    await LeaderTracker().catch_up()
