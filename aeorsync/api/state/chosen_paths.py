@@ -18,7 +18,7 @@ _COST: Final = 4096  # bytes that a choice counts beside its paths
 _SIZE: Final = 16  # random bytes
 
 
-class ChosenPaths:
+class DownloadSelections:
     """The download selections of this process, held in memory and used on one event loop."""
 
     def __init__(self) -> None:

@@ -13,7 +13,7 @@ from starlette.types import Scope
 from aeorsync.api.state.bulletins import TransientEvents
 from aeorsync.api.state.caller_limits import Limits
 from aeorsync.api.state.caretaker import LeaderTracker
-from aeorsync.api.state.chosen_paths import ChosenPaths
+from aeorsync.api.state.chosen_paths import DownloadSelections
 from aeorsync.api.state.counters import Counters
 from aeorsync.api.state.files import Files
 from aeorsync.api.state.invitations import Invitations
@@ -141,7 +141,7 @@ class Node:
     folder: Path | None = None
     limits: Limits = field(default_factory=Limits)
     sign_in_links: SignInLinks = field(default_factory=SignInLinks)
-    chosen: ChosenPaths = field(default_factory=ChosenPaths)  # what browsers are about to download
+    chosen: DownloadSelections = field(default_factory=DownloadSelections)  # what browsers are about to download
     invitations: Invitations = field(default_factory=Invitations)
     sync_stats: SyncStats = field(default_factory=SyncStats)
     counters: Counters = field(default_factory=Counters)

@@ -5,7 +5,7 @@ import zipfile
 
 import pytest
 
-from aeorsync.api.state.chosen_paths import LIFE_S, MAX_HELD, MAX_OWN, ChosenPaths
+from aeorsync.api.state.chosen_paths import LIFE_S, MAX_HELD, MAX_OWN, DownloadSelections
 from aeorsync.errors import OverloadedError
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many
@@ -33,7 +33,7 @@ def test_what_the_archive_would_refuse_gets_no_address(call: Browser) -> None:
 
 
 def test_large_choices_end_older_ones_of_the_same_caller_and_none_of_others() -> None:
-    chosen = ChosenPaths()
+    chosen = DownloadSelections()
     other = chosen.keep(b"bob", ["/a", "/b"], 0)
     old, new = (chosen.keep(b"ada", LARGE, 0) for _ in range(2))
     assert chosen.find(b"ada", old, 1) is None
@@ -42,7 +42,7 @@ def test_large_choices_end_older_ones_of_the_same_caller_and_none_of_others() ->
 
 
 def test_the_choices_of_all_callers_take_bounded_memory() -> None:
-    chosen = ChosenPaths()
+    chosen = DownloadSelections()
     for owner in range(MAX_HELD // MAX_OWN):
         chosen.keep(bytes([owner]), LARGE, 0)
     with pytest.raises(OverloadedError):
