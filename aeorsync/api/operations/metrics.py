@@ -9,7 +9,7 @@ from starlette.responses import Response
 
 from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.state.counters import MEDIA_TYPE, Facts
+from aeorsync.api.state.counters import MEDIA_TYPE, ScrapeValues
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
@@ -61,7 +61,7 @@ async def show_metrics(call: Call) -> Response:
     permissions.require_node_access(call)
     node = call.node
     peers = node.member.peers()
-    facts = Facts(
+    facts = ScrapeValues(
         node_id=node.member.node_id,
         now_ms=node.wall.now_ms(),
         peers=peers,
@@ -85,7 +85,7 @@ def _progress(member: Member, peers: list[PeerState]) -> dict[int, PeerProgress]
     return {node_id: progress for node_id, progress in told if progress is not None}
 
 
-def _render(node: Node, facts: Facts) -> bytes:
+def _render(node: Node, facts: ScrapeValues) -> bytes:
     from aeorsync.api.operations.prometheus import render  # noqa: PLC0415 - see there
 
     return render(node.counters, facts, node.repository, node.wall)

@@ -18,7 +18,7 @@ from prometheus_client.process_collector import ProcessCollector
 from prometheus_client.registry import Collector
 
 from aeorsync import __version__
-from aeorsync.api.state.counters import Counters, Facts
+from aeorsync.api.state.counters import Counters, ScrapeValues
 from aeorsync.cluster.peers.lag import lag_ms
 from aeorsync.cluster.peers.sync_stats import CycleTotals
 from aeorsync.cluster.placement.rebalancer import Moves
@@ -74,7 +74,7 @@ def _counted(counters: Counters) -> Iterator[Metric]:
     yield from ProcessCollector(namespace="aeorsync", registry=None).collect()
 
 
-def render(counters: Counters, facts: Facts, repository: Repository, wall: WallClock) -> bytes:
+def render(counters: Counters, facts: ScrapeValues, repository: Repository, wall: WallClock) -> bytes:
     """Return all metrics in the text format. Blocking."""
     with repository.view() as view:
         entries = view.count()
@@ -106,7 +106,7 @@ def _gauge(name: str, about: str, value: float) -> GaugeMetricFamily:
     return GaugeMetricFamily(f"aeorsync_{name}", about, value=value)
 
 
-def _node_families(facts: Facts) -> Iterator[Metric]:
+def _node_families(facts: ScrapeValues) -> Iterator[Metric]:
     build = GaugeMetricFamily(
         "aeorsync_build_info",
         "Always 1. The labels give the node id and software version.",
@@ -122,7 +122,7 @@ def _node_families(facts: Facts) -> Iterator[Metric]:
     yield _gauge("event_streams", "Event streams that are open.", facts.streams)
 
 
-def _peer_families(facts: Facts) -> Iterator[Metric]:
+def _peer_families(facts: ScrapeValues) -> Iterator[Metric]:
     def family(name: str, about: str, *labels: str) -> GaugeMetricFamily:
         return GaugeMetricFamily(f"aeorsync_peer_{name}", about, labels=("peer", *labels))
 
@@ -159,7 +159,7 @@ def _peer_families(facts: Facts) -> Iterator[Metric]:
     yield from (info, state, presence, phi, lag, failures, offset, trip, awaited)
 
 
-def _replication_families(facts: Facts) -> Iterator[Metric]:
+def _replication_families(facts: ScrapeValues) -> Iterator[Metric]:
     """Yield the peers' progress in replicating local writes, under TopGun's metric names."""
     verdict, waiting = facts.verdict, facts.waiting_clients
     yield _gauge("replication_healthy", "The same as aeorsync_healthy.", int(verdict.is_healthy))
@@ -183,7 +183,7 @@ def _replication_families(facts: Facts) -> Iterator[Metric]:
     yield from (queue, lag)
 
 
-def _cycle_families(facts: Facts) -> Iterator[Metric]:
+def _cycle_families(facts: ScrapeValues) -> Iterator[Metric]:
     labels = ("peer", "direction")
     cycles = CounterMetricFamily(
         "aeorsync_cycles", "Cycles that ended, by result.", labels=(*labels, "result")

@@ -107,7 +107,7 @@ class Counters:
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class ScrapeValues:
     """The metrics that are read on the event loop for each scrape."""
 
     node_id: int
