@@ -1,7 +1,7 @@
 """`GET /system/health` and others: report the state of the node to load balancers and people."""
 
 from aeorsync import __version__
-from aeorsync.api.state.data_disk import disk_status, disk_use, is_there
+from aeorsync.api.state.data_disk import disk_status, disk_use, is_accessible
 from aeorsync.api.web.endpoint import Access, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import HealthReply, ReadyReply
 from aeorsync.errors import UnavailableError
@@ -33,7 +33,7 @@ async def ready(call: Call) -> Json[ReadyReply]:
     if reason := call.node.member.shut_out.reason:
         raise UnavailableError(f"not ready: {reason}")
     folder = None if call.node.repository.store.is_shared else call.node.folder
-    if folder is not None and not await bridge.run(is_there, folder):
+    if folder is not None and not await bridge.run(is_accessible, folder):
         raise UnavailableError("not ready: its data folder is gone, or the disk fails")
     if call.node.repository.placement.has_lost:
         raise UnavailableError(f"not ready: {call.node.member.keeper.moves.recovery_message}")

@@ -18,7 +18,7 @@ def disk_status(used: float) -> Status:
     return "degraded" if used > DEGRADED else "healthy"
 
 
-def is_there(folder: Path) -> bool:
+def is_accessible(folder: Path) -> bool:
     """Whether a folder still exists and its disk responds."""
     try:
         folder.stat()
@@ -34,7 +34,7 @@ def disk_use(folder: Path | None) -> float:
     """
     if folder is None:
         return 0.0
-    if not is_there(folder) or os.statvfs(folder).f_flag & os.ST_RDONLY:
+    if not is_accessible(folder) or os.statvfs(folder).f_flag & os.ST_RDONLY:
         return 1.0
     usage = shutil.disk_usage(folder)
     return usage.used / max(1, usage.used + usage.free)
