@@ -35,8 +35,8 @@ from aeorsync.api.bodies import media_types
 from aeorsync.api.bodies.frames import (
     CHUNK_FRAME,
     ChunkReceiver,
-    framed_response,
     chunk_mismatch_error,
+    framed_response,
     read_frames,
 )
 from aeorsync.api.bodies.sending import with_recovery

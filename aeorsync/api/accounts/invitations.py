@@ -19,7 +19,7 @@ import msgspec
 from aeorsync.api.accounts.keys import new_key_owner, own_keys
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import base_url
-from aeorsync.api.state.invitations import LIFE_S, Admission, Invitation, Terms
+from aeorsync.api.state.invitations import LIFE_S, Admission, Invitation, InvitationTerms
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.json_body import parse_body
@@ -136,7 +136,7 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
             raise DeniedError("only root without rules invites a node, which gets all keys")
     else:
         permissions.require_enter(call, path)
-    terms = Terms(
+    terms = InvitationTerms(
         path=path,
         may_write=request.may_write,
         user_id=user_id,
@@ -274,7 +274,7 @@ async def admit(node: Node, found: Invitation, guest: Guest, by: str) -> Admissi
     return await found.use(by, make, node.wall.monotonic())
 
 
-def _may_write(node: Node, terms: Terms, record: KeyRecord | None) -> bool:
+def _may_write(node: Node, terms: InvitationTerms, record: KeyRecord | None) -> bool:
     """Whether a key can write to its folder. The inviter's or user's rules may prevent it."""
     access = None if record is None else node.accounts.access(record)
     if access is None:
@@ -282,7 +282,7 @@ def _may_write(node: Node, terms: Terms, record: KeyRecord | None) -> bool:
     return access.may_near(terms.path, Op.CREATE, Op.UPDATE) and access.may_write_somewhere()
 
 
-def _keys_visible_to_inviter(node: Node, terms: Terms) -> list[KeyRecord]:
+def _keys_visible_to_inviter(node: Node, terms: InvitationTerms) -> list[KeyRecord]:
     """Return the valid keys visible to the inviter. Fail if the inviter's key is invalid."""
     now = node.wall.now_ms()
     known: Sequence[KeyRecord] = node.accounts.all()
@@ -295,7 +295,7 @@ def _keys_visible_to_inviter(node: Node, terms: Terms) -> list[KeyRecord]:
     return [one for one in known if one.usable(now)]
 
 
-def _record(node: Node, terms: Terms, label: str) -> KeyRecord:
+def _record(node: Node, terms: InvitationTerms, label: str) -> KeyRecord:
     """Return the record of the new key. `new_key` assigns its id."""
     now = node.wall.now_ms()
     return KeyRecord(
@@ -309,7 +309,7 @@ def _record(node: Node, terms: Terms, label: str) -> KeyRecord:
     )
 
 
-def _rules(terms: Terms) -> tuple[KeyRule, ...]:
+def _rules(terms: InvitationTerms) -> tuple[KeyRule, ...]:
     """Return the rules of the new key, in the form that the console can edit.
 
     The guest may not delete or move the folder itself.

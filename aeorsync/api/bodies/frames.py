@@ -82,7 +82,12 @@ class ChunkReceiver:
     """Stores the chunks of one request; use it in an ``async with`` block."""
 
     def __init__(
-        self, call: Call, share: Share, on_stored: StoredCallback | None = None, *, flushes: bool = True
+        self,
+        call: Call,
+        share: Share,
+        on_stored: StoredCallback | None = None,
+        *,
+        flushes: bool = True,
     ) -> None:
         """Chunks are durable at the end of the block; without ``flushes``, by the next commit."""
         self._call = call

@@ -111,7 +111,9 @@ class _DeletedPaths:
                 return _Deleted(item, [one.version for one in latest])
         if not is_history_purged:
             return None
-        is_purged = not self._purged.isdisjoint(ancestors) or self._view.live_entry(path) is not None
+        is_purged = (
+            not self._purged.isdisjoint(ancestors) or self._view.live_entry(path) is not None
+        )
         return _Deleted(DeletedPath(text, path, is_purged=True), []) if is_purged else None
 
     def _tombstones(self, path: TreePath) -> Iterator[tuple[TreePath, Version]]:

@@ -21,7 +21,12 @@ import msgspec
 from starlette.responses import Response
 
 from aeorsync import __version__
-from aeorsync.api.bodies.frames import ENCODING_PARAMETER, framed_response, wanted_encoding, wants_frames
+from aeorsync.api.bodies.frames import (
+    ENCODING_PARAMETER,
+    framed_response,
+    wanted_encoding,
+    wants_frames,
+)
 from aeorsync.api.bodies.sending import with_async_recovery, with_recovery
 from aeorsync.api.cluster.members import admit_caller, note_pull, require_not_away, scope_of_caller
 from aeorsync.api.request import permissions
@@ -320,7 +325,9 @@ def _base(
     return _Base(FeedPosition(start(repository, head), exact=True), full=True, begins=True)
 
 
-def _parse_position(repository: Repository, since: str, positions: FeedPositions) -> FeedPosition | None:
+def _parse_position(
+    repository: Repository, since: str, positions: FeedPositions
+) -> FeedPosition | None:
     """Return the position in a token, or None if the token is no longer valid."""
     if not positions.access.is_everything:
         return positions.decrypt_position(since)

@@ -124,7 +124,9 @@ async def remove_member(call: Call) -> Json[MemberState]:
         return json_response(msgspec.json.decode(told, type=MemberState))
     member = await node.member.remove_member(node_id, call.intent)
     links = _links(node)
-    return json_response(_state(node, member, links, await bridge.run(_collect_reports, node, links)))
+    return json_response(
+        _state(node, member, links, await bridge.run(_collect_reports, node, links))
+    )
 
 
 async def admit_caller(call: Call) -> None:

@@ -99,4 +99,6 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
             elif wakeup.pulse is not None:
                 yield wakeup.pulse
             if wakeup.beat is not None:
-                yield format_event("heartbeat", _encode(wakeup.beat), str(node.repository.head.seq))
+                yield format_event(
+                    "heartbeat", _encode(wakeup.beat), str(node.repository.head.seq)
+                )

@@ -200,7 +200,8 @@ def _older(node: Node, contents: Mapping[str, str], access: rules.Access) -> lis
         return [
             text
             for text, name in contents.items()
-            if access.may(path := paths.parse(text), Op.READ) and _is_retained(node, view, path, name)
+            if access.may(path := paths.parse(text), Op.READ)
+            and _is_retained(node, view, path, name)
         ]
 
 

@@ -83,7 +83,9 @@ class _Listing:
         start = f'{documents.HEAD}<D:multistatus xmlns:D="DAV:">{row}'.encode()
         if self._depth == 0 or not top.is_folder:
             return start + self._end()
-        with node.limits.walks.inline_row_limit(self._call.share.owner, access, _PAGE_ROWS) as rows:
+        with node.limits.walks.inline_row_limit(
+            self._call.share.owner, access, _PAGE_ROWS
+        ) as rows:
             return start + self._page(rows, _PAGE_BYTES * rows // _PAGE_ROWS)
 
     def next_page(self) -> bytes:

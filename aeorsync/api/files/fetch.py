@@ -18,7 +18,7 @@ from typing import Annotated, Any, Literal
 import msgspec
 from starlette.responses import Response, StreamingResponse
 
-from aeorsync.api.bodies.sending import GeneratedBody, with_async_recovery, streamed
+from aeorsync.api.bodies.sending import GeneratedBody, streamed, with_async_recovery
 from aeorsync.api.files import resolve
 from aeorsync.api.request import etag_headers
 from aeorsync.api.state.caller_limits import FEW, Share
@@ -255,7 +255,9 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     node = call.node
     is_long = len(items) > FEW or any(item.range.mode in _SEARCHED for item in items)
     planning = partial(_plan, node, call.caller, request, items)
-    plan = await with_async_recovery(node, partial(call.run_queued if is_long else bridge.run, planning))
+    plan = await with_async_recovery(
+        node, partial(call.run_queued if is_long else bridge.run, planning)
+    )
     reader = GeneratedBody(node)
     made = _files(node, reader, plan) if request.items is None else _list(node, reader, plan)
     return StreamingResponse(streamed(made), media_type="application/json")

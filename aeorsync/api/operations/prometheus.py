@@ -74,7 +74,9 @@ def _counted(counters: Counters) -> Iterator[Metric]:
     yield from ProcessCollector(namespace="aeorsync", registry=None).collect()
 
 
-def render(counters: Counters, facts: ScrapeValues, repository: Repository, wall: WallClock) -> bytes:
+def render(
+    counters: Counters, facts: ScrapeValues, repository: Repository, wall: WallClock
+) -> bytes:
     """Return all metrics in the text format. Blocking."""
     with repository.view() as view:
         entries = view.count()

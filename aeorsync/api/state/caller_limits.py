@@ -277,7 +277,10 @@ class WalkLimit:
 
 async def _cancel_on_disconnect(receive: Receive, work: Awaitable[T]) -> T:
     """Return the result of ``work``, or cancel it if the client disconnects first."""
-    working, leaving = asyncio.ensure_future(work), asyncio.create_task(_wait_for_disconnect(receive))
+    working, leaving = (
+        asyncio.ensure_future(work),
+        asyncio.create_task(_wait_for_disconnect(receive)),
+    )
     try:
         await asyncio.wait((working, leaving), return_when=asyncio.FIRST_COMPLETED)
         if not working.done() and leaving.result():

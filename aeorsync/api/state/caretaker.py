@@ -39,7 +39,9 @@ class LeaderTracker:
             self._next = asyncio.create_task(self._query_store(self._learn, self._failure))
         await asyncio.shield(self._next)
 
-    async def _query_store(self, learn: Callable[[], None], failure: UnavailableError | None) -> None:
+    async def _query_store(
+        self, learn: Callable[[], None], failure: UnavailableError | None
+    ) -> None:
         async with self._turn:
             self._next = None
             if self._failure is not None and self._failure is not failure:

@@ -32,7 +32,7 @@ MAX_OPEN: Final = 20
 _MAX_EXCHANGES: Final = 16
 
 
-class Terms(msgspec.Struct, frozen=True):
+class InvitationTerms(msgspec.Struct, frozen=True):
     """The access that an invitation grants."""
 
     path: TreePath  # the folder that the key opens
@@ -59,7 +59,7 @@ Admit = Callable[[], Coroutine[Any, Any, Admission]]
 class Invitation:
     """An invitation code and its state. Used on a single event loop."""
 
-    def __init__(self, code: Code, terms: Terms, until: float) -> None:
+    def __init__(self, code: Code, terms: InvitationTerms, until: float) -> None:
         self.code = code
         self.terms = terms
         self.until = until  # when it ends, in monotonic seconds
@@ -157,7 +157,7 @@ class Invitations:
         # The oldest comes first.
         self._known: dict[int, Invitation] = {}
 
-    def make(self, terms: Terms, now: float) -> Invitation:
+    def make(self, terms: InvitationTerms, now: float) -> Invitation:
         """Create a code with the smallest unused number."""
         self._known = {
             number: one for number, one in self._known.items() if now < one.until + REPEAT_S

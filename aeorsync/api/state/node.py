@@ -141,7 +141,9 @@ class Node:
     folder: Path | None = None
     limits: Limits = field(default_factory=Limits)
     sign_in_links: SignInLinks = field(default_factory=SignInLinks)
-    chosen: DownloadSelections = field(default_factory=DownloadSelections)  # what browsers are about to download
+    chosen: DownloadSelections = field(
+        default_factory=DownloadSelections
+    )  # what browsers are about to download
     invitations: Invitations = field(default_factory=Invitations)
     sync_stats: SyncStats = field(default_factory=SyncStats)
     counters: Counters = field(default_factory=Counters)

@@ -110,7 +110,10 @@ def test_who_reads_much_at_once_or_has_slow_rules_reads_little_without_a_turn() 
         limit.inline_row_limit(b"b", plain, 999) as other,
     ):
         assert (one, two, three, other) == (999, 999, FEW, 999)
-    with limit.inline_row_limit(b"a", plain, 999) as again, limit.inline_row_limit(b"c", slow, 999) as slowly:
+    with (
+        limit.inline_row_limit(b"a", plain, 999) as again,
+        limit.inline_row_limit(b"c", slow, 999) as slowly,
+    ):
         assert (again, slowly) == (999, FEW)
 
 
