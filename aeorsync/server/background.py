@@ -201,8 +201,8 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
         spare = _GcTrigger(node, SPARE, lambda: node.member.holdings.has_surplus, _MAX_SPARE_S)
         while True:
             await bridge.run(node.repository.store.room.keep)
-            await pressed.look()
-            await spare.look()
+            await pressed.submit_if_due()
+            await spare.submit_if_due()
             await asyncio.sleep(poll_s)
             now_ms = node.wall.now_ms()
             if node.wall.monotonic() - rested > _CACHE_TRIM_S:
@@ -239,7 +239,7 @@ class _GcTrigger:
         self._pause_s = _PRESSED_S
         self._next_at = node.wall.monotonic()
 
-    async def look(self) -> None:
+    async def submit_if_due(self) -> None:
         """Submit a collection if the condition holds and the pause has elapsed."""
         now = self._node.wall.monotonic()
         if not (self._node.gc_interval and self._is_pressed()):
