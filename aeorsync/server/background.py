@@ -97,7 +97,7 @@ class Background:
         store = cast("SharedStore", self.node.repository.store)
         url = process_url(self.settings, port, await bridge.run(store.own_address))
         caretaking = LeaderElection(self.node, store, url, self._work, restart)
-        await caretaking.look()
+        await caretaking.check_lease()
         self.supervisor.start("caretaker", caretaking.run)
         self.supervisor.start("news", caretaking.follow_other_processes)
 

@@ -46,7 +46,7 @@ class LeaderElection:
         self._news: News | None = None
         self._lock = asyncio.Lock()
 
-    async def look(self) -> None:
+    async def check_lease(self) -> None:
         """Determine the leader, and start the work if this process is the leader."""
         async with self._lock:
             try:
@@ -91,7 +91,7 @@ class LeaderElection:
                 async with asyncio.timeout(BEAT_S):
                     await doubt.wait()
             doubt.clear()
-            await self.look()
+            await self.check_lease()
             await asyncio.sleep(_PAUSE_S)
 
     async def follow_other_processes(self) -> None:
@@ -104,7 +104,7 @@ class LeaderElection:
                 with suppress(AeorError):
                     await self._follow(self._news)
             await asyncio.sleep(_POLL_S)
-            await self.look()
+            await self.check_lease()
 
     async def _follow(self, news: News) -> None:
         """Follow the notifications until the connection is lost."""

@@ -12,9 +12,9 @@ async def test_a_process_that_fails_while_it_takes_over_begins_anew() -> None:
     store = Mock(has_lost=False, beat=Mock(side_effect=["http://another", None]))
     work, restart = AsyncMock(side_effect=UnavailableError("the database went away")), Mock()
     caretaking = LeaderElection(Mock(), store, "http://this", work, restart)
-    await caretaking.look()
+    await caretaking.check_lease()
     with suppress(UnavailableError):
-        await caretaking.look()
+        await caretaking.check_lease()
     assert (work.await_count, restart.call_count) == (1, 1)
 
 
@@ -25,5 +25,5 @@ async def test_the_lease_is_kept_while_the_work_takes_long_to_begin() -> None:
         await until(lambda: store.beat.call_count > 3)
 
     with patch("aeorsync.server.leader_election.BEAT_S", 0.001):
-        await LeaderElection(Mock(), store, "http://this", work, restart).look()
+        await LeaderElection(Mock(), store, "http://this", work, restart).check_lease()
     restart.assert_not_called()
