@@ -1,4 +1,4 @@
-"""Puts together what a node shows over TLS, and which certificates it trusts."""
+"""Configures the certificate that a node presents, and the certificates that it trusts."""
 
 import ssl
 from collections.abc import Iterator
@@ -25,7 +25,7 @@ log = get_logger(__name__)
 
 
 class NodeTls:
-    """The TLS of one running node. Belongs to its event loop."""
+    """The TLS state of one running node. Belongs to its event loop."""
 
     def __init__(self, settings: Settings, key: SigningKey, shown: ssl.SSLContext | None) -> None:
         """Prepare; `begin` makes the certificate. ``shown`` is the web server's context."""
@@ -38,7 +38,7 @@ class NodeTls:
         self._roster: Roster | None = None
 
     async def begin(self, roster: Roster, port: int, wall: WallClock) -> None:
-        """Make and show the certificate of this node, if it has one of its own."""
+        """Issue and install this node's certificate, if it manages its own."""
         self._roster = roster
         if self._shown is None or not self._settings.tls:
             return
@@ -48,7 +48,7 @@ class NodeTls:
             yield from names(self._settings, port)
             yield from tuple(self.called)
 
-        # Like the authority, it takes long to load.
+        # Imported late because it is slow to load, like the CA module.
         from aeorsync.server.certificate import OwnCertificate  # noqa: PLC0415
 
         file = DataFolder(self._settings.data).certificate
@@ -56,9 +56,10 @@ class NodeTls:
         await self._own.renew(await bridge.run(roster.revocations.until, roster.node_id))
 
     def _show(self, serial: int) -> None:
-        """Show the stored certificate in all connections that begin from now on.
+        """Present the stored certificate on all new connections.
 
-        Called in the event loop: a handshake that began between certificate and key would fail.
+        Runs in the event loop, because a handshake between loading the certificate and the key
+        would fail.
         """
         if self._shown is not None:
             self._shown.load_cert_chain(DataFolder(self._settings.data).certificate)
@@ -69,7 +70,7 @@ class NodeTls:
 
     @property
     def fingerprint(self) -> str | None:
-        """That of the cluster's authority, if it signed the certificate of this node."""
+        """The fingerprint of the cluster's CA, if that signed this node's certificate."""
         if not self._settings.tls:
             return None
         return authority_of(self._key).fingerprint
@@ -80,7 +81,7 @@ class NodeTls:
             await self._own.keep()
 
     def trust(self) -> MemberTrust:
-        """Return what decides which certificates of peers are trusted; made when first needed."""
+        """Return the trust policy for peer certificates, which is created on first use."""
         return self._trust
 
     @cached_property

@@ -35,10 +35,10 @@ KEEP_ALIVE_SECONDS = 150
 node could close it just as the proxy sends a request, which a proxy cannot repeat."""
 BACKLOG = 1024
 _TLS_CLOSING_SECONDS = 86_400
-"""How long the end of an answer may take over TLS. Clients that do not read are cut off long
-before; the usual 30 s would cut off slow ones, too."""
+"""Timeout for finishing a response over TLS. Clients that do not read are disconnected much
+earlier, and the default of 30 s would also disconnect slow clients."""
 _SPARE_HANDSHAKES = 32
-"""Handshakes beyond the limit of connections: they replace idle ones, or learn of the limit."""
+"""Handshakes allowed beyond the connection limit, to replace idle connections or get an error."""
 _CANCEL_SECONDS = 5
 _LOOK_SECONDS = 0.05
 _ABSENT = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
@@ -47,7 +47,7 @@ log = get_logger(__name__)
 
 
 class WebServer:
-    """Takes connections from `start` until `stop`."""
+    """Accepts connections from `start` until `stop`."""
 
     def __init__(self, config: uvicorn.Config) -> None:
         self.config = config
@@ -57,7 +57,7 @@ class WebServer:
         self._handshakes: dict[asyncio.Task[None], float] = {}  # since when; oldest first
 
     async def start(self, listeners: Iterable[socket.socket]) -> None:
-        """Answer at copies of the sockets: clients that connect after `stop` wait at these."""
+        """Serve on duplicates of the sockets, so that clients queue on them after `stop`."""
         loop = asyncio.get_running_loop()
         for listener in listeners:
             copy = listener.dup()
@@ -84,7 +84,7 @@ class WebServer:
                     handshake.add_done_callback(self._handshakes.pop)
 
     async def _await_room(self) -> None:
-        """Wait until another handshake may begin; the oldest gives way after `IDLE_SECONDS`."""
+        """Wait for a free handshake slot; the oldest is cancelled after `IDLE_SECONDS`."""
         while len(self._handshakes) >= max(
             max_connections() - len(self.state.connections), _SPARE_HANDSHAKES
         ):
@@ -100,7 +100,7 @@ class WebServer:
             )
 
     async def stop(self) -> None:
-        """Take no more connections, and end when all requests are answered, or cut off."""
+        """Stop accepting connections, and wait until all requests are finished or aborted."""
         if not self._closers:
             return
         while self._closers:
@@ -117,7 +117,7 @@ class WebServer:
                         connection.shutdown()
                     await asyncio.sleep(_LOOK_SECONDS)
                 return
-        # A client repeats a request whose connection broke; an error would pass for final.
+        # A client retries after a broken connection, but would treat an error as final.
         log.warning("requests did not end in time, and are cut off", requests=len(tasks))
         for connection in tuple(connections):
             connection.cut()
@@ -161,10 +161,10 @@ def make_server(settings: Settings, gate: StartupGate) -> WebServer:
 
 
 def _own_context(settings: Settings) -> Callable[[object, object], ssl.SSLContext]:
-    """Return what makes the TLS context of a node that makes its own certificate.
+    """Return the TLS context factory of a node that issues its own certificate.
 
-    Until the node knows its cluster's key, it shows the certificate of its last run. In a first
-    start it has none, and handshakes fail.
+    Until the node knows its cluster's key, it presents the certificate of its last run. On the
+    first start it has none, and handshakes fail.
     """
 
     def make(_config: object, _default: object) -> ssl.SSLContext:
