@@ -166,8 +166,9 @@ class Joiner:
         """Join the cluster of the other node."""
         if join_settings.identity_file is not None:
             raise ConflictError(
-                f"this node has its keys from {join_settings.identity_file}: put the signing key of the"
-                " other cluster there, and start it with --join; nothing was changed"
+                f"this node has its keys from {join_settings.identity_file}: put the signing "
+                "key of the other cluster there, and start it with --join; nothing was "
+                "changed"
             )
         address, terms, key = remote.connection.address, _terms(request), self.data.key
         ask = partial(ask_to_join, join_settings, self.gate, self.member.node_id, self.port, dial)
