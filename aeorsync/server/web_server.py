@@ -212,13 +212,13 @@ def listen_at(host: str, port: int, flag: str) -> list[socket.socket]:
 
 def _listen(host: str, port: int) -> list[socket.socket]:
     found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-    places = list(dict.fromkeys((family, place) for family, _, _, _, place in found))
+    addresses = list(dict.fromkeys((family, address) for family, _, _, _, address in found))
     listeners: list[socket.socket] = []
     absent: OSError | None = None
     with ExitStack() as opened:
-        for family, (name, _, *scope) in places:
+        for family, (name, _, *scope) in addresses:
             try:
-                listener = _open(family, (name, port, *scope), is_alone=len(places) == 1)
+                listener = _open(family, (name, port, *scope), is_alone=len(addresses) == 1)
             except OSError as error:
                 # A host name may have addresses that this machine lacks, such as ::1 without IPv6.
                 if error.errno not in _ABSENT:
@@ -234,7 +234,7 @@ def _listen(host: str, port: int) -> list[socket.socket]:
 
 
 def _open(
-    family: socket.AddressFamily, place: tuple[object, ...], *, is_alone: bool
+    family: socket.AddressFamily, address: tuple[object, ...], *, is_alone: bool
 ) -> socket.socket:
     # With the protocol named, asyncio turns off Nagle's algorithm, which would delay answers.
     listener = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
@@ -242,7 +242,7 @@ def _open(
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if family == socket.AF_INET6 and not is_alone:
             listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-        listener.bind(place)
+        listener.bind(address)
         listener.listen(BACKLOG)
     except OSError:
         listener.close()
