@@ -64,7 +64,7 @@ class NodeTls:
         if self._shown is not None:
             self._shown.load_cert_chain(DataFolder(self._settings.data).certificate)
         try:
-            self._vet(serial)
+            self._reject_revoked(serial)
         except RevokedError as error:
             log.warning("this node is shut out", reason=error.message)
 
@@ -88,8 +88,8 @@ class NodeTls:
     def _trust(self) -> MemberTrust:
         given = self._settings.cluster_ca
         others = system_trust() if given is None else load_trust(given)
-        return MemberTrust(authority_of(self._key).certificate, others, self._vet)
+        return MemberTrust(authority_of(self._key).certificate, others, self._reject_revoked)
 
-    def _vet(self, serial: int) -> None:
+    def _reject_revoked(self, serial: int) -> None:
         if self._roster is not None:
             self._roster.revocations.refuse(Serial.of(serial).node_id, serial)
