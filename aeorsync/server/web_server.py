@@ -40,7 +40,7 @@ earlier, and the default of 30 s would also disconnect slow clients."""
 _SPARE_HANDSHAKES = 32
 """Handshakes allowed beyond the connection limit, to replace idle connections or get an error."""
 _CANCEL_SECONDS = 5
-_LOOK_SECONDS = 0.05
+_POLL_SECONDS = 0.05
 _ABSENT = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 
 log = get_logger(__name__)
@@ -77,7 +77,7 @@ class WebServer:
                 try:
                     wire, _ = await loop.sock_accept(listener)
                 except OSError:  # too many open files, or the client has left
-                    await asyncio.sleep(_LOOK_SECONDS)
+                    await asyncio.sleep(_POLL_SECONDS)
                 else:
                     handshake = loop.create_task(self._shake_hands(wire))
                     self._handshakes[handshake] = loop.time()
@@ -91,7 +91,7 @@ class WebServer:
             oldest, since = next(iter(self._handshakes.items()))
             if since + IDLE_SECONDS <= asyncio.get_running_loop().time():
                 oldest.cancel()
-            await asyncio.wait([oldest], timeout=_LOOK_SECONDS)
+            await asyncio.wait([oldest], timeout=_POLL_SECONDS)
 
     async def _shake_hands(self, wire: socket.socket) -> None:
         with contextlib.suppress(OSError):  # it speaks no TLS, does not trust us, or has left
@@ -111,17 +111,17 @@ class WebServer:
         connections, tasks = cast("set[BoundedProtocol]", self.state.connections), self.state.tasks
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(DRAIN_SECONDS):
-                await asyncio.sleep(_LOOK_SECONDS)  # for those that were just accepted
+                await asyncio.sleep(_POLL_SECONDS)  # for those that were just accepted
                 while connections or tasks:
                     for connection in tuple(connections):
                         connection.shutdown()
-                    await asyncio.sleep(_LOOK_SECONDS)
+                    await asyncio.sleep(_POLL_SECONDS)
                 return
         # A client retries after a broken connection, but would treat an error as final.
         log.warning("requests did not end in time, and are cut off", requests=len(tasks))
         for connection in tuple(connections):
             connection.cut()
-        await asyncio.sleep(_LOOK_SECONDS)
+        await asyncio.sleep(_POLL_SECONDS)
         for task in tasks:
             task.cancel()
         if tasks:
