@@ -61,7 +61,7 @@ from aeorsync.server.joining import Joiner
 from aeorsync.server.open_data import Data, open_data, peer_token
 from aeorsync.server.reload import Reloader, Reread
 from aeorsync.server.tls import NodeTls
-from aeorsync.server.web_server import WebServer, listen, listening_for_others, make_server
+from aeorsync.server.web_server import WebServer, listen, listen_on_cluster_port, make_server
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.records.roles import Said
@@ -210,7 +210,7 @@ async def _start(
     restart: Callable[[], None],
 ) -> Ready:
     """Open the data folder and start the node; ``stack`` stops the node and closes the folder."""
-    others = stack.enter_context(listening_for_others(settings))
+    others = stack.enter_context(listen_on_cluster_port(settings))
     wall, folder = SystemClock(), DataFolder(settings.data)
     data = await open_data(settings, folder, gate, port)
     stack.push_async_callback(bridge.run, data.repository.close)

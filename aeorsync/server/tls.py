@@ -52,7 +52,9 @@ class NodeTls:
         from aeorsync.server.certificate import OwnCertificate  # noqa: PLC0415
 
         file = DataFolder(self._settings.data).certificate
-        self._own = OwnCertificate(file, authority, roster.node_id, called, wall, self._install_certificate)
+        self._own = OwnCertificate(
+            file, authority, roster.node_id, called, wall, self._install_certificate
+        )
         await self._own.renew(await bridge.run(roster.revocations.until, roster.node_id))
 
     def _install_certificate(self, serial: int) -> None:

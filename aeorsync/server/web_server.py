@@ -182,7 +182,7 @@ def listen(settings: Settings) -> list[socket.socket]:
 
 
 @contextmanager
-def listening_for_others(settings: Settings) -> Iterator[list[socket.socket]]:
+def listen_on_cluster_port(settings: Settings) -> Iterator[list[socket.socket]]:
     """Listen at ``--cluster-port`` until the end of the block; yields no socket without one."""
     with ExitStack() as stack:
         port = settings.cluster_port
