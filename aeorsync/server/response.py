@@ -1,4 +1,6 @@
-"""Sends the response to a request. It differs from uvicorn in these cases:
+"""Sends the response to a request.
+
+It differs from uvicorn in these cases:
 
 long part, chunked coding    is written without copying it behind its length
 long file                    is written by the thread that reads it (`runtime.socket_writer`)
