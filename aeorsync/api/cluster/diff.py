@@ -386,7 +386,7 @@ def _page(
     )
     if not request.include_needed:
         reply = msgspec.structs.replace(reply, chunk_hashes_needed=[])
-    return _encode(reply), page.told
+    return _encode(reply), page.referenced_chunks
 
 
 def _policies(node: Node, reader_filter: ReaderFilter) -> str:
@@ -496,7 +496,7 @@ class DiffPage:
         return self._repository.shown(path, visible_versions(entry))
 
     @property
-    def told(self) -> set[bytes]:
+    def referenced_chunks(self) -> set[bytes]:
         """The chunks that the page references, including those of losing versions."""
         return self._loser_chunks.union(self._chunks)
 
