@@ -311,7 +311,7 @@ def _wants_inline_files(options: DiffOptions, root: str) -> bool:
 class _Base:
     """The position at which a JSON page starts."""
 
-    place: FeedPosition
+    position: FeedPosition
     full: bool  # whether the page is part of a full listing, not of a difference
     begins: bool = False  # whether the listing begins with this page
 
@@ -362,11 +362,11 @@ def _page(
         page = DiffPage(
             repository,
             node.seal_secret,
-            exact=base.place.exact,
+            exact=base.position.exact,
             bounds_chunks=is_peer,
             packed=request.packed,
         )
-        cursor = base.place.cursor
+        cursor = base.position.cursor
         is_full = False
         while not is_full:
             for step in walk(repository, view, cursor, reader_filter):
