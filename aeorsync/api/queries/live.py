@@ -175,7 +175,8 @@ class _Client:
     def mark(self) -> str:
         """The event id of the client's current position."""
         if self._transition is not None:
-            return f"{self._transition.name}-{max(self._transition.generated, self._transition.known)}"
+            count = max(self._transition.generated, self._transition.known)
+            return f"{self._transition.name}-{count}"
         return f"{2 * self._scope.name(_root(self._at))}-0"
 
     def begin(self, last: str | None) -> list[bytes]:
