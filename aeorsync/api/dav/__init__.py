@@ -1,1 +1,1 @@
-"""WebDAV at `/dav/`: the files of a node, for programs that know nothing of it."""
+"""WebDAV at `/dav/`: access to a node's files for generic WebDAV clients."""

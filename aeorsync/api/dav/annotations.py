@@ -1,6 +1,6 @@
 """Updates the locks and dead properties of paths that a request deletes, moves or copies.
 
-Work on more than a few records waits for the caller's turn.
+Work on more than a few records queues for one of the caller's walk slots.
 """
 
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -16,7 +16,7 @@ from aeorsync.runtime.bridge import run
 
 
 async def clear_annotations(call: Call, path: TreePath) -> None:
-    """Remove the locks and properties of what has left a path."""
+    """Remove the locks and properties of an entry that was deleted or moved away."""
     await run(lambda: Locks(call.node, call.caller).remove_inside(path))
     await _remove_unused(call, await run(DeadProperties, call.node, call.caller), path)
 

@@ -1,7 +1,7 @@
-"""PUT, MKCOL and DELETE, by the operations that all other clients use.
+"""PUT, MKCOL and DELETE, implemented with the same operations as for other clients.
 
-`api.dav.saves` decides which versions a change replaces. Some clients empty a file before they
-send its text. What it held until then is kept as a past version, however short it stood.
+`api.dav.saves` decides which versions a change replaces. Some clients truncate a file before they
+upload its content. The previous content is retained as a past version, however briefly it existed.
 """
 
 import re
@@ -75,7 +75,7 @@ routes = Routes()
 
 @dataclass(slots=True)
 class _Writing:
-    """Writes a file that a client sends."""
+    """The write operation of one PUT."""
 
     call: Call
     path: TreePath
@@ -119,9 +119,10 @@ def make_copy_real(call: Call, draft: Draft, path: TreePath) -> None:
 
 
 def check_conditions(call: Call, path: TreePath, sight: Visible | None) -> None:
-    """Refuse a change whose conditions do not hold for what is there.
+    """Reject a change whose conditional headers do not match the current entry.
 
-    None holds for what is hidden from the key: an ETag would confirm a guess at the bytes.
+    No condition matches an entry that is hidden from the key, because an ETag would confirm a
+    guess at its content.
     """
     headers = fields_of(call)
     if sight is None:
@@ -146,7 +147,7 @@ def check_conditions(call: Call, path: TreePath, sight: Visible | None) -> None:
     tells=(ETAG,),
 )
 async def put(call: Call) -> Response:
-    """Store a file in a folder that is there."""
+    """Store a file in an existing folder."""
     headers = fields_of(call)
     if b"content-length" not in headers and b"x-expected-entity-length" in headers:
         headers[b"content-length"] = headers[b"x-expected-entity-length"]
@@ -189,7 +190,7 @@ def _pass_put(call: Call, headers: Headers, mtime: int | None) -> tuple[TreePath
 
 
 def _names_etag(headers: Headers, tags: Container[str], there: Visible | None) -> bool:
-    """Whether a request only goes on if a file has a certain ETag; ``tags`` are those in If."""
+    """Whether a request is conditional on a specific ETag. ``tags`` are those in If."""
     if headers.get(b"if-match", b"*").strip() != b"*":
         return True
     return there is not None and resources.tag(there.winner) in tags
@@ -213,7 +214,7 @@ def _read_mtime(headers: Headers) -> int | None:
     takes_bytes=True,
 )
 async def make_folder(call: Call) -> Response:
-    """Make a folder in another that is there; a body may say its properties (RFC 5689)."""
+    """Create a folder in an existing folder. A body may set its properties (RFC 5689)."""
     changes = await patches.read_mkcol(call)
     path = await run_limited(call, partial(_pass_mkcol, call))
 
@@ -250,7 +251,7 @@ def _pass_mkcol(call: Call) -> TreePath:
     parameters=(*CONDITIONS, DEPTH, IF, AGENT, ID),
 )
 async def delete(call: Call) -> Response:
-    """Delete a file, a symlink, or a folder with all that is in it."""
+    """Delete a file, a symlink, or a folder with all its contents."""
     path, home, names_etag = await run_limited(call, partial(_pass_delete, call))
     access = call.caller.access
 
@@ -315,7 +316,7 @@ def require_all_levels(call: Call, draft: Draft, path: TreePath) -> None:
 
 
 def denying(call: Call, path: TreePath, operation: Callable[[Draft], None], draft: Draft) -> None:
-    """Run an operation; say of what it may not do that it is denied, if the client knows of it."""
+    """Run an operation, reporting errors as denied if the entry is visible to the client."""
     try:
         operation(draft)
     except BadRequestError as error:

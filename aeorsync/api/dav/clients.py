@@ -1,4 +1,4 @@
-"""What WebDAV clients say of themselves and of what they want, and how they are answered."""
+"""Helpers for identifying WebDAV clients, reading their headers and building responses."""
 
 from collections.abc import Iterable
 from typing import Final, TypedDict
@@ -31,7 +31,7 @@ FOR_PROGRAMS: Final[_Common] = {
     "is_described": False,
     "sees": Revisions.PRESENT,
 }
-"""What all endpoints of WebDAV have in common."""
+"""The route options shared by all WebDAV endpoints."""
 
 
 def header(name: str, about: str) -> Parameter:
@@ -47,9 +47,10 @@ IF: Final = header("If", "Lock tokens and conditions (RFC 4918, 10.4).")
 
 
 def fields_of(call: Call) -> dict[bytes, bytes]:
-    """Return the header fields of a request, without a condition that makes no sense.
+    """Return the request headers, without a malformed ``If-None-Match``.
 
-    Joplin sends ``If-None-Match: JoplinIgnore-1`` with everything, and wants that to be ignored.
+    Joplin sends ``If-None-Match: JoplinIgnore-1`` with every request, and expects it to be
+    ignored.
     """
     fields = call.headers()
     try:
@@ -66,7 +67,7 @@ def is_windows(scope: Scope) -> bool:
 
 
 def program_of(call: Call) -> bytes:
-    """Return the digest that tells the programs of one key apart."""
+    """Return the digest that distinguishes the programs that use one key."""
     return blake3(call.headers().get(b"user-agent", b"")).digest(4)
 
 
@@ -76,7 +77,7 @@ def rereads_before_writing(call: Call) -> bool:
 
 
 def read_depth(call: Call) -> int | None:
-    """Return the depth that a request states; None for all levels, also if it states none."""
+    """Return the request's depth, or None for infinity, which is the default."""
     text = call.request.headers.get("depth", "infinity").strip().lower()
     if text not in _DEPTHS:
         raise BadRequestError("Depth is 0, 1 or infinity")
@@ -84,7 +85,7 @@ def read_depth(call: Call) -> int | None:
 
 
 def answer(status: int, fields: Iterable[tuple[str, str]] = (), body: str = "") -> Response:
-    """Return an answer."""
+    """Return a WebDAV response with an optional XML body."""
     response = Response(
         body.encode(), status, media_type="application/xml; charset=utf-8" if body else None
     )

@@ -26,7 +26,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 
 _MAY_BE_CUT = paths.MAX_NAME - 4
-"""Bytes from which on the name of a copy may lack the end of the original's."""
+"""Name length in bytes from which a copy's name may contain a truncated original name."""
 
 
 @dataclass(frozen=True, slots=True)

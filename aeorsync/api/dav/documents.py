@@ -1,9 +1,9 @@
-"""Reads and prints the XML of WebDAV.
+"""Parses and serializes WebDAV XML.
 
-Names of properties are texts as ElementTree has them: ``{DAV:}getetag``. Nothing that a client
-sends is expanded: document types, and with them all entities and default attributes, are refused.
-So are long namespaces, since each name has a copy of its own. A first pass checks that before a
-tree is built, because ElementTree's parser goes on to the end of a document after an error.
+Property names use ElementTree's notation: ``{DAV:}getetag``. Nothing that a client sends is
+expanded: document types are rejected, and with them all entities and default attributes. Long
+namespaces are rejected too, since each name holds its own copy. A first pass checks this before a
+tree is built, because ElementTree's parser continues to the end of a document after an error.
 """
 
 from collections.abc import Callable, Iterable
@@ -18,15 +18,15 @@ from aeorsync.wire.limits import KIB
 
 DAV: Final = "{DAV:}"
 MAX_DEPTH: Final = 100
-"""Elements in one another: what prints them again calls itself for each."""
+"""Maximum nesting of elements. Serializing them is recursive."""
 MAX_NAMESPACE: Final = 256
-"""Characters of a namespace."""
+"""Maximum length of a namespace, in characters."""
 MEDIA_TYPE: Final = 'application/xml; charset="utf-8"'
 HEAD: Final = '<?xml version="1.0" encoding="utf-8"?>\n'
 _XML_NAMESPACE: Final = "{http://www.w3.org/XML/1998/namespace"
 """Only the prefix ``xml`` may stand for it."""
 _SHORT_BODY: Final = 4 * KIB
-"""Bytes of a body that is parsed on the event loop, without a turn."""
+"""Maximum size in bytes of a body that is parsed on the event loop, without a walk slot."""
 _NODE_MEMORY: Final = KIB
 """Bytes that a parsed element or attribute may take, with its namespace."""
 
@@ -34,9 +34,9 @@ T = TypeVar("T")
 
 
 async def read_body(call: Call, limit: int, interpret: Callable[[bytes], T]) -> T:
-    """Read an XML body of at most ``limit`` bytes, and return what ``interpret`` makes of it.
+    """Read an XML body of at most ``limit`` bytes, and return the result of ``interpret``.
 
-    Its tree counts as memory of the request, and a long body waits for the caller's turn.
+    The parsed tree counts toward the request's memory, and a large body queues for a walk slot.
     """
     body = await call.bytes(limit)
     call.share.take(_NODE_MEMORY * (body.count(b"<") + body.count(b"=")))
@@ -82,7 +82,7 @@ def _check_limits(body: bytes) -> None:
 
 
 def print_element(element: Element) -> str:
-    """Return an element as text that stands for itself, wherever it is put."""
+    """Serialize an element as self-contained XML that can be embedded anywhere."""
     element.tail = None
     # A parser would read a literal carriage return as a line feed.
     return tostring(element, encoding="unicode").replace("\r", "&#13;")
@@ -100,7 +100,7 @@ def print_name(name: str, inner: str = "") -> str:
 
 
 def print_status(properties: Iterable[str], status: str, more: str = "") -> str:
-    """Return what a ``response`` says of properties, each printed; empty for none."""
+    """Return the ``propstat`` element for serialized properties, or "" if there are none."""
     told = "".join(properties)
     if not told:
         return ""

@@ -1,12 +1,12 @@
-"""Lets a request of a WebDAV client change something, or refuses it before anything is done.
+"""Checks a WebDAV write before anything is changed.
 
-the If header does not hold                    412
-the key may not                                403, or 404 where it may know of nothing
-the sign or the store of a private folder      403
-locked, and the request does not show that     423
+the If header is not satisfied                      412
+the key lacks permission                            403, or 404 if the path is hidden
+the marker file or store of a private folder        403
+locked, and the request has no token for the lock   423
 
-The ``If`` header holds if all conditions of one of its lists do (RFC 4918, 10.4). Whatever it
-says, the tokens in it show which locks the client has.
+The ``If`` header is satisfied if all conditions of one of its lists are (RFC 4918, 10.4). In any
+case, its tokens show which locks the client holds.
 """
 
 import re
@@ -34,9 +34,9 @@ _PART: Final = re.compile(
 )
 _END: Final = re.compile(r"\s*\Z")
 _SHORT_IF: Final = 256
-"""Characters of an If header that is checked without a turn."""
+"""Maximum length of an If header that is checked without a walk slot."""
 _SHORT_DEPTH: Final = 64
-"""Names in the paths of a request that are looked up without a turn."""
+"""Maximum number of path components that are looked up without a walk slot."""
 
 T = TypeVar("T")
 
@@ -110,13 +110,13 @@ def _parts(text: str) -> Iterator[re.Match[str]]:
         at = found.end()
 
 
-# What may be changed
+# Write checks
 
 
 async def run_limited(call: Call, work: Callable[[], T]) -> T:
-    """Run blocking work that looks up the paths of a request, such as making its `Gate`.
+    """Run blocking work that looks up the paths of a request, such as creating its `Gate`.
 
-    A request with a long If header or very deep paths waits for its caller's turn.
+    A request with a long If header or very deep paths queues for one of its caller's walk slots.
     """
     headers = call.request.headers
     depth = call.raw_path.count("/") + headers.get("destination", "").count("/")
@@ -152,11 +152,11 @@ class Gate:
             raise PreconditionError("what the If header says does not hold; nothing was changed")
 
     def find(self, asked: TreePath) -> TreePath:
-        """Return the path that the client means by another one."""
+        """Return the tree path that a client's path refers to."""
         return locate(self._view, asked, self._access)
 
     def home(self, path: TreePath) -> TreePath:
-        """Return where the content of a path is: that of a symlink is where it leads."""
+        """Return the path that holds the content: for a symlink, its target."""
         there = resources.at(self._view, path, self._access)
         return path if there is None else there.home
 
@@ -167,16 +167,16 @@ class Gate:
         return find_copy(self._repository, self._view, path, self._access) is not None
 
     def require(self, path: TreePath, *ops: Op, is_deep: bool = False) -> None:
-        """Refuse a change, unless the key allows one of ``ops`` and no lock is in the way.
+        """Reject a change unless the key allows one of ``ops`` and no lock prevents it.
 
-        With ``is_deep``, the path comes or goes with all that is in it.
+        With ``is_deep``, the path is created or removed with all its contents.
         """
         self.require_right(path, *ops)
         is_new = is_deep or not self.is_there(path)
         self.locks.require(path, self.tokens, is_new=is_new, is_deep=is_deep)
 
     def require_right(self, path: TreePath, *ops: Op) -> None:
-        """Refuse if the key allows none of some operations at a path, or that is private."""
+        """Reject a path on which the key allows none of the operations, or that is private."""
         require(self._access, path, *ops)
         if root := private_root(self._view, path):
             raise DeniedError(
@@ -209,7 +209,7 @@ class Gate:
 
 
 def require_folder_above(draft: Draft, path: TreePath) -> None:
-    """Refuse to make something where no folder is: these clients make each folder themselves."""
+    """Reject a path whose parent is not a folder. WebDAV clients create each folder."""
     above = TreePath(path.rpartition("/")[0])
     sight = draft.live(above) if above else None
     is_folder = not above or (sight is not None and sight.winner.kind == Kind.DIRECTORY)

@@ -1,4 +1,4 @@
-"""LOCK and UNLOCK; what locks mean is said in `api.dav.locks`."""
+"""LOCK and UNLOCK. `api.dav.locks` defines the semantics of locks."""
 
 import re
 from functools import partial
@@ -43,7 +43,7 @@ from aeorsync.storage.changes.permissions import require_put
 from aeorsync.storage.commit.draft import Draft
 
 MAX_BODY: Final = 16 * 1024
-"""Bytes of the body of a LOCK: what it says of its user is kept."""
+"""Maximum size of a LOCK body in bytes. Its owner information is stored."""
 _TIMEOUT: Final = header("Timeout", "`Second-…`; an hour at most.")
 _TOKEN: Final = header("Lock-Token", "The lock, in `<>`.")
 _SECONDS: Final = re.compile(r"Second-([0-9]{1,12})", re.IGNORECASE)
@@ -63,7 +63,7 @@ routes = Routes()
     tells=(_TOKEN,),
 )
 async def lock(call: Call) -> Response:
-    """Lock a file or folder, or refresh a lock. Where nothing is, it makes an empty file."""
+    """Lock a file or folder, or refresh a lock. A missing path becomes an empty file."""
     wish = await documents.read_body(call, MAX_BODY, _optional_document)
     timeout_s = _read_timeout(call)
     if wish is None:
@@ -86,7 +86,7 @@ def _optional_document(body: bytes) -> Element | None:
 
 
 def _tell(call: Call, granted: Lock, *, is_new: bool | None = None) -> Response:
-    """Return the answer with a lock; ``is_new`` is None for one that was only refreshed."""
+    """Return the response for a lock. ``is_new`` is None if it was only refreshed."""
     told = print_lock(granted, call.node.wall.now_ms())
     body = (
         f'{documents.HEAD}<D:prop xmlns:D="DAV:">'
@@ -103,7 +103,7 @@ def _read_timeout(call: Call) -> int:
 
 
 def _grant(call: Call, wish: Element, timeout_s: int, *, is_deep: bool) -> tuple[Lock, bool]:
-    """Grant the lock that a client wants; return it, and whether its file is still to be made."""
+    """Grant the requested lock. Return it, and whether its file must still be created."""
     scope = wish.find(f"{DAV}lockscope")
     if (
         wish.tag != f"{DAV}lockinfo"
@@ -148,7 +148,7 @@ def _make_file(call: Call, path: TreePath, draft: Draft) -> None:
 
 
 def _refresh(call: Call, timeout_s: int) -> Lock:
-    """Grant a lock of the client for longer."""
+    """Extend one of the client's locks."""
     with call.node.tree.view() as view:
         gate = Gate(call, view)
         path = gate.home(gate.path)
@@ -168,7 +168,7 @@ def _refresh(call: Call, timeout_s: int) -> Lock:
     is_local=True,
 )
 async def unlock(call: Call) -> Response:
-    """End a lock; root may end that of any key."""
+    """Release a lock. Root may release the lock of any key."""
     await run_limited(call, partial(_unlock, call))
     return answer(204)
 

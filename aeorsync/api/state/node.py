@@ -1,4 +1,4 @@
-"""`Node` has everything that handlers use of the running node; `Caller` is the client or peer."""
+"""`Node` holds the state that handlers use. `Caller` is the authenticated client or peer."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -51,24 +51,24 @@ class Caller:
     access: Access = EVERYTHING
     # The token in the cookie of a browser; None for a caller with a bearer.
     session: RefreshToken | None = None
-    # Id of the key that root has given out, and that the caller's key was made from.
+    # Id of the root-issued key from which the caller's key descends.
     family: UUID | None = None
     # `api_keys.secret_of` the key that was sent; empty for a caller with a token or a cookie.
     secret: bytes = field(default=b"", repr=False, compare=False)
 
     @property
     def payer(self) -> bytes:
-        """Whose memory and turns the caller uses: making more keys gets nobody more of them."""
+        """The account charged for memory and walk slots. Creating more keys adds no quota."""
         return self.owner if self.family is None else self.family.bytes
 
     @property
     def owner(self) -> bytes:
-        """16 bytes that name the caller: the owner of its uploaded chunks and answers."""
+        """A 16-byte id of the caller, which owns its uploaded chunks and stored responses."""
         return (self.key_id or self.user).bytes
 
     @property
     def mark(self) -> int:
-        """Names the caller as the author of versions; see `core.dots`."""
+        """The caller's id as the author of versions; see `core.dots`."""
         return dots.NOBODY if self.key_id is None else dots.mark_of(self.key_id)
 
     @property
@@ -81,33 +81,33 @@ class Joins(Protocol):
     """Joins another cluster; see `server.joining`."""
 
     async def join(self, request: JoiningRequest, *, is_host: bool = False) -> JoiningReply:
-        """Make one cluster of this node's and that of another node."""
+        """Merge this node's cluster with that of another node."""
 
 
 @dataclass(frozen=True, slots=True)
 class Sharing:
-    """What the owner of a node says of public links."""
+    """The node's settings for public links."""
 
     is_on: bool = True
-    # Base URL at which people reach them; None for that by which the node was asked.
+    # Base URL of public links. None means the URL of the request.
     url: str | None = None
 
 
 class PendingRequests:
-    """Makes a repeated request wait while the first one is running. Belongs to one event loop."""
+    """Makes a retry wait while the original request is running. Used on one event loop."""
 
     def __init__(self) -> None:
         self._ends: dict[bytes, asyncio.Future[None]] = {}
 
     async def enter(self, name: bytes) -> None:
-        """Begin a request once no other with its name is running; `leave` has to follow."""
+        """Start a request once no other with its name is running. `leave` must follow."""
         await self.over(name)
         self._ends[name] = asyncio.get_running_loop().create_future()
 
     async def over(self, name: bytes) -> None:
         """Wait until no request with this name is running."""
         while (end := self._ends.get(name)) is not None:
-            # `wait` leaves the future alone when this request is cancelled; others wait for it.
+            # `wait` does not cancel the shared future when this request is cancelled.
             await asyncio.wait([end])
 
     def leave(self, name: bytes) -> None:
@@ -122,7 +122,7 @@ async def own_name() -> str:
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """One running node; `server` puts it together."""
+    """One running node, assembled by `server`."""
 
     repository: Repository
     # The state of the tree that a request is about: `repository`, a past one, or a fork.
@@ -143,7 +143,7 @@ class Node:
     sign_in_links: SignInLinks = field(default_factory=SignInLinks)
     chosen: DownloadSelections = field(
         default_factory=DownloadSelections
-    )  # what browsers are about to download
+    )  # paths that browsers are about to download
     invitations: Invitations = field(default_factory=Invitations)
     sync_stats: SyncStats = field(default_factory=SyncStats)
     counters: Counters = field(default_factory=Counters)
@@ -151,7 +151,7 @@ class Node:
     offers: PushReceiver = field(default_factory=PushReceiver)
     tasks: TaskBoard = field(default_factory=TaskBoard)
     bulletins: TransientEvents = field(default_factory=TransientEvents)
-    # Hours after which garbage is collected at the latest; 0 for never by itself.
+    # Maximum hours between garbage collections. 0 disables automatic collection.
     gc_interval: int = 24
     underway: PendingRequests = field(default_factory=PendingRequests)
     # Fingerprints of signing keys that the cluster had before; see `cluster`.
@@ -162,18 +162,18 @@ class Node:
     nearby: Callable[[], Awaitable[str]] = own_name
     # Joins another cluster; None where no server runs that could restart.
     joiner: Joins | None = None
-    # Links to the nodes that SRV records name; None if none were named.
+    # Peer connections discovered by SRV records. None if not configured.
     srv_peers: SrvPeers | None = None
     search: Search | None = None  # finds files; None if that is switched off
     sharing: Sharing = field(default_factory=Sharing)
-    # Names by which callers with all rights reached the node over HTTPS.
+    # Host names by which root callers reached the node over HTTPS.
     called: set[str] = field(default_factory=set)
     caretaker: LeaderTracker = field(default_factory=LeaderTracker)
-    forwarder: Forwarder = field(default_factory=Forwarder)  # reaches the caretaker
+    forwarder: Forwarder = field(default_factory=Forwarder)  # forwards requests to the leader
 
     @property
     def is_present(self) -> bool:
-        """Whether a request is about the present tree."""
+        """Whether the request is for the current tree."""
         return self.tree is self.repository
 
     @property
@@ -186,10 +186,10 @@ class Node:
         return self.accounts.public_links.note(key, self.member.node_id, use)
 
     def count_failed_login(self, scope: Scope) -> None:
-        """Count a wrong key for the address that a request came from.
+        """Count an invalid key against the client's address.
 
-        Valid ones are never refused for their address, because many clients may share the address
-        of a proxy or a router.
+        Valid keys are never rejected because of their address, since many clients may share the
+        address of a proxy or a router.
         """
         host, _ = scope.get("client") or ("unknown", 0)
         self.limits.address_logins.take(host, self.wall.monotonic())

@@ -1,8 +1,8 @@
-"""Indexes local records by the path they belong to, and adds up what each caller has stored.
+"""Indexes local records by path, and totals the size that each caller has stored.
 
-The store finds a record only by its name. So the index is built from all records when it is first
-needed, and whoever writes a record also updates it. That is safe on a shared store as well: only
-the caretaker answers WebDAV, and a process that loses this role restarts with a new `Node`.
+The store finds a record only by its name. The index is therefore built from all records on first
+use, and every writer of a record also updates it. This is safe on a shared store too: only the
+leader serves WebDAV, and a process that loses that role restarts with a new `Node`.
 """
 
 import threading

@@ -1,9 +1,9 @@
-"""Remembers the links that sign a browser in to the console: each works once, for a short time.
+"""Holds the short-lived, single-use links that sign a browser in to the console.
 
     http://localhost:6830/console/#sign-in=5f0c…
 
-Browsers send nothing after ``#``, so the code reaches no log of a server or proxy, and no
-``Referer``. The node keeps only a hash of it, in memory.
+Browsers do not send the part after ``#``, so the code appears in no server or proxy log and in no
+``Referer``. The node keeps only a hash of the code, in memory.
 """
 
 from typing import Final
@@ -15,7 +15,7 @@ from aeorsync.runtime import randomness
 
 LIFE_S: Final = 15 * 60
 MAX_LINKS: Final = 20
-"""Links of one key that are remembered; a further one replaces the oldest of them."""
+"""Maximum number of links per key. A new link replaces the oldest."""
 _SIZE: Final = 20  # random bytes
 _CONTEXT: Final = "aeorsync 2026 sign-in link digest v1"
 
@@ -38,7 +38,7 @@ class SignInLinks:
         return code
 
     def take(self, code: str, now: float) -> UUID | None:
-        """Use up a link, and return its API key; None if it was used, has expired or never was."""
+        """Redeem a link and return its API key, or None if it is used, expired or unknown."""
         key_id, until = self._links.pop(_digest(code), (None, 0.0))
         return key_id if now < until else None
 

@@ -1,9 +1,10 @@
-"""Runs the background tasks of a node, one after the other.
+"""Runs the background tasks of a node sequentially.
 
-    POST ──> submit ──> TaskBook (durable) ──> serve runs the task ──> TaskBook has the result
-                                                  └── Control: reports progress, takes a cancel
+    POST ──> submit ──> stored durably ──> serve runs the task ──> the result is stored
+                                              └── TaskControl: progress and cancellation
 
-One task runs at a time: each reads or writes the whole store, so two at once would be slower.
+Only one task runs at a time. Each task reads or writes the whole store, so concurrent tasks would
+be slower.
 """
 
 import asyncio
@@ -78,7 +79,7 @@ Tell = Callable[[Task], None]
 
 
 class TaskBoard:
-    """The tasks of a node, and its timetable. Belongs to one event loop."""
+    """The task queue and schedule of a node. Used on a single event loop."""
 
     def __init__(self) -> None:
         self._wall: WallClock | None = None
@@ -88,11 +89,11 @@ class TaskBoard:
         self._wake = asyncio.Event()
         self._turn = asyncio.Lock()
         self._running: tuple[str, Control] | None = None
-        # How the last task ended, until its record says so.
+        # The outcome of the last task, until it is written to the task's record.
         self._ended: tuple[str, dict[str, Any]] | None = None
 
     def open(self, book: TaskBook, cron: CronBook, wall: WallClock, tell: Tell) -> None:
-        """Accept tasks from now on. ``tell`` gets a task whenever its status changes."""
+        """Start accepting tasks. ``on_change`` is called whenever a task's status changes."""
         self._book, self._cron, self._wall, self._tell = book, cron, wall, tell
 
     @property
@@ -103,19 +104,19 @@ class TaskBoard:
 
     @property
     def timetable(self) -> CronBook:
-        """The timetable of tasks that run by themselves; change it only by `changing`."""
+        """The schedule of automatic tasks. Modify it only through `update_schedule`."""
         if self._cron is None:
             raise UnavailableError("this node has no timetable now; try again later")
         return self._cron
 
     async def changing(self, change: Callable[[CronBook], T]) -> T:
-        """Change the timetable; durable on return."""
+        """Update the schedule. The change is durable on return."""
         timetable = self.timetable
         async with self._turn:
             return await bridge.run(change, timetable)
 
     def all(self) -> list[Task]:
-        """Return all tasks, the latest first."""
+        """Return all tasks, newest first."""
         return self._open[0].all()
 
     def get(self, task_id: str) -> Task:
@@ -141,7 +142,7 @@ class TaskBoard:
         return task
 
     async def cancel(self, task_id: str) -> Task:
-        """End a task that waits or runs."""
+        """Cancel a pending or running task."""
         task = self.get(task_id)
         if not task.is_open:
             raise ConflictError(f"the task has ended already: it is {task.status}")
@@ -154,9 +155,9 @@ class TaskBoard:
         return changed
 
     async def serve(self, run: Run) -> None:
-        """Run the waiting tasks one after the other, for ever.
+        """Run the pending tasks sequentially, forever.
 
-        It fails if a record cannot be written, and goes on there when it is called again.
+        Fails if a record cannot be written, and resumes at that point when it is called again.
         """
         book, _ = self._open
         while True:
