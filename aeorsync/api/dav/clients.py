@@ -40,7 +40,7 @@ def header(name: str, about: str) -> Parameter:
 
 
 DEPTH: Final = header("Depth", "`0`, `1` or `infinity`.")
-AGENT: Final = header("User-Agent", "The client, as it calls itself.")
+AGENT: Final = header("User-Agent", "The name of the client.")
 
 
 IF: Final = header("If", "Lock tokens and conditions (RFC 4918, 10.4).")
