@@ -92,9 +92,9 @@ class TaskBoard:
         # The outcome of the last task, until it is written to the task's record.
         self._ended: tuple[str, dict[str, Any]] | None = None
 
-    def open(self, book: TaskBook, cron: CronBook, wall: WallClock, tell: Tell) -> None:
+    def open(self, book: TaskBook, cron: CronBook, wall: WallClock, on_change: Tell) -> None:
         """Start accepting tasks. ``on_change`` is called whenever a task's status changes."""
-        self._book, self._cron, self._wall, self._tell = book, cron, wall, tell
+        self._book, self._cron, self._wall, self._tell = book, cron, wall, on_change
 
     @property
     def _open(self) -> tuple[TaskBook, WallClock]:
