@@ -89,11 +89,11 @@ class _Writing:
         """Check what depends on the tree, and write; the writer thread calls it."""
         key = to_key(self.path)
         make_copy_real(self.call, draft, self.path)
-        before, sight = draft.entry(key), draft.live(self.path)
-        if (sight and sight.winner.kind == Kind.DIRECTORY) or draft.has_inside(key):
+        before, visible = draft.entry(key), draft.live(self.path)
+        if (visible and visible.winner.kind == Kind.DIRECTORY) or draft.has_inside(key):
             raise MethodError("PUT", _ON_FOLDERS)
         require_folder_above(draft, self.path)
-        check_conditions(self.call, self.path, sight)
+        check_conditions(self.call, self.path, visible)
         version, entry = write(draft)
         if before is not None and not version.content.size:
             for old in before.versions:
@@ -107,7 +107,7 @@ class _Writing:
         else:
             version = client.keep_mode(draft, self.path, version, before)
             self.first_record = client.record_of_read(self.path, version, is_reread=False)
-        self.is_new = sight is None
+        self.is_new = visible is None
         return version, draft.entry(key) or entry
 
 
@@ -118,20 +118,20 @@ def make_copy_real(call: Call, draft: Draft, path: TreePath) -> None:
         copy.make_real(draft, call.caller.access)
 
 
-def check_conditions(call: Call, path: TreePath, sight: Visible | None) -> None:
+def check_conditions(call: Call, path: TreePath, visible: Visible | None) -> None:
     """Reject a change whose conditional headers do not match the current entry.
 
     No condition matches an entry that is hidden from the key, because an ETag would confirm a
     guess at its content.
     """
     headers = fields_of(call)
-    if sight is None:
+    if visible is None:
         if b"if-match" in headers:
             raise PreconditionError("nothing is there; nothing was changed")
     elif not call.caller.access.may_know(path):
         if any(one.name.lower().encode() in headers for one in CONDITIONS):
             raise PreconditionError("this key may not ask what is there; nothing was changed")
-    elif resources.validators(sight.winner).check_conditions(headers) is not None:
+    elif resources.validators(visible.winner).check_conditions(headers) is not None:
         raise PreconditionError("something is there already; nothing was changed")
 
 
@@ -154,7 +154,7 @@ async def put(call: Call) -> Response:
     mtime = _read_mtime(headers)
     path, conditions = await run_limited(call, partial(_pass_put, call, headers, mtime))
     uploads.check_body(headers)
-    statement = UploadRequest(
+    upload = UploadRequest(
         path=path,
         conditions=conditions,
         content_type=headers.get(b"content-type"),
@@ -165,12 +165,12 @@ async def put(call: Call) -> Response:
     writing = _Writing(call, path, call.node.wall.now_ms())
 
     def make_reply(written: Written, _: object) -> Response:
-        told = [("ETag", resources.tag(written[0]))]
+        response_headers = [("ETag", resources.tag(written[0]))]
         if mtime is not None:
-            told.append(("X-OC-Mtime", "accepted"))
-        return answer(201 if writing.is_new else 204, told)
+            response_headers.append(("X-OC-Mtime", "accepted"))
+        return answer(201 if writing.is_new else 204, response_headers)
 
-    reply = await uploads.store(call, headers, statement, make_reply, writing.write)
+    reply = await uploads.store(call, headers, upload, make_reply, writing.write)
     if writing.first_record is not None:
         call.node.files.dav_reads.add(call.caller.owner, writing.first_record)
     return reply
