@@ -89,6 +89,6 @@ def answer(status: int, fields: Iterable[tuple[str, str]] = (), body: str = "") 
     response = Response(
         body.encode(), status, media_type="application/xml; charset=utf-8" if body else None
     )
-    told = [(name.lower().encode(), text.encode("latin-1")) for name, text in fields]
-    response.raw_headers = [*told, *response.raw_headers]
+    headers = [(name.lower().encode(), text.encode("latin-1")) for name, text in fields]
+    response.raw_headers = [*headers, *response.raw_headers]
     return response
