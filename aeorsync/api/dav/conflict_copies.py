@@ -66,14 +66,14 @@ class _UsedNames:
 
 def copies_of(repository: Repository, entries: Entries, path: TreePath) -> list[ConflictCopy]:
     """Return the conflict copies of the file at a path."""
-    sight = sight_of(entries.entry(to_key(path)))
-    if sight is None or sight.winner.kind != Kind.FILE:
+    visible = sight_of(entries.entry(to_key(path)))
+    if visible is None or visible.winner.kind != Kind.FILE:
         return []
     folder, name = parent(path), paths.name(path)
     used = _UsedNames(entries, folder)
     return [
         ConflictCopy(join(folder, copy_name(name, one.id, one.updated, used)), path, one)
-        for one in repository.shown(path, sight).losers
+        for one in repository.shown(path, visible).losers
         if one.kind == Kind.FILE and not one.deleted
     ]
 
