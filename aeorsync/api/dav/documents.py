@@ -101,8 +101,8 @@ def print_name(name: str, inner: str = "") -> str:
 
 def print_status(properties: Iterable[str], status: str, more: str = "") -> str:
     """Return the ``propstat`` element for serialized properties, or "" if there are none."""
-    told = "".join(properties)
-    if not told:
+    joined = "".join(properties)
+    if not joined:
         return ""
     line = f"<D:status>HTTP/1.1 {status}</D:status>"
-    return f"<D:propstat><D:prop>{told}</D:prop>{line}{more}</D:propstat>"
+    return f"<D:propstat><D:prop>{joined}</D:prop>{line}{more}</D:propstat>"
