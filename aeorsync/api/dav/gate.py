@@ -151,9 +151,9 @@ class Gate:
         ):
             raise PreconditionError("what the If header says does not hold; nothing was changed")
 
-    def find(self, asked: TreePath) -> TreePath:
+    def find(self, requested: TreePath) -> TreePath:
         """Return the tree path that a client's path refers to."""
-        return locate(self._view, asked, self._access)
+        return locate(self._view, requested, self._access)
 
     def home(self, path: TreePath) -> TreePath:
         """Return the path that holds the content: for a symlink, its target."""
