@@ -64,11 +64,11 @@ routes = Routes()
 )
 async def lock(call: Call) -> Response:
     """Lock a file or folder, or refresh a lock. A missing path becomes an empty file."""
-    wish = await documents.read_body(call, MAX_BODY, _optional_document)
+    lock_info = await documents.read_body(call, MAX_BODY, _optional_document)
     timeout_s = _read_timeout(call)
-    if wish is None:
+    if lock_info is None:
         return _tell(call, await run_limited(call, partial(_refresh, call, timeout_s)))
-    grant = partial(_grant, call, wish, timeout_s, is_deep=read_depth(call) is None)
+    grant = partial(_grant, call, lock_info, timeout_s, is_deep=read_depth(call) is None)
     granted, is_new = await run_limited(call, grant)
     if is_new:
         try:
@@ -87,10 +87,10 @@ def _optional_document(body: bytes) -> Element | None:
 
 def _tell(call: Call, granted: Lock, *, is_new: bool | None = None) -> Response:
     """Return the response for a lock. ``is_new`` is None if it was only refreshed."""
-    told = print_lock(granted, call.node.wall.now_ms())
+    lock_xml = print_lock(granted, call.node.wall.now_ms())
     body = (
         f'{documents.HEAD}<D:prop xmlns:D="DAV:">'
-        f"<D:lockdiscovery>{told}</D:lockdiscovery></D:prop>"
+        f"<D:lockdiscovery>{lock_xml}</D:lockdiscovery></D:prop>"
     )
     fields = [] if is_new is None else [("Lock-Token", f"<{granted.token}>")]
     return answer(201 if is_new else 200, fields, body)
@@ -102,16 +102,16 @@ def _read_timeout(call: Call) -> int:
     return LONGEST_S if found is None else min(max(1, int(found[1])), LONGEST_S)
 
 
-def _grant(call: Call, wish: Element, timeout_s: int, *, is_deep: bool) -> tuple[Lock, bool]:
+def _grant(call: Call, lock_info: Element, timeout_s: int, *, is_deep: bool) -> tuple[Lock, bool]:
     """Grant the requested lock. Return it, and whether its file must still be created."""
-    scope = wish.find(f"{DAV}lockscope")
+    scope = lock_info.find(f"{DAV}lockscope")
     if (
-        wish.tag != f"{DAV}lockinfo"
+        lock_info.tag != f"{DAV}lockinfo"
         or scope is None
-        or wish.find(f"{DAV}locktype/{DAV}write") is None
+        or lock_info.find(f"{DAV}locktype/{DAV}write") is None
     ):
         raise BadRequestError("the body asks for no lock; see RFC 4918, 9.10")
-    owner = wish.find(f"{DAV}owner")
+    owner = lock_info.find(f"{DAV}owner")
     with call.node.tree.view() as view:
         gate = Gate(call, view)
         path = gate.home(gate.path)
