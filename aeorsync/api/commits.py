@@ -174,7 +174,7 @@ async def committed_here(call: Call) -> Json[CommitReply] | Response:
 async def _find(node: Node, owner: bytes, name: str) -> Answer | None:
     """Return the stored response to a caller's write, waiting for it if it is running."""
     key = AnswerKey.of(owner, name)
-    await node.underway.over(key.name)
+    await node.underway.wait_until_finished(key.name)
     return await bridge.run(find_stored_response, node, key)
 
 

@@ -101,10 +101,10 @@ class PendingRequests:
 
     async def enter(self, name: bytes) -> None:
         """Start a request once no other with its name is running. `leave` must follow."""
-        await self.over(name)
+        await self.wait_until_finished(name)
         self._ends[name] = asyncio.get_running_loop().create_future()
 
-    async def over(self, name: bytes) -> None:
+    async def wait_until_finished(self, name: bytes) -> None:
         """Wait until no request with this name is running."""
         while (end := self._ends.get(name)) is not None:
             # `wait` does not cancel the shared future when this request is cancelled.
