@@ -85,7 +85,7 @@ class TaskBoard:
         self._wall: WallClock | None = None
         self._book: TaskBook | None = None
         self._cron: CronBook | None = None
-        self._tell: Tell = lambda _: None
+        self._on_change: Tell = lambda _: None
         self._wake = asyncio.Event()
         self._turn = asyncio.Lock()
         self._running: tuple[str, Control] | None = None
@@ -94,7 +94,7 @@ class TaskBoard:
 
     def open(self, book: TaskBook, cron: CronBook, wall: WallClock, on_change: Tell) -> None:
         """Start accepting tasks. ``on_change`` is called whenever a task's status changes."""
-        self._book, self._cron, self._wall, self._tell = book, cron, wall, on_change
+        self._book, self._cron, self._wall, self._on_change = book, cron, wall, on_change
 
     @property
     def _open(self) -> tuple[TaskBook, WallClock]:
@@ -137,7 +137,7 @@ class TaskBoard:
         book, wall = self._open
         async with self._turn:
             task = await bridge.run(book.add, task_type, args, wall.now_ms(), cron)
-        self._tell(task)
+        self._on_change(task)
         self._wake.set()
         return task
 
@@ -193,7 +193,7 @@ class TaskBoard:
                 return task
             changed = msgspec.structs.replace(task, **changes)
             await bridge.run(book.save, changed)
-        self._tell(changed)
+        self._on_change(changed)
         return changed
 
 
