@@ -87,7 +87,7 @@ class TaskBoard:
         self._cron: CronBook | None = None
         self._on_change: Tell = lambda _: None
         self._wake = asyncio.Event()
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._running: tuple[str, Control] | None = None
         # The outcome of the last task, until it is written to the task's record.
         self._ended: tuple[str, dict[str, Any]] | None = None
@@ -112,7 +112,7 @@ class TaskBoard:
     async def changing(self, change: Callable[[CronBook], T]) -> T:
         """Update the schedule. The change is durable on return."""
         timetable = self.timetable
-        async with self._turn:
+        async with self._lock:
             return await bridge.run(change, timetable)
 
     def all(self) -> list[Task]:
@@ -135,7 +135,7 @@ class TaskBoard:
             UnavailableError: The node runs no tasks now.
         """
         book, wall = self._open
-        async with self._turn:
+        async with self._lock:
             task = await bridge.run(book.add, task_type, args, wall.now_ms(), cron)
         self._on_change(task)
         self._wake.set()
@@ -187,7 +187,7 @@ class TaskBoard:
     async def _change(self, task_id: str, **changes: Any) -> Task:  # noqa: ANN401 - of Task
         """Change a task unless it has ended, and return it."""
         book, _ = self._open
-        async with self._turn:
+        async with self._lock:
             task = book.get(task_id)
             if not task.is_open:
                 return task
