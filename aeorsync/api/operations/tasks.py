@@ -210,7 +210,7 @@ async def clean(call: Call) -> Json[Cleaned]:
 @routes.add("GET", "/system/cron", parameters=BY_NAME)
 async def list_items(call: Call) -> Json[CronListing]:
     """List the scheduled tasks."""
-    items = call.node.tasks.timetable.all()
+    items = call.node.tasks.schedule.all()
     reply = CronListing([_item(call.node, item) for item in items])
     return list_response(call, reply, lambda one: one.id)
 

@@ -103,7 +103,7 @@ class TaskBoard:
         return self._book, self._wall
 
     @property
-    def timetable(self) -> CronBook:
+    def schedule(self) -> CronBook:
         """The schedule of automatic tasks. Modify it only through `update_schedule`."""
         if self._cron is None:
             raise UnavailableError("this node has no timetable now; try again later")
@@ -111,7 +111,7 @@ class TaskBoard:
 
     async def changing(self, change: Callable[[CronBook], T]) -> T:
         """Update the schedule. The change is durable on return."""
-        timetable = self.timetable
+        timetable = self.schedule
         async with self._lock:
             return await bridge.run(change, timetable)
 

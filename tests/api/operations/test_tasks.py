@@ -174,13 +174,13 @@ def test_the_timetable_can_be_changed_and_stays_so(call: Browser) -> None:
 async def test_changes_of_an_item_at_the_same_time_both_count(call: Browser) -> None:
     changes = {"enabled": False}, {"schedule": "0 4 * * *"}
     await asyncio.gather(*(call.client.patch("/system/cron/gc", json=one) for one in changes))
-    item = call.here.node.tasks.timetable.get("gc")
+    item = call.here.node.tasks.schedule.get("gc")
     assert (item.enabled, item.schedule) == (False, "0 4 * * *")
 
 
 def test_an_item_with_arguments_of_an_older_version_can_be_switched_off(call: Browser) -> None:
     item = CronItem(id="old", task_type="gc", schedule="0 3 * * *", args={"unknown": 1})
-    call.here.node.tasks.timetable.add(item)
+    call.here.node.tasks.schedule.add(item)
     assert call.json("PATCH", "/system/cron/old", json={"enabled": False})["next_run_at"] is None
 
 
