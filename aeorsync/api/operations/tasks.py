@@ -235,7 +235,7 @@ async def add_item(call: Call) -> Json[CronReply]:
         enabled=request.enabled,
     )
     check_job(item.task_type, item.args)
-    await call.node.tasks.changing(lambda book: book.add(item))
+    await call.node.tasks.update_schedule(lambda book: book.add(item))
     return json_response(_item(call.node, item), 201)
 
 
@@ -260,7 +260,7 @@ async def change_item(call: Call) -> Json[CronReply]:
         book.change(item)
         return item
 
-    return json_response(_item(call.node, await call.node.tasks.changing(change)))
+    return json_response(_item(call.node, await call.node.tasks.update_schedule(change)))
 
 
 @routes.add(
@@ -269,7 +269,7 @@ async def change_item(call: Call) -> Json[CronReply]:
 async def remove_item(call: Call) -> Json[CronRemoved]:
     """Delete a scheduled task."""
     item_id = _id(call)
-    await call.node.tasks.changing(lambda book: book.remove(item_id))
+    await call.node.tasks.update_schedule(lambda book: book.remove(item_id))
     return json_response(CronRemoved(item_id, deleted=True))
 
 

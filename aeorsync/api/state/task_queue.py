@@ -109,7 +109,7 @@ class TaskBoard:
             raise UnavailableError("this node has no timetable now; try again later")
         return self._cron
 
-    async def changing(self, change: Callable[[CronBook], T]) -> T:
+    async def update_schedule(self, change: Callable[[CronBook], T]) -> T:
         """Update the schedule. The change is durable on return."""
         timetable = self.schedule
         async with self._lock:
