@@ -166,12 +166,12 @@ class TaskBoard:
                 self._ended = None
             waiting = [task for task in reversed(book.all()) if task.status == "pending"]
             if waiting:
-                await self._do(waiting[0], run)
+                await self._run_task(waiting[0], run)
             else:
                 self._wake.clear()
                 await self._wake.wait()
 
-    async def _do(self, task: Task, run: Run) -> None:
+    async def _run_task(self, task: Task, run: Run) -> None:
         wall = self._open[1]
         control = Control(wall.monotonic)
         self._running = task.id, control
