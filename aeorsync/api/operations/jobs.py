@@ -15,7 +15,7 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from aeorsync.api.state.node import Node
-from aeorsync.api.state.task_queue import Control, Run
+from aeorsync.api.state.task_queue import TaskControl, Run
 from aeorsync.api.web.json_body import convert_json
 from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.errors import BadRequestError
@@ -129,7 +129,7 @@ async def clean_up(node: Node) -> Cleaned:
     return Cleaned(sessions, links_cleaned=0, snapshots_pruned=pruned, keys_cleaned=keys)
 
 
-async def verify_and_repair(node: Node, control: Control) -> dict[str, Any]:
+async def verify_and_repair(node: Node, control: TaskControl) -> dict[str, Any]:
     """Read all chunks and tree nodes, and fetch what is damaged or missing from peers."""
     found = await bridge.run(scrub, node.repository, control.tell, control.check)
     lost = found.damaged_chunks
@@ -148,15 +148,15 @@ async def verify_and_repair(node: Node, control: Control) -> dict[str, Any]:
     }
 
 
-async def _gc(node: Node, args: GcArgs, control: Control) -> dict[str, Any]:
+async def _gc(node: Node, args: GcArgs, control: TaskControl) -> dict[str, Any]:
     return asdict(await collect(node, args, control.tell, control.check))
 
 
-async def _cleanup(node: Node, _args: NoArgs, _control: Control) -> dict[str, Any]:
+async def _cleanup(node: Node, _args: NoArgs, _control: TaskControl) -> dict[str, Any]:
     return dict(msgspec.to_builtins(await clean_up(node)))
 
 
-async def _snapshot(node: Node, _args: NoArgs, _control: Control) -> dict[str, Any]:
+async def _snapshot(node: Node, _args: NoArgs, _control: TaskControl) -> dict[str, Any]:
     repository = node.repository
     made = await bridge.await_result(
         snapshots.commit(repository, partial(snapshots.scheduled_snapshot, repository))
@@ -164,11 +164,11 @@ async def _snapshot(node: Node, _args: NoArgs, _control: Control) -> dict[str, A
     return {"snapshot": None if made is None else made.name}
 
 
-async def _reindex(_node: Node, _args: ReindexArgs, _control: Control) -> dict[str, Any]:
+async def _reindex(_node: Node, _args: ReindexArgs, _control: TaskControl) -> dict[str, Any]:
     return {"indexes": 0, "note": "this node keeps no indexes, so there was nothing to do"}
 
 
-_Job = Callable[[Node, Any, Control], Awaitable[dict[str, Any]]]
+_Job = Callable[[Node, Any, TaskControl], Awaitable[dict[str, Any]]]
 JOBS: Final[dict[str, tuple[type[msgspec.Struct], _Job]]] = {
     "gc": (GcArgs, _gc),
     "cleanup": (NoArgs, _cleanup),
@@ -188,7 +188,7 @@ def check_job(task_type: str, args: dict[str, Any]) -> None:
 def runner(node: Node) -> Run:
     """Return the function that runs the tasks of a node."""
 
-    async def run(task: Task, control: Control) -> dict[str, Any]:
+    async def run(task: Task, control: TaskControl) -> dict[str, Any]:
         shape, job = JOBS[task.task_type]
         # Older versions accepted items with unknown arguments, so these are ignored here.
         return await job(node, convert_json(task.args, shape, is_lenient=True), control)

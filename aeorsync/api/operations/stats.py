@@ -16,7 +16,7 @@ from aeorsync.api.operations.jobs import verify_and_repair
 from aeorsync.api.request import permissions
 from aeorsync.api.state.data_disk import disk_status, disk_use
 from aeorsync.api.state.node import Node
-from aeorsync.api.state.task_queue import Control
+from aeorsync.api.state.task_queue import TaskControl
 from aeorsync.api.web.endpoint import Access, Call, Json, Routes, json_response
 from aeorsync.cluster.peers.lag import sync_health
 from aeorsync.runtime import bridge
@@ -233,7 +233,7 @@ async def repair(call: Call) -> Json[MendReply]:
     """Check the store for damage and repair it from peers."""
     node = call.node
     began = node.wall.monotonic()
-    found: dict[str, Any] = await verify_and_repair(node, Control(node.wall.monotonic))
+    found: dict[str, Any] = await verify_and_repair(node, TaskControl(node.wall.monotonic))
     repaired = await node.member.repair(None)
     root = node.repository.head.root.hex()
     peers = RepairReply(results=repaired.results, skipped=repaired.skipped, root_hash=root)

@@ -35,7 +35,7 @@ class TaskCancelledError(AeorError):
 
 
 @dataclass(slots=True)
-class Control:
+class TaskControl:
     """Reports the progress of a running task, and asks it to stop. Safe from any thread."""
 
     now: Callable[[], float]  # the monotonic clock
@@ -74,7 +74,7 @@ class Control:
         return round((self.now() - self.began) * 1000 * max(0, self.total - self.done) / self.done)
 
 
-Run = Callable[[Task, Control], Awaitable[dict[str, Any]]]
+Run = Callable[[Task, TaskControl], Awaitable[dict[str, Any]]]
 Tell = Callable[[Task], None]
 
 
@@ -88,7 +88,7 @@ class TaskBoard:
         self._on_change: Tell = lambda _: None
         self._wake = asyncio.Event()
         self._lock = asyncio.Lock()
-        self._running: tuple[str, Control] | None = None
+        self._running: tuple[str, TaskControl] | None = None
         # The outcome of the last task, until it is written to the task's record.
         self._ended: tuple[str, dict[str, Any]] | None = None
 
@@ -123,8 +123,8 @@ class TaskBoard:
         """Return one task."""
         return self._open[0].get(task_id)
 
-    def control(self, task_id: str) -> Control | None:
-        """Return the `Control` of a task while it runs; None for any other."""
+    def control(self, task_id: str) -> TaskControl | None:
+        """Return the `TaskControl` of a task while it runs; None for any other."""
         return self._running[1] if self._running and self._running[0] == task_id else None
 
     async def submit(self, task_type: str, args: dict[str, Any], cron: str | None = None) -> Task:
@@ -173,7 +173,7 @@ class TaskBoard:
 
     async def _run_task(self, task: Task, run: Run) -> None:
         wall = self._open[1]
-        control = Control(wall.monotonic)
+        control = TaskControl(wall.monotonic)
         self._running = task.id, control
         try:
             task = await self._change(task.id, status="running", started_at=wall.now_ms())
@@ -197,7 +197,7 @@ class TaskBoard:
         return changed
 
 
-async def _outcome(run: Run, task: Task, control: Control) -> dict[str, Any]:
+async def _outcome(run: Run, task: Task, control: TaskControl) -> dict[str, Any]:
     """Run a task, and return the fields of its record that this changes.
 
     When the node stops, the task ends first. Its record still says that it is running.
