@@ -75,7 +75,7 @@ class TaskControl:
 
 
 Run = Callable[[Task, TaskControl], Awaitable[dict[str, Any]]]
-Tell = Callable[[Task], None]
+StatusCallback = Callable[[Task], None]
 
 
 class TaskBoard:
@@ -85,14 +85,14 @@ class TaskBoard:
         self._wall: WallClock | None = None
         self._book: TaskBook | None = None
         self._cron: CronBook | None = None
-        self._on_change: Tell = lambda _: None
+        self._on_change: StatusCallback = lambda _: None
         self._wake = asyncio.Event()
         self._lock = asyncio.Lock()
         self._running: tuple[str, TaskControl] | None = None
         # The outcome of the last task, until it is written to the task's record.
         self._ended: tuple[str, dict[str, Any]] | None = None
 
-    def open(self, book: TaskBook, cron: CronBook, wall: WallClock, on_change: Tell) -> None:
+    def open(self, book: TaskBook, cron: CronBook, wall: WallClock, on_change: StatusCallback) -> None:
         """Start accepting tasks. ``on_change`` is called whenever a task's status changes."""
         self._book, self._cron, self._wall, self._on_change = book, cron, wall, on_change
 
