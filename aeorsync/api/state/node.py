@@ -18,7 +18,7 @@ from aeorsync.api.state.counters import Counters
 from aeorsync.api.state.files import Files
 from aeorsync.api.state.invitations import Invitations
 from aeorsync.api.state.sign_in_links import SignInLinks
-from aeorsync.api.state.task_queue import TaskBoard
+from aeorsync.api.state.task_queue import TaskQueue
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.sync_stats import SyncStats
 from aeorsync.cluster.push import PushReceiver
@@ -149,7 +149,7 @@ class Node:
     counters: Counters = field(default_factory=Counters)
     # Receives changes from peers that this node cannot connect to.
     offers: PushReceiver = field(default_factory=PushReceiver)
-    tasks: TaskBoard = field(default_factory=TaskBoard)
+    tasks: TaskQueue = field(default_factory=TaskQueue)
     bulletins: TransientEvents = field(default_factory=TransientEvents)
     # Maximum hours between garbage collections. 0 disables automatic collection.
     gc_interval: int = 24

@@ -78,7 +78,7 @@ Run = Callable[[Task, TaskControl], Awaitable[dict[str, Any]]]
 StatusCallback = Callable[[Task], None]
 
 
-class TaskBoard:
+class TaskQueue:
     """The task queue and schedule of a node. Used on a single event loop."""
 
     def __init__(self) -> None:
