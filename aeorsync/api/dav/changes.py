@@ -74,7 +74,7 @@ routes = Routes()
 
 
 @dataclass(slots=True)
-class _Writing:
+class _PutOperation:
     """The write operation of one PUT."""
 
     call: Call
@@ -162,7 +162,7 @@ async def put(call: Call) -> Response:
         restricted_mode_bits=0,
         mtime=mtime,
     )
-    writing = _Writing(call, path, call.node.wall.now_ms())
+    writing = _PutOperation(call, path, call.node.wall.now_ms())
 
     def make_reply(written: Written, _: object) -> Response:
         response_headers = [("ETag", resources.tag(written[0]))]
