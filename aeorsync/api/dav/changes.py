@@ -152,7 +152,7 @@ async def put(call: Call) -> Response:
     if b"content-length" not in headers and b"x-expected-entity-length" in headers:
         headers[b"content-length"] = headers[b"x-expected-entity-length"]
     mtime = _read_mtime(headers)
-    path, conditions = await run_limited(call, partial(_pass_put, call, headers, mtime))
+    path, conditions = await run_limited(call, partial(_check_put, call, headers, mtime))
     uploads.check_body(headers)
     upload = UploadRequest(
         path=path,
@@ -176,7 +176,7 @@ async def put(call: Call) -> Response:
     return reply
 
 
-def _pass_put(call: Call, headers: Headers, mtime: int | None) -> tuple[TreePath, Conditions]:
+def _check_put(call: Call, headers: Headers, mtime: int | None) -> tuple[TreePath, Conditions]:
     """Return the path that a PUT may write, and the versions that it replaces there."""
     with call.node.tree.view() as view:
         gate = Gate(call, view)
