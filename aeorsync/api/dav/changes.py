@@ -216,7 +216,7 @@ def _read_mtime(headers: Headers) -> int | None:
 async def make_folder(call: Call) -> Response:
     """Create a folder in an existing folder. A body may set its properties (RFC 5689)."""
     changes = await patches.read_mkcol(call)
-    path = await run_limited(call, partial(_pass_mkcol, call))
+    path = await run_limited(call, partial(_check_mkcol, call))
 
     def operation(draft: Draft) -> None:
         if is_taken(draft, path, call.caller.access, Kind.DIRECTORY):
@@ -234,7 +234,7 @@ async def make_folder(call: Call) -> Response:
     return reply
 
 
-def _pass_mkcol(call: Call) -> TreePath:
+def _check_mkcol(call: Call) -> TreePath:
     with call.node.tree.view() as view:
         gate = Gate(call, view)
         path = gate.home(gate.path)
