@@ -252,7 +252,7 @@ def _check_mkcol(call: Call) -> TreePath:
 )
 async def delete(call: Call) -> Response:
     """Delete a file, a symlink, or a folder with all its contents."""
-    path, home, names_etag = await run_limited(call, partial(_pass_delete, call))
+    path, home, names_etag = await run_limited(call, partial(_check_delete, call))
     access = call.caller.access
 
     def operation(draft: Draft) -> None:
@@ -285,7 +285,7 @@ async def delete(call: Call) -> Response:
     return reply
 
 
-def _pass_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
+def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
     """Return the path that a DELETE may remove, its `Gate.home`, and `_names_etag`."""
     with call.node.tree.view() as view:
         gate = Gate(call, view)
