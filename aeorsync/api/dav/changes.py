@@ -260,7 +260,7 @@ async def delete(call: Call) -> Response:
         check_conditions(call, home, draft.live(home) if copy is None else Visible(copy.version))
         require_all_levels(call, draft, path)
         if copy is None:
-            denying(call, path, remove, draft)
+            run_or_deny(call, path, remove, draft)
         else:
             copy.discard(draft, access)
 
@@ -315,7 +315,7 @@ def require_all_levels(call: Call, draft: Draft, path: TreePath) -> None:
         )
 
 
-def denying(call: Call, path: TreePath, operation: Callable[[Draft], None], draft: Draft) -> None:
+def run_or_deny(call: Call, path: TreePath, operation: Callable[[Draft], None], draft: Draft) -> None:
     """Run an operation, reporting errors as denied if the entry is visible to the client."""
     try:
         operation(draft)

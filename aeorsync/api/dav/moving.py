@@ -12,7 +12,7 @@ from aeorsync.api.dav.changes import (
     CONDITIONS,
     ERRORS,
     check_conditions,
-    denying,
+    run_or_deny,
     make_copy_real,
     require_all_levels,
 )
@@ -203,7 +203,7 @@ class _Transfer:
         is_overwrite = is_leaf(source) and not draft.has_inside(to_key(self.to))
         deleted = client.sources(draft, self.to) if is_there and not is_overwrite else []
         before = draft.entry(to_key(self.to))
-        denying(call, self.path, partial(self._transfer, client, conflict_copy), draft)
+        run_or_deny(call, self.path, partial(self._transfer, client, conflict_copy), draft)
         # Only now: what is hidden has to be missing, and what is impossible has to say so.
         check_conditions(call, self.home, content)
         client.require_deletable(deleted, self.to)
