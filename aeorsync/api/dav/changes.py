@@ -20,7 +20,7 @@ from aeorsync.api.dav.clients import (
     FOR_PROGRAMS,
     IF,
     PATH,
-    answer,
+    dav_response,
     fields_of,
     header,
     read_depth,
@@ -168,7 +168,7 @@ async def put(call: Call) -> Response:
         response_headers = [("ETag", resources.tag(written[0]))]
         if mtime is not None:
             response_headers.append(("X-OC-Mtime", "accepted"))
-        return answer(201 if writing.is_new else 204, response_headers)
+        return dav_response(201 if writing.is_new else 204, response_headers)
 
     reply = await uploads.store(call, headers, upload, make_reply, writing.write)
     if writing.first_record is not None:
@@ -226,7 +226,7 @@ async def make_folder(call: Call) -> Response:
         operations.make_folder(draft, path)
 
     reply = await call.commit(
-        lambda by: call.node.tree.commit(operation, by), lambda _: answer(201)
+        lambda by: call.node.tree.commit(operation, by), lambda _: dav_response(201)
     )
     if changes:
         may = [one for one in changes if not (one.is_protected or one.is_wrong)]
@@ -279,7 +279,7 @@ async def delete(call: Call) -> Response:
     await snapshot_before_delete(call, path)
     ready = await prepare_if_large(call, path, operation)
     reply = await warning_once(
-        call, call.commit(lambda by: call.node.tree.commit(ready, by), lambda _: answer(204))
+        call, call.commit(lambda by: call.node.tree.commit(ready, by), lambda _: dav_response(204))
     )
     await clear_annotations(call, path)
     return reply

@@ -84,7 +84,7 @@ def read_depth(call: Call) -> int | None:
     return _DEPTHS[text]
 
 
-def answer(status: int, fields: Iterable[tuple[str, str]] = (), body: str = "") -> Response:
+def dav_response(status: int, fields: Iterable[tuple[str, str]] = (), body: str = "") -> Response:
     """Return a WebDAV response with an optional XML body."""
     response = Response(
         body.encode(), status, media_type="application/xml; charset=utf-8" if body else None

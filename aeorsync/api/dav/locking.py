@@ -15,7 +15,7 @@ from aeorsync.api.dav.clients import (
     FOR_PROGRAMS,
     IF,
     PATH,
-    answer,
+    dav_response,
     header,
     read_depth,
 )
@@ -93,7 +93,7 @@ def _tell(call: Call, granted: Lock, *, is_new: bool | None = None) -> Response:
         f"<D:lockdiscovery>{lock_xml}</D:lockdiscovery></D:prop>"
     )
     fields = [] if is_new is None else [("Lock-Token", f"<{granted.token}>")]
-    return answer(201 if is_new else 200, fields, body)
+    return dav_response(201 if is_new else 200, fields, body)
 
 
 def _read_timeout(call: Call) -> int:
@@ -170,7 +170,7 @@ def _refresh(call: Call, timeout_s: int) -> Lock:
 async def unlock(call: Call) -> Response:
     """Release a lock. Root may release the lock of any key."""
     await run_limited(call, partial(_unlock, call))
-    return answer(204)
+    return dav_response(204)
 
 
 def _unlock(call: Call) -> None:

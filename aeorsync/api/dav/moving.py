@@ -22,7 +22,7 @@ from aeorsync.api.dav.clients import (
     FOR_PROGRAMS,
     IF,
     PATH,
-    answer,
+    dav_response,
     header,
     read_depth,
 )
@@ -177,7 +177,7 @@ class _Transfer:
         ready = await prepare_if_large(call, self.path, self._apply)
         committing = call.commit(
             lambda by: call.node.tree.commit(ready, by),
-            lambda replaced: answer(204 if replaced else 201),
+            lambda replaced: dav_response(204 if replaced else 201),
         )
         return await warning_once(call, committing)
 

@@ -17,7 +17,7 @@ from xml.etree.ElementTree import Element
 from starlette.responses import Response
 
 from aeorsync.api.dav import documents, resources
-from aeorsync.api.dav.clients import AGENT, FOR_PROGRAMS, IF, PATH, answer
+from aeorsync.api.dav.clients import AGENT, FOR_PROGRAMS, IF, PATH, dav_response
 from aeorsync.api.dav.dead_properties import DeadProperties, QuotaError
 from aeorsync.api.dav.documents import DAV, print_name, print_status
 from aeorsync.api.dav.gate import Gate, run_limited
@@ -172,7 +172,7 @@ async def patch(call: Call) -> Response:
         f'{documents.HEAD}<D:multistatus xmlns:D="DAV:">'
         f"<D:response><D:href>{address}</D:href>{told}</D:response></D:multistatus>"
     )
-    return answer(207, body=body)
+    return dav_response(207, body=body)
 
 
 def _pass(call: Call) -> TreePath:

@@ -13,7 +13,7 @@ from aeorsync.api.dav.clients import (
     DEPTH,
     FOR_PROGRAMS,
     PATH,
-    answer,
+    dav_response,
     fields_of,
     is_windows,
     rereads_before_writing,
@@ -59,17 +59,17 @@ def greet(scope: Scope) -> Response | None:
     ``OPTIONS *`` asks about the server in general (RFC 9110, 9.3.7), and needs no key either.
     """
     if scope["method"] == "OPTIONS" and scope["path"] == "*":
-        return answer(200, _CLASSES)
+        return dav_response(200, _CLASSES)
     if scope["method"] != "OPTIONS" or scope["raw_path"] != b"/":
         return None
     told = _CLASSES if is_windows(scope) else [("Allow", "GET, HEAD, OPTIONS")]
-    return answer(200, told)
+    return dav_response(200, told)
 
 
 @routes.add("OPTIONS", PATH, **FOR_PROGRAMS)
 async def tell_methods(_call: Call) -> Response:
     """Tell what WebDAV clients may do here."""
-    return answer(200, _CLASSES)
+    return dav_response(200, _CLASSES)
 
 
 @routes.add(
