@@ -21,7 +21,7 @@ from aeorsync.api.dav.clients import (
     IF,
     PATH,
     dav_response,
-    fields_of,
+    request_headers,
     header,
     read_depth,
 )
@@ -124,7 +124,7 @@ def check_conditions(call: Call, path: TreePath, visible: Visible | None) -> Non
     No condition matches an entry that is hidden from the key, because an ETag would confirm a
     guess at its content.
     """
-    headers = fields_of(call)
+    headers = request_headers(call)
     if visible is None:
         if b"if-match" in headers:
             raise PreconditionError("nothing is there; nothing was changed")
@@ -148,7 +148,7 @@ def check_conditions(call: Call, path: TreePath, visible: Visible | None) -> Non
 )
 async def put(call: Call) -> Response:
     """Store a file in an existing folder."""
-    headers = fields_of(call)
+    headers = request_headers(call)
     if b"content-length" not in headers and b"x-expected-entity-length" in headers:
         headers[b"content-length"] = headers[b"x-expected-entity-length"]
     mtime = _read_mtime(headers)
@@ -291,7 +291,7 @@ def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
         gate = Gate(call, view)
         refuse_symlink_above(view, parse_place(call.raw_path), call.caller.access)
         gate.require(gate.path, Op.DELETE, is_deep=True)
-        names_etag = _names_etag(fields_of(call), gate.tags, view.sight(gate.path))
+        names_etag = _names_etag(request_headers(call), gate.tags, view.sight(gate.path))
         return gate.path, gate.home(gate.path), names_etag
 
 

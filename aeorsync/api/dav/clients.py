@@ -46,7 +46,7 @@ AGENT: Final = header("User-Agent", "The name of the client.")
 IF: Final = header("If", "Lock tokens and conditions (RFC 4918, 10.4).")
 
 
-def fields_of(call: Call) -> dict[bytes, bytes]:
+def request_headers(call: Call) -> dict[bytes, bytes]:
     """Return the request headers, without a malformed ``If-None-Match``.
 
     Joplin sends ``If-None-Match: JoplinIgnore-1`` with every request, and expects it to be

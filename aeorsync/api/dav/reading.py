@@ -14,7 +14,7 @@ from aeorsync.api.dav.clients import (
     FOR_PROGRAMS,
     PATH,
     dav_response,
-    fields_of,
+    request_headers,
     is_windows,
     rereads_before_writing,
 )
@@ -103,7 +103,7 @@ def _respond(call: Call, asked: TreePath) -> tuple[Response, Read | None]:
         if found.visible is None or view.is_folder(found.path):
             return _page(), None
         version, client = found.visible.winner, Client(call, view)
-        headers: Headers = fields_of(call)
+        headers: Headers = request_headers(call)
         undated = _without_dates(headers)
         if undated != headers and version.vector and not client.has_read(found.path, version):
             headers = undated
