@@ -17,7 +17,7 @@ from aeorsync.api.dav.annotations import clear_annotations
 from aeorsync.api.dav.clients import (
     AGENT,
     DEPTH,
-    FOR_PROGRAMS,
+    DAV_ROUTE_OPTIONS,
     IF,
     PATH,
     dav_response,
@@ -138,7 +138,7 @@ def check_conditions(call: Call, path: TreePath, visible: Visible | None) -> Non
 @routes.add(
     "PUT",
     PATH,
-    **FOR_PROGRAMS,
+    **DAV_ROUTE_OPTIONS,
     status=201,
     also=(204,),
     errors=(*ERRORS, TooLargeError, MediaTypeError),
@@ -207,7 +207,7 @@ def _read_mtime(headers: Headers) -> int | None:
 @routes.add(
     "MKCOL",
     PATH,
-    **FOR_PROGRAMS,
+    **DAV_ROUTE_OPTIONS,
     status=201,
     errors=(*ERRORS, MediaTypeError),
     parameters=(IF, ID),
@@ -245,7 +245,7 @@ def _check_mkcol(call: Call) -> TreePath:
 @routes.add(
     "DELETE",
     PATH,
-    **FOR_PROGRAMS,
+    **DAV_ROUTE_OPTIONS,
     status=204,
     errors=ERRORS,
     parameters=(*CONDITIONS, DEPTH, IF, AGENT, ID),

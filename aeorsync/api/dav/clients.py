@@ -25,7 +25,7 @@ class _Common(TypedDict):
     sees: Revisions
 
 
-FOR_PROGRAMS: Final[_Common] = {
+DAV_ROUTE_OPTIONS: Final[_Common] = {
     "access": Access.USER,
     "is_watched": True,
     "is_described": False,

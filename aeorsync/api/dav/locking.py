@@ -12,7 +12,7 @@ from aeorsync.api.dav import documents
 from aeorsync.api.dav.clients import (
     AGENT,
     DEPTH,
-    FOR_PROGRAMS,
+    DAV_ROUTE_OPTIONS,
     IF,
     PATH,
     dav_response,
@@ -55,7 +55,7 @@ routes = Routes()
 @routes.add(
     "LOCK",
     PATH,
-    **FOR_PROGRAMS,
+    **DAV_ROUTE_OPTIONS,
     also=(201,),
     errors=(PreconditionError, ConflictError, LockedError, TooLargeError),
     parameters=(_TIMEOUT, DEPTH, IF, AGENT, ID),
@@ -161,7 +161,7 @@ def _refresh(call: Call, timeout_s: int) -> Lock:
 @routes.add(
     "UNLOCK",
     PATH,
-    **FOR_PROGRAMS,
+    **DAV_ROUTE_OPTIONS,
     status=204,
     errors=(ConflictError,),
     parameters=(_TOKEN, ID),

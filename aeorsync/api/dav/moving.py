@@ -19,7 +19,7 @@ from aeorsync.api.dav.changes import (
 from aeorsync.api.dav.clients import (
     AGENT,
     DEPTH,
-    FOR_PROGRAMS,
+    DAV_ROUTE_OPTIONS,
     IF,
     PATH,
     dav_response,
@@ -76,7 +76,7 @@ class OtherHostError(BadRequestError):
 
 
 @routes.add(
-    "MOVE", PATH, **FOR_PROGRAMS, status=201, also=(204,), errors=ERRORS, parameters=_PARAMETERS
+    "MOVE", PATH, **DAV_ROUTE_OPTIONS, status=201, also=(204,), errors=ERRORS, parameters=_PARAMETERS
 )
 async def move(call: Call) -> Response:
     """Move something to a new path, in place of what is there."""
@@ -86,7 +86,7 @@ async def move(call: Call) -> Response:
 
 
 @routes.add(
-    "COPY", PATH, **FOR_PROGRAMS, status=201, also=(204,), errors=ERRORS, parameters=_PARAMETERS
+    "COPY", PATH, **DAV_ROUTE_OPTIONS, status=201, also=(204,), errors=ERRORS, parameters=_PARAMETERS
 )
 async def copy(call: Call) -> Response:
     """Copy something to a new path, in place of what is there."""

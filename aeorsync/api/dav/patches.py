@@ -17,7 +17,7 @@ from xml.etree.ElementTree import Element
 from starlette.responses import Response
 
 from aeorsync.api.dav import documents, resources
-from aeorsync.api.dav.clients import AGENT, FOR_PROGRAMS, IF, PATH, dav_response
+from aeorsync.api.dav.clients import AGENT, DAV_ROUTE_OPTIONS, IF, PATH, dav_response
 from aeorsync.api.dav.dead_properties import DeadProperties, QuotaError
 from aeorsync.api.dav.documents import DAV, print_name, print_status
 from aeorsync.api.dav.gate import Gate, run_limited
@@ -143,7 +143,7 @@ def _mkcol_changes(body: bytes) -> list[Change]:
 @routes.add(
     "PROPPATCH",
     PATH,
-    **FOR_PROGRAMS,
+    **DAV_ROUTE_OPTIONS,
     status=207,
     errors=(PreconditionError, LockedError),
     parameters=(IF, AGENT, ID),

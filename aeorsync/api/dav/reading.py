@@ -11,7 +11,7 @@ from aeorsync.api.dav import propfind, resources
 from aeorsync.api.dav.clients import (
     AGENT,
     DEPTH,
-    FOR_PROGRAMS,
+    DAV_ROUTE_OPTIONS,
     PATH,
     dav_response,
     request_headers,
@@ -66,7 +66,7 @@ def greet(scope: Scope) -> Response | None:
     return dav_response(200, told)
 
 
-@routes.add("OPTIONS", PATH, **FOR_PROGRAMS)
+@routes.add("OPTIONS", PATH, **DAV_ROUTE_OPTIONS)
 async def tell_methods(_call: Call) -> Response:
     """Tell what WebDAV clients may do here."""
     return dav_response(200, _CLASSES)
@@ -75,14 +75,14 @@ async def tell_methods(_call: Call) -> Response:
 @routes.add(
     "HEAD",
     PATH,
-    **FOR_PROGRAMS,
+    **DAV_ROUTE_OPTIONS,
     summary="The fields of a GET.",
     parameters=(*READ_CONDITIONS, *RANGE_HEADERS, AGENT),
 )
 @routes.add(
     "GET",
     PATH,
-    **FOR_PROGRAMS,
+    **DAV_ROUTE_OPTIONS,
     parameters=(*READ_CONDITIONS, *RANGE_HEADERS, AGENT),
     media=("*/*",),
 )
@@ -149,7 +149,7 @@ def _page() -> Response:
 @routes.add(
     "PROPFIND",
     PATH,
-    **FOR_PROGRAMS,
+    **DAV_ROUTE_OPTIONS,
     status=207,
     parameters=(DEPTH, AGENT),
     takes_bytes=True,
