@@ -16,14 +16,14 @@ from aeorsync.api.dav import patches, resources
 from aeorsync.api.dav.annotations import clear_annotations
 from aeorsync.api.dav.clients import (
     AGENT,
-    DEPTH,
     DAV_ROUTE_OPTIONS,
+    DEPTH,
     IF,
     PATH,
     dav_response,
-    request_headers,
     header,
     read_depth,
+    request_headers,
 )
 from aeorsync.api.dav.conflict_copies import copies_of, find_copy
 from aeorsync.api.dav.gate import Gate, require_folder_above, run_limited
@@ -315,7 +315,9 @@ def require_all_levels(call: Call, draft: Draft, path: TreePath) -> None:
         )
 
 
-def run_or_deny(call: Call, path: TreePath, operation: Callable[[Draft], None], draft: Draft) -> None:
+def run_or_deny(
+    call: Call, path: TreePath, operation: Callable[[Draft], None], draft: Draft
+) -> None:
     """Run an operation, reporting errors as denied if the entry is visible to the client."""
     try:
         operation(draft)

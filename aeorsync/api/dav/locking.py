@@ -11,8 +11,8 @@ from aeorsync.api.bodies.media_types import content_type
 from aeorsync.api.dav import documents
 from aeorsync.api.dav.clients import (
     AGENT,
-    DEPTH,
     DAV_ROUTE_OPTIONS,
+    DEPTH,
     IF,
     PATH,
     dav_response,
@@ -67,7 +67,7 @@ async def lock(call: Call) -> Response:
     lock_info = await documents.read_body(call, MAX_BODY, _optional_document)
     timeout_s = _read_timeout(call)
     if lock_info is None:
-        return _tell(call, await run_limited(call, partial(_refresh, call, timeout_s)))
+        return _lock_response(call, await run_limited(call, partial(_refresh, call, timeout_s)))
     grant = partial(_grant, call, lock_info, timeout_s, is_deep=read_depth(call) is None)
     granted, is_new = await run_limited(call, grant)
     if is_new:
@@ -78,14 +78,14 @@ async def lock(call: Call) -> Response:
         except BaseException:
             await run(lambda: Locks(call.node, call.caller).remove(granted))
             raise
-    return _tell(call, granted, is_new=is_new)
+    return _lock_response(call, granted, is_new=is_new)
 
 
 def _optional_document(body: bytes) -> Element | None:
     return documents.parse_document(body) if body.strip() else None
 
 
-def _tell(call: Call, granted: Lock, *, is_new: bool | None = None) -> Response:
+def _lock_response(call: Call, granted: Lock, *, is_new: bool | None = None) -> Response:
     """Return the response for a lock. ``is_new`` is None if it was only refreshed."""
     lock_xml = print_lock(granted, call.node.wall.now_ms())
     body = (

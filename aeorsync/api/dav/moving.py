@@ -12,14 +12,14 @@ from aeorsync.api.dav.changes import (
     CONDITIONS,
     ERRORS,
     check_conditions,
-    run_or_deny,
     make_copy_real,
     require_all_levels,
+    run_or_deny,
 )
 from aeorsync.api.dav.clients import (
     AGENT,
-    DEPTH,
     DAV_ROUTE_OPTIONS,
+    DEPTH,
     IF,
     PATH,
     dav_response,
@@ -76,7 +76,13 @@ class OtherHostError(BadRequestError):
 
 
 @routes.add(
-    "MOVE", PATH, **DAV_ROUTE_OPTIONS, status=201, also=(204,), errors=ERRORS, parameters=_PARAMETERS
+    "MOVE",
+    PATH,
+    **DAV_ROUTE_OPTIONS,
+    status=201,
+    also=(204,),
+    errors=ERRORS,
+    parameters=_PARAMETERS,
 )
 async def move(call: Call) -> Response:
     """Move something to a new path, in place of what is there."""
@@ -86,7 +92,13 @@ async def move(call: Call) -> Response:
 
 
 @routes.add(
-    "COPY", PATH, **DAV_ROUTE_OPTIONS, status=201, also=(204,), errors=ERRORS, parameters=_PARAMETERS
+    "COPY",
+    PATH,
+    **DAV_ROUTE_OPTIONS,
+    status=201,
+    also=(204,),
+    errors=ERRORS,
+    parameters=_PARAMETERS,
 )
 async def copy(call: Call) -> Response:
     """Copy something to a new path, in place of what is there."""

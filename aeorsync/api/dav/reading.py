@@ -10,12 +10,12 @@ from aeorsync.api.bodies.sending import FileResponse, with_recovery
 from aeorsync.api.dav import propfind, resources
 from aeorsync.api.dav.clients import (
     AGENT,
-    DEPTH,
     DAV_ROUTE_OPTIONS,
+    DEPTH,
     PATH,
     dav_response,
-    request_headers,
     is_windows,
+    request_headers,
     rereads_before_writing,
 )
 from aeorsync.api.dav.conflict_copies import find_copy

@@ -92,7 +92,9 @@ class TaskQueue:
         # The outcome of the last task, until it is written to the task's record.
         self._ended: tuple[str, dict[str, Any]] | None = None
 
-    def open(self, book: TaskBook, cron: CronBook, wall: WallClock, on_change: StatusCallback) -> None:
+    def open(
+        self, book: TaskBook, cron: CronBook, wall: WallClock, on_change: StatusCallback
+    ) -> None:
         """Start accepting tasks. ``on_change`` is called whenever a task's status changes."""
         self._book, self._cron, self._wall, self._on_change = book, cron, wall, on_change
 
