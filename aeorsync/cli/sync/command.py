@@ -180,7 +180,7 @@ def sync(  # noqa: PLR0913  # one parameter a flag
     sides = FolderFlags(delete_local=delete_local or None, delete_remote=delete_remote or None)
     if is_word and flags != (sides if local == _RELEASE and not withheld else FolderFlags()):
         if not Path(str(local)).is_dir():
-            text = f"aeorsync sync {local} does not accept folder options; nothing was done"
+            text = f"aeorsync sync {local} takes no folder options; nothing was done"
             raise StartupError(f"{text}. To sync a folder of that name: ./{local}", Exit.USAGE)
         is_word = False
     if is_word:
