@@ -76,7 +76,7 @@ def test_the_pages_list_every_error_code_with_its_status() -> None:
 
 @pytest.mark.parametrize("page", LINKING, ids=lambda page: str(page.relative_to(ROOT)))
 def test_links_lead_to_what_is_there(page: Path) -> None:
-    text = re.sub(r"^    .*|```.*?```", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
+    text = re.sub(r"^    [^\n]*|```.*?```", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
     lost = []
     for link in re.findall(r"\]\(([^\s)]+)\)", text):
         name, _, anchor = link.partition("#")
