@@ -41,6 +41,8 @@ class Laptop:
         confirms: Whether the owner confirms a mass deletion when the guard holds it.
         was_held: Whether the guard has held deletions since the last complete sync.
         is_afresh: Whether the client has lost its records since it was last in sync.
+        unrecorded: The files that were on the disk at that time. The client cannot tell whether
+            they are unchanged, so it keeps them when their folder becomes private.
         held: The paths that differ from the server while the guard holds deletions.
     """
 
@@ -58,6 +60,7 @@ class Laptop:
     confirms: bool = True
     was_held: bool = False
     is_afresh: bool = False
+    unrecorded: frozenset[Placed] = frozenset()
     held: set[str] = field(default_factory=set)
     watcher: subprocess.Popen | None = None
     is_asleep: bool = False

@@ -124,6 +124,7 @@ def _judge(world: World, laptop: Laptop, run: Callable[[World, Laptop], Outcome]
     laptop.released = None
     if outcome is Outcome.IN_SYNC:
         laptop.synced_at, laptop.is_afresh = world.step_number, False
+        laptop.unrecorded &= world.converted
     laptop.was_held &= is_partial
     world.cover(laptop.route, changed | changed_paths(disk_before, disk))
     return outcome

@@ -141,7 +141,8 @@ class World:
                 found.setdefault(path, f"{path}: chmod {mode}, but disk and server have {modes}")
         if laptop.released and laptop.released not in versions_in(server):
             found[laptop.released[1]] = f"{laptop.released[1]}: released, but not uploaded"
-        if VAULT in laptop.private and versions_in(laptop.tree(), VAULT) & self.converted:
+        unchanged = self.converted - laptop.unrecorded
+        if VAULT in laptop.private and versions_in(laptop.tree(), VAULT) & unchanged:
             found[f"{VAULT}.plaintext"] = f"{VAULT}: unchanged copies are still on the disk"
         return found
 
