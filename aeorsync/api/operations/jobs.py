@@ -131,10 +131,10 @@ async def clean_up(node: Node) -> Cleaned:
 
 async def verify_and_repair(node: Node, control: TaskControl) -> dict[str, Any]:
     """Read all chunks and tree nodes, and fetch what is damaged or missing from peers."""
-    found = await bridge.run(scrub, node.repository, control.tell, control.check)
+    found = await bridge.run(scrub, node.repository, control.report_progress, control.check)
     lost = found.damaged_chunks
     if lost:
-        control.tell("fetching", 0, len(lost))
+        control.report_progress("fetching", 0, len(lost))
         await node.member.source.fetch_chunks(lost)
     missing = await bridge.run(node.repository.missing, lost)
     return {
@@ -149,7 +149,7 @@ async def verify_and_repair(node: Node, control: TaskControl) -> dict[str, Any]:
 
 
 async def _gc(node: Node, args: GcArgs, control: TaskControl) -> dict[str, Any]:
-    return asdict(await collect(node, args, control.tell, control.check))
+    return asdict(await collect(node, args, control.report_progress, control.check))
 
 
 async def _cleanup(node: Node, _args: NoArgs, _control: TaskControl) -> dict[str, Any]:

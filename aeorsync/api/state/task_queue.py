@@ -45,7 +45,7 @@ class TaskControl:
     total: int = 0  # units of the whole step; 0 if that is not known
     _cancelled: threading.Event = field(default_factory=threading.Event)
 
-    def tell(self, step: str, done: int, total: int) -> None:
+    def report_progress(self, step: str, done: int, total: int) -> None:
         """Set the progress; the task calls this. See `runtime.progress`."""
         if step != self.step:
             self.step, self.began = step, self.now()

@@ -95,9 +95,9 @@ def test_a_task_that_runs_tells_how_far_it_is_and_can_be_cancelled(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def slow(_node: object, _args: object, control: Any) -> dict[str, Any]:
-        control.tell("counting", 0, 10)
+        control.report_progress("counting", 0, 10)
         call.here.wait(1000)
-        control.tell("counting", 2, 10)
+        control.report_progress("counting", 2, 10)
         reached.set()
         while True:
             await asyncio.sleep(0.01)
