@@ -1,16 +1,16 @@
-"""Keeps the locks of WebDAV clients: local records of this node, which a restart does not end.
+"""Stores WebDAV locks as local records of this node, which survive a restart.
 
-A lock holds among WebDAV clients. Synced folders, the console and `/files` do not ask for it, nor
-do other nodes: two of them may each grant one. Then the version that each client has read makes a
-conflict of their edits, and nothing is lost.
+A lock applies only among WebDAV clients. Synced folders, the console and `/files` ignore it. Other
+nodes ignore it too, so two nodes may each grant a lock. The two clients' edits then become a
+conflict, based on the version that each has read, and nothing is lost.
 
-A lock ends after an hour at most, unless its client refreshes it. But a laptop may have been
-closed for longer. So an ended lock is still good for its own client, until somebody else locks or
-writes there.
+A lock expires after at most an hour unless its client refreshes it. A laptop may be asleep for
+longer, so an expired lock remains valid for its own client until someone else locks or writes the
+path.
 
-Locks follow key rules. A lock protects only the paths that its key may change now, so it ends when
-the key is revoked. And it never stops a caller who can neither see nor change the locked path,
-since the refusal would reveal that path.
+Locks follow key rules. A lock protects only the paths that its key may currently change, so it
+ends when the key is revoked. It never blocks a caller that can neither see nor change the locked
+path, because the error would reveal that path.
 """
 
 from collections.abc import Collection, Iterator
@@ -33,7 +33,7 @@ MAX_LOCKS: Final = 20_000
 MAX_PER_CALLER: Final = 2_500
 """Both limits count a lock once more for each KiB of its path and owner."""
 FORGOTTEN_MS: Final = 30 * 86_400_000
-"""How long an ended lock is kept across restarts."""
+"""How long an expired lock is kept across restarts."""
 
 
 class Lock(msgspec.Struct, frozen=True):
@@ -42,7 +42,7 @@ class Lock(msgspec.Struct, frozen=True):
     token: str  # the URI that names it
     path: TreePath
     holder: bytes  # the key that locked it, as `Caller.owner` names it
-    owner: str  # what the client says of its user, as XML
+    owner: str  # the client's description of its user, as XML
     is_shared: bool  # whether others may also have such a lock
     is_deep: bool  # whether it covers all that is in a folder
     timeout_s: int  # seconds for which it was granted
@@ -69,27 +69,27 @@ class Locks:
         self._index.load(self._read_all)
 
     def at(self, path: TreePath) -> Iterator[Lock]:
-        """Yield those that protect a path now, the caller's own first."""
+        """Yield the locks that currently protect a path, the caller's own first."""
         locks = sorted(self._covering(path), key=lambda one: one.holder != self._caller.owner)
         return (one for one in locks if not self._has_ended(one) and self._applies(one, path))
 
     def get(self, token: str) -> Lock | None:
-        """Return the lock with a token; also one that has ended."""
+        """Return the lock with a token, even if it has expired."""
         entry = self._index.get(token)
         return None if entry is None else entry.value
 
     def find(self, token: str, path: TreePath) -> Lock | None:
-        """Return the lock with a token, if it covers this path; also one that has ended."""
+        """Return the lock with a token if it covers this path, even if it has expired."""
         lock = self.get(token)
         return lock if lock is not None and lock.covers(path) else None
 
     def require(
         self, path: TreePath, tokens: Collection[str], *, is_new: bool, is_deep: bool = False
     ) -> None:
-        """Refuse a change that the lock of another client forbids, and remove ended locks.
+        """Reject a change that another client's lock forbids, and remove expired locks.
 
-        With ``is_new`` the folder above gets or loses a name; with ``is_deep`` all that is in the
-        path changes, too.
+        With ``is_new``, the parent folder gains or loses an entry. With ``is_deep``, everything
+        below the path changes too.
         """
         met = self._meeting(path, is_deep=is_deep)
         if is_new and path != ROOT:
@@ -108,7 +108,7 @@ class Locks:
 
     def add(self, lock: Lock) -> None:
         """Grant a lock to the caller, if no other conflicts with it; durable on return."""
-        self._clear_way(lock)  # may take long, so the first time others do not wait for it
+        self._clear_way(lock)  # may be slow, so first run it without the mutex
         with self._index.writing:
             self._clear_way(lock)
             self._make_room(_entry(lock))
@@ -134,7 +134,7 @@ class Locks:
             self._index.remove(lock.token)
 
     def remove_inside(self, path: TreePath) -> None:
-        """Remove the locks of what the caller has deleted or moved away."""
+        """Remove the locks of an entry that the caller has deleted or moved away."""
         for entry in self._index.inside(path):
             if not self._is_hidden(entry.path):
                 self.remove(entry.value)
@@ -146,7 +146,7 @@ class Locks:
         return [one.value for one in entries if one.value.covers(path)]
 
     def _meeting(self, path: TreePath, *, is_deep: bool) -> list[Lock]:
-        """Return the locks that cover a path or, with ``is_deep``, lie in it; no hidden ones."""
+        """Return the visible locks that cover a path or, with ``is_deep``, are inside it."""
         above = [one for one in self._covering(path) if one.path != path]
         entries = self._index.inside(path) if is_deep else self._index.at([path])
         return above + [one.value for one in entries if not self._is_hidden(one.path)]
@@ -180,7 +180,7 @@ class Locks:
             return NOTHING  # this node cannot read its rules, and refuses its requests
 
     def _clear_way(self, new: Lock) -> None:
-        """Refuse a lock that conflicts with another; else remove the ended ones in its scope."""
+        """Reject a lock that conflicts with another, or remove the expired locks in its scope."""
         ended = []
         for other in self._meeting(new.path, is_deep=new.is_deep):
             if self._has_ended(other):
@@ -191,7 +191,7 @@ class Locks:
             self._remove_ended(other)
 
     def _make_room(self, new: IndexEntry[Lock]) -> None:
-        """Remove ended locks, oldest first, until a new one is within the limits."""
+        """Remove expired locks, oldest first, until a new lock is within the limits."""
         index = self._index
 
         def is_over_quota() -> bool:
@@ -237,6 +237,6 @@ def _entry(lock: Lock) -> IndexEntry[Lock]:
 
 
 def _locked(lock: Lock, asked: TreePath) -> LockedError:
-    """Return the error; it names nothing inside what was asked for, which may be hidden."""
+    """Return the error. It never names a path below the requested one, which may be hidden."""
     path = lock.path if is_inside(asked, lock.path) else asked
     return LockedError(f"{path} is locked by another WebDAV client")

@@ -1,4 +1,4 @@
-"""MOVE and COPY. Many programs save by them, so `api.dav.saves` judges both ends."""
+"""MOVE and COPY. Many programs save files this way, so `api.dav.saves` checks both paths."""
 
 from dataclasses import dataclass
 from functools import partial
@@ -85,7 +85,7 @@ class OtherHostError(BadRequestError):
     parameters=_PARAMETERS,
 )
 async def move(call: Call) -> Response:
-    """Move something to a new path, in place of what is there."""
+    """Move an entry to a new path, replacing any existing entry."""
     transfer = await run_limited(call, partial(_Transfer.find, call, is_move=True))
     async with moving_annotations(call, transfer.path, transfer.to):
         return await transfer.commit()
@@ -101,7 +101,7 @@ async def move(call: Call) -> Response:
     parameters=_PARAMETERS,
 )
 async def copy(call: Call) -> Response:
-    """Copy something to a new path, in place of what is there."""
+    """Copy an entry to a new path, replacing any existing entry."""
     transfer = await run_limited(call, partial(_Transfer.find, call, is_move=False))
     reply = await transfer.commit()
     await copy_annotations(call, transfer.path, transfer.to)
@@ -155,17 +155,17 @@ class _Transfer:
     path: TreePath
     home: TreePath  # where its content is; see `Gate.home`
     to: TreePath
-    replaces: bool  # whether it may take the place of something else
+    replaces: bool  # whether it may replace an existing entry
     is_move: bool
 
     @classmethod
     def find(cls, call: Call, *, is_move: bool) -> "_Transfer":
-        """Return the transfer that a request asks for, if it is allowed. Blocking."""
+        """Return the requested transfer, if it is allowed. Blocking."""
         access, asked = call.caller.access, _read_destination(call)
         with call.node.tree.view() as view:
             gate = Gate(call, view)
             home, to = gate.home(gate.path), gate.find(asked)
-            # Clients know of no symlinks: who edits the copy of one would change the original.
+            # Clients are unaware of symlinks. Editing a copied symlink would change the original.
             path = gate.path if is_move else home
             if is_move:
                 refuse_symlink_above(view, parse_place(call.raw_path), access)
@@ -216,7 +216,8 @@ class _Transfer:
         deleted = client.sources(draft, self.to) if is_there and not is_overwrite else []
         before = draft.entry(to_key(self.to))
         run_or_deny(call, self.path, partial(self._transfer, client, conflict_copy), draft)
-        # Only now: what is hidden has to be missing, and what is impossible has to say so.
+        # Check this last, so that hidden paths appear missing and invalid moves report their own
+        # error.
         check_conditions(call, self.home, content)
         client.require_deletable(deleted, self.to)
         self._record(draft, client, sources, before)

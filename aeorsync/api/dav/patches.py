@@ -1,10 +1,10 @@
-"""PROPPATCH: sets properties, all of them or none.
+"""PROPPATCH: sets properties atomically.
 
-the date of a file, under any of its names    becomes its modification time
-Apache's `executable`                         becomes its permission bit
-other times and attributes of Windows         are taken, and not kept
-what the node finds out by itself             403
-anything else                                 is kept as it is (`DeadProperties`)
+the date of a file, under any of its names    sets its modification time
+Apache's `executable`                         sets its permission bit
+other Windows times and attributes            are accepted but not stored
+properties that the node computes             403
+anything else                                 is stored verbatim (`DeadProperties`)
 """
 
 import re
@@ -44,7 +44,7 @@ MAX_PATCH: Final = 256 * 1024
 MAX_CHANGES: Final = 1000
 """Properties that one request sets or removes."""
 _FEW_ELEMENTS: Final = 200
-"""Elements that are printed and stored without a turn."""
+"""Maximum number of elements that are serialized and stored without a walk slot."""
 _WINDOWS: Final = "{urn:schemas-microsoft-com:}Win32"
 _DATES: Final = {f"{_WINDOWS}LastModifiedTime", f"{DAV}getlastmodified", f"{DAV}lastmodified"}
 _PROTECTED: Final = {
@@ -72,7 +72,7 @@ class Change:
 
     @property
     def is_protected(self) -> bool:
-        """Whether the node finds it out by itself."""
+        """Whether the node computes the property, so that clients cannot change it."""
         is_kept = self.name in _DATES or self.name == EXECUTABLE
         return self.name in _PROTECTED or (is_kept and self.element is None)
 
@@ -87,25 +87,25 @@ class Change:
 
     @property
     def executable(self) -> bool | None:
-        """Whether it makes a file executable; None if it says nothing of that."""
+        """Whether the change makes a file executable, or None if it is another property."""
         if self.name != EXECUTABLE or self.element is None:
             return None
         return (self.element.text or "").strip().upper() == "T"
 
     @property
     def is_wrong(self) -> bool:
-        """Whether it is a date that cannot be read."""
+        """Whether the value is an invalid date."""
         return self.name in _DATES and self.element is not None and self.mtime is None
 
     @property
     def is_dead(self) -> bool:
-        """Whether only clients know what it means."""
+        """Whether the property is dead, meaning that only clients interpret it."""
         is_live = self.name in _DATES or self.name == EXECUTABLE or self.is_protected
         return not is_live and not self.name.startswith(_WINDOWS)
 
 
 def read_changes(root: Element, kind: str) -> list[Change]:
-    """Return what a body of a ``kind``, propertyupdate or mkcol, sets and removes, in order."""
+    """Return the changes in a ``propertyupdate`` or ``mkcol`` body, in order."""
     if root.tag != f"{DAV}{kind}":
         raise BadRequestError(f"the body is no {kind}; see RFC 4918, 9.2")
     changes = [
@@ -176,7 +176,7 @@ async def patch(call: Call) -> Response:
 
 
 def _pass(call: Call) -> TreePath:
-    """Return the path of what may be changed: behind a symlink, what that leads to."""
+    """Check the request and return the path to change, following a symlink."""
     with call.node.tree.view() as view:
         gate = Gate(call, view)
         path = gate.home(gate.path)
@@ -187,10 +187,10 @@ def _pass(call: Call) -> TreePath:
 
 
 async def apply(call: Call, path: TreePath, changes: Sequence[Change]) -> None:
-    """Make changes that nothing forbids.
+    """Apply changes that have already been validated.
 
     Raises:
-        FullError: There is no room for more properties; nothing was changed.
+        FullError: There is no space for more properties. Nothing was changed.
     """
     if dead := {one.name: one.element for one in changes if one.is_dead}:
         try:

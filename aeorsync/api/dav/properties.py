@@ -36,7 +36,7 @@ _LOCK_KINDS: Final = "".join(
     for scope in ("exclusive", "shared")
 )
 _MAX_NAMES: Final = 16 * KIB
-"""Characters of all names in a question: each row of the answer repeats them."""
+"""Maximum total length of the requested names, which every row of the response repeats."""
 _MAX_LOCK_TEXT: Final = 64 * KIB
 """Characters of ``lockdiscovery`` after which further locks are left out."""
 _DETAILS: Final = (f"{DAV}getcontenttype", f"{DAV}supportedlock", f"{DAV}lockdiscovery")
@@ -51,7 +51,7 @@ _date = lru_cache(4096)(print_date)
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """What a client wants to know."""
+    """The properties that a PROPFIND requests."""
 
     names: tuple[str, ...] = ()  # names of properties; those beside the usual ones if ``is_usual``
     is_usual: bool = True  # whether it wants the usual ones, and all dead ones
@@ -78,7 +78,7 @@ class Question:
 
 
 class Describer:
-    """Prints rows for one answer; what other records say is read when it is first needed."""
+    """Serializes the rows of one response, loading locks and dead properties lazily."""
 
     def __init__(self, call: Call, question: Question) -> None:
         self._node = call.node
@@ -150,7 +150,7 @@ class Describer:
         return free, max(0, room.total() - free)
 
     def _room(self, resource: Resource, which: int) -> str | None:
-        # How full a disk is tells what others do.
+        # Disk usage reveals the activity of other users.
         if not resource.is_folder or not self._access.may(ROOT, Op.CONFIGURE):
             return None
         return None if self._disk[0] > _UNLIMITED else str(self._disk[which])
@@ -191,7 +191,7 @@ def _row(
 
 
 def _usual_names(resource: Resource) -> list[str]:
-    """Return the names of what `_usual` tells."""
+    """Return the names of the default properties."""
     names = ["resourcetype"]
     if resource.version is not None:
         of_file = [] if resource.is_folder else ["getcontentlength", "getetag"]
@@ -200,7 +200,7 @@ def _usual_names(resource: Resource) -> list[str]:
 
 
 def _usual(resource: Resource) -> str:
-    """Return what is told without being asked for; long folders have many such rows."""
+    """Serialize the default properties. This runs for every row of a large folder."""
     version = resource.version
     if version is None:
         return "<D:resourcetype><D:collection/></D:resourcetype>"

@@ -1,9 +1,9 @@
 """Builds the response to a PROPFIND.
 
-A listing is read page by page, each from the tree as it is by then, and sent while it is made. A
-page is limited in rows and in bytes, so memory depends neither on the folder nor on its
-properties. Only the first page is read immediately; each further one waits for the caller's turn
-(`WalkLimit`). A client that reads slowly holds no turn and no thread.
+A listing is read page by page, each from the then-current tree, and streamed as it is built. A
+page is limited in rows and bytes, so memory use depends neither on the folder nor on its
+properties. Only the first page is read immediately. Each later page queues for a walk slot
+(`WalkLimit`). A slow client holds neither a slot nor a thread.
 """
 
 from collections.abc import AsyncGenerator
@@ -68,7 +68,7 @@ class _Listing:
         self.is_complete = False
 
     def first_page(self) -> bytes:
-        """Return the row of the requested path, and as many more as need no turn."""
+        """Return the row of the requested path, and as many more as need no walk slot."""
         node, access = self._call.node, self._call.caller.access
         with node.tree.view() as view:
             path = locate(view, self._requested, access)

@@ -1,4 +1,4 @@
-"""OPTIONS, GET, HEAD and PROPFIND: what WebDAV clients do before they change anything."""
+"""The WebDAV read methods: OPTIONS, GET, HEAD and PROPFIND."""
 
 from dataclasses import replace
 from typing import Final
@@ -53,10 +53,11 @@ routes = Routes()
 
 
 def greet(scope: Scope) -> Response | None:
-    """Answer Windows, which asks the root of the host for WebDAV first, without a key.
+    """Respond to the unauthenticated OPTIONS request that Windows first sends to the root.
 
-    Only Windows is told that there is any: others would take the whole host for a folder.
-    ``OPTIONS *`` asks about the server in general (RFC 9110, 9.3.7), and needs no key either.
+    WebDAV is advertised there only to Windows, because other clients would treat the whole host as
+    a folder. ``OPTIONS *`` refers to the server as a whole (RFC 9110, 9.3.7), and needs no key
+    either.
     """
     if scope["method"] == "OPTIONS" and scope["path"] == "*":
         return dav_response(200, _CLASSES)
@@ -68,7 +69,7 @@ def greet(scope: Scope) -> Response | None:
 
 @routes.add("OPTIONS", PATH, **DAV_ROUTE_OPTIONS)
 async def tell_methods(_call: Call) -> Response:
-    """Tell what WebDAV clients may do here."""
+    """List the supported WebDAV methods and compliance classes."""
     return dav_response(200, _CLASSES)
 
 
@@ -87,7 +88,7 @@ async def tell_methods(_call: Call) -> Response:
     media=("*/*",),
 )
 async def get(call: Call) -> Response:
-    """Read a file. A folder has a short page for people who come with a browser."""
+    """Download a file. For a folder, return a short page for browsers."""
     response, read = await with_recovery(call.node, _respond, call, parse_place(call.raw_path))
     if read is not None:
         call.node.files.dav_reads.add(call.caller.owner, read)
@@ -109,7 +110,7 @@ def _respond(call: Call, asked: TreePath) -> tuple[Response, Read | None]:
             headers = undated
         question = replace(ReadRequest.read(call, path), headers=headers)
         read = None
-        # A key that can change nothing there has no save to judge.
+        # A key that cannot change the file needs no record of the read.
         if not question.is_head and any(access.may(found.path, op) for op in _CHANGES):
             is_reread = rereads_before_writing(call) and _holds_lock(call, view, found.path)
             read = client.record_of_read(found.path, version, is_reread=is_reread)

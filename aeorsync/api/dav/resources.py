@@ -1,20 +1,20 @@
-"""Finds the path that a WebDAV client means, and what is there as WebDAV shows it.
+"""Resolves the paths of WebDAV clients, and presents entries as WebDAV resources.
 
     file or folder          itself
-    symlink                 what it leads to; nothing if that is nowhere
-    a folder and a file     the folder: one name cannot be both to these clients
+    symlink                 its target; nothing if it is dangling
+    a folder and a file     the folder, because WebDAV cannot show both under one name
     hidden from the key     nothing
 
-So a path may go through a symlink to a folder. Clients cannot tell such a symlink from a folder,
-so nothing is deleted or moved through it (`refuse_symlink_above`). Listings omit those that could
-make a walk endless (`is_walkable`).
+A path may therefore pass through a symlink to a folder. Clients cannot distinguish such a symlink
+from a folder, so nothing is deleted or moved through it (`refuse_symlink_above`). Listings omit
+symlinks that could make a walk endless (`is_walkable`).
 
-Clients also spell names in their own way: ``é`` is one letter to some and two to others, and a
-name that is there under the other spelling is meant.
+Clients differ in Unicode normalization: ``é`` is one code point for some and two for others. A
+name therefore also matches an existing name in the other form.
 
-The date of a file is the one that people set, not that of its arrival, unless it was restored
-(`core.restored`). Its ETag names its bytes, so that neither a new date nor a permission bit seems
-to be a change of the text.
+The date of a file is its modification time rather than its upload time, unless it was restored
+(`core.restored`). Its ETag is derived from its content, so that a new date or permission bit does
+not look like a content change.
 """
 
 import unicodedata
@@ -45,7 +45,7 @@ _TAG_BYTES: Final = 15
 _FORMS: Final = ("NFC", "NFD")
 
 
-# The path that a client means
+# Resolving paths
 
 
 def parse_place(text: str) -> TreePath:
@@ -78,7 +78,7 @@ def print_address(path: TreePath, *, is_folder: bool) -> str:
 
 
 def locate(view: View, asked: TreePath, access: Access) -> TreePath:
-    """Return the path that a client means, whether or not something is there."""
+    """Return the tree path that a client's path refers to, whether or not it exists."""
     if asked.isascii() and view.is_folder(parent(asked)):
         return asked
     at = ROOT
@@ -121,7 +121,7 @@ def _entered(view: View, path: TreePath, access: Access) -> TreePath:
 
 
 def _spelled(view: View, path: TreePath, access: Access) -> TreePath:
-    """Return the path under the spelling of its name that is there; else as it is."""
+    """Return the path in the Unicode form that exists, or unchanged if none does."""
     if path.isascii() or _is_there(view, path):
         return path
     name = paths.name(path)
@@ -138,9 +138,10 @@ def _is_there(view: View, path: TreePath) -> bool:
 
 
 def require(access: Access, path: TreePath, *ops: Op) -> None:
-    """Refuse a client that may do none of some operations at a path.
+    """Reject a client that may perform none of the operations on a path.
 
-    It gets 403 if it may know of the place, else 404, as if nothing were there.
+    The status is 403 if the path is visible to the client, and otherwise 404, as if it were
+    missing.
     """
     if not access.is_everything and not any(access.may(path, op) for op in ops):
         if access.may_know(path) or access.may_enter(parent(path)):
@@ -148,7 +149,7 @@ def require(access: Access, path: TreePath, *ops: Op) -> None:
         raise missing(path)
 
 
-# What is there
+# Resources
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,14 +158,14 @@ class Resource:
 
     path: TreePath  # where it is in the tree, under its own name
     home: TreePath  # where its content is: another path if and only if it is a symlink
-    # Its version; None for a folder that exists only because of what is in it.
+    # The version, or None for an implicit folder.
     version: Version | None
     is_folder: bool
     has_conflict: bool = False  # whether the file has losing versions
 
     @property
     def created(self) -> int:
-        """When the path came to be, in ms: moves and edits keep it. 0 if nobody knows."""
+        """Creation time of the path in ms, preserved by moves and edits. 0 if unknown."""
         return 0 if self.version is None else self.version.created
 
 
@@ -184,12 +185,12 @@ def tag(version: Version) -> str:
 
 
 def validators(version: Version) -> Validators:
-    """Return what tells whether a client's copy of a file is still current."""
+    """Return the ETag and date with which a client validates its copy of a file."""
     return Validators(tag(version), modified_s(version), may_go_back=True)
 
 
 def at(view: View, path: TreePath, access: Access) -> Resource | None:
-    """Return what is at a path; None for nothing that the client may know of."""
+    """Return the resource at a path, or None if it is missing or hidden from the client."""
     if path == ROOT:
         return Resource(ROOT, ROOT, None, is_folder=True) if access.may_enter(ROOT) else None
     entry = view.live_entry(path)
@@ -205,10 +206,10 @@ def at(view: View, path: TreePath, access: Access) -> Resource | None:
 def inside(
     view: View, folder: TreePath, access: Access, after: TreePath | None, *, is_deep: bool
 ) -> Iterator[tuple[TreePath, Resource | None]]:
-    """Yield what is in a folder, in the order of the tree, each folder before what is in it.
+    """Yield the contents of a folder in tree order, each folder before its contents.
 
-    Each path comes with what the client may see there. ``after`` is the last one that was yielded
-    before. Folders behind symlinks are not entered.
+    Each path comes with the resource that the client may see there. ``after`` is the last path
+    yielded earlier. Symlinks to folders are not followed.
     """
     levels = [view.children(folder)]
     if after is not None:

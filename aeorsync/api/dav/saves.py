@@ -1,20 +1,21 @@
-"""Judges each change of a WebDAV client by its earlier requests, so that no unread edit is lost.
+"""Checks each WebDAV write against the client's earlier reads, so no unread edit is lost.
 
-These clients do not say which version they edited, and many save in several requests. So the
-cluster remembers what each client last read or wrote at a path (`storage.records.dav_reads`). Only
-content counts as read, never a listing. If someone else has changed the file since:
+WebDAV clients do not send the version that they edited, and many save in several requests. The
+cluster therefore remembers what each client last read or wrote at a path
+(`storage.records.dav_reads`). Only downloading content counts as a read, never a listing. If
+someone else has changed the file since:
 
     the client                                     the unread version
     ----------                                     ------------------
-    writes it, or moves or copies a file over it   stays as a conflict
-    deletes it, or deletes or replaces its folder  stays, and the request is refused once
-    deletes it again, or moves it away             goes, but comes back as a conflict if the client
-                                                   puts content at the path within `SAVE_MS`
+    writes it, or moves or copies a file over it   is kept as a conflict
+    deletes it, or deletes or replaces its folder  is kept, and the request is rejected once
+    deletes it again, or moves it away             is removed, but returns as a conflict if the
+                                                   client writes to the path within `SAVE_MS`
 
-A client that has not read the file replaces or deletes what is there.
+A client that has not read the file simply replaces or deletes it.
 
-A client is an API key, whatever its address. Programs that share a key have their own records; one
-without a record of a path uses the latest of the others.
+A client is identified by its API key, regardless of its address. Programs that share a key have
+separate records. A program without a record of a path uses the latest record of the others.
 """
 
 from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
@@ -82,9 +83,9 @@ class Source:
 
 
 class Client:
-    """What the client of a request knows, in one view or draft. Blocking.
+    """The read records of a request's client, in one view or draft. Blocking.
 
-    The methods that take a draft change records; `save` has to follow in the same operation.
+    The methods that take a draft change records. `save` must follow in the same operation.
     """
 
     def __init__(self, call: Call, entries: Entries, now_ms: int | None = None) -> None:
@@ -206,7 +207,7 @@ class Client:
             self._table.put(self._new(self._file(to), Seen(source.known, ())))
 
     def note_warned(self, unread: Mapping[TreePath, bytes]) -> None:
-        """Record that the client was told of unread versions; see `UnreadEditError`."""
+        """Record that the client was warned about unread versions; see `UnreadEditError`."""
         for path, contents in unread.items():
             self._allow_deletion(self._file(path), contents)
 
@@ -342,7 +343,7 @@ def _kept_versions(draft: Draft, path: TreePath, displaced: Displaced) -> Iterat
 
 
 async def warning_once(call: Call, request: Awaitable[T]) -> T:
-    """Await a commit. If it raises `UnreadEditError`, record that, so that a repeat succeeds."""
+    """Await a commit. If it raises `UnreadEditError`, record that, so that a retry succeeds."""
     try:
         return await request
     except UnreadEditError as error:
