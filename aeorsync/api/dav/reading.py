@@ -77,7 +77,7 @@ async def tell_methods(_call: Call) -> Response:
     "HEAD",
     PATH,
     **DAV_ROUTE_OPTIONS,
-    summary="The fields of a GET.",
+    summary="Get the headers of a GET.",
     parameters=(*READ_CONDITIONS, *RANGE_HEADERS, AGENT),
 )
 @routes.add(
