@@ -236,7 +236,7 @@ def _entry(lock: Lock) -> IndexEntry[Lock]:
     return IndexEntry(lock.token, lock.path, lock.payer or lock.holder, cost, lock)
 
 
-def _locked(lock: Lock, asked: TreePath) -> LockedError:
+def _locked(lock: Lock, requested: TreePath) -> LockedError:
     """Return the error. It never names a path below the requested one, which may be hidden."""
-    path = lock.path if is_inside(asked, lock.path) else asked
+    path = lock.path if is_inside(requested, lock.path) else requested
     return LockedError(f"{path} is locked by another WebDAV client")
