@@ -161,10 +161,10 @@ class _Transfer:
     @classmethod
     def find(cls, call: Call, *, is_move: bool) -> "_Transfer":
         """Return the requested transfer, if it is allowed. Blocking."""
-        access, asked = call.caller.access, _read_destination(call)
+        access, destination = call.caller.access, _read_destination(call)
         with call.node.tree.view() as view:
             gate = Gate(call, view)
-            home, to = gate.home(gate.path), gate.find(asked)
+            home, to = gate.home(gate.path), gate.find(destination)
             # Clients are unaware of symlinks. Editing a copied symlink would change the original.
             path = gate.path if is_move else home
             if is_move:
@@ -175,11 +175,11 @@ class _Transfer:
             if home != gate.path and is_inside(home, to):
                 raise DeniedError(f"{gate.path} is a symlink, and cannot replace what it leads to")
             is_respelled = to == path
-            gate.require(asked if is_respelled else to, Op.CREATE, Op.UPDATE, is_deep=True)
+            gate.require(destination if is_respelled else to, Op.CREATE, Op.UPDATE, is_deep=True)
             if is_move or gate.is_there(to):
-                refuse_symlink_above(view, asked, access)
+                refuse_symlink_above(view, destination, access)
         replaces = call.request.headers.get("overwrite", "T").strip().upper() != "F"
-        return cls(call, path, home, asked if is_respelled else to, replaces, is_move)
+        return cls(call, path, home, destination if is_respelled else to, replaces, is_move)
 
     async def commit(self) -> Response:
         """Make the change, and return the response."""
@@ -257,10 +257,10 @@ class _Transfer:
             source = moved.get(to)
             if source is None and to != self.to and not client.has_record(to):
                 continue
-            sight = draft.live(to)
-            if sight is None or not draft.is_edited(to_key(to)):
+            visible = draft.live(to)
+            if visible is None or not draft.is_edited(to_key(to)):
                 continue
-            client.note_written(draft, to, sight.winner, before if to == self.to else None)
+            client.note_written(draft, to, visible.winner, before if to == self.to else None)
             if source is not None:
                 client.note_moved(draft, source, to)
         client.save(draft)
