@@ -158,7 +158,7 @@ async def patch(call: Call) -> Response:
     if not refused:
         await apply(call, path, changes)
     names = dict.fromkeys(one.name for one in changes)
-    told = "".join(
+    statuses = "".join(
         print_status(
             [print_name(name) for name in names if refused.get(name, rest) == status],
             status,
@@ -170,7 +170,7 @@ async def patch(call: Call) -> Response:
     address = print_address(parse_place(call.raw_path), is_folder=call.raw_path.endswith("/"))
     body = (
         f'{documents.HEAD}<D:multistatus xmlns:D="DAV:">'
-        f"<D:response><D:href>{address}</D:href>{told}</D:response></D:multistatus>"
+        f"<D:response><D:href>{address}</D:href>{statuses}</D:response></D:multistatus>"
     )
     return dav_response(207, body=body)
 
@@ -206,14 +206,14 @@ async def apply(call: Call, path: TreePath, changes: Sequence[Change]) -> None:
 
     def operation(draft: Draft) -> None:
         require_put(draft, path, call.caller.access)
-        sight = draft.live(path)
-        if sight is None:
+        visible = draft.live(path)
+        if visible is None:
             return
         # Versions in conflict with it stay.
-        old = sight.winner
+        old = visible.winner
         date = old.mtime if mtime is None else mtime
         if old.kind != Kind.FILE:
-            seen = old.context if sight.losers else None
+            seen = old.context if visible.losers else None
             draft.write(path, state_of(old, mtime=date), seen)
             return
         file = FileState(old.content, old.media_type, runs, date)
