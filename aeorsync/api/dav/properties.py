@@ -80,12 +80,12 @@ class Question:
 class Describer:
     """Serializes the rows of one response, loading locks and dead properties lazily."""
 
-    def __init__(self, call: Call, question: Question) -> None:
+    def __init__(self, call: Call, request: Question) -> None:
         self._node = call.node
         self._caller = call.caller
         self._access = call.caller.access
         self._has_short_rows = is_windows(call.request.scope)
-        self._question = question
+        self._question = request
         self._live: dict[str, Callable[[Resource], str | None]] = {
             f"{DAV}resourcetype": lambda one: "<D:collection/>" if one.is_folder else "",
             f"{DAV}getcontentlength": _length,
@@ -104,18 +104,18 @@ class Describer:
 
     def print(self, resource: Resource, path: TreePath, *, is_member: bool = False) -> str:
         """Return the row of what the client finds at a path, or in the folder that it lists."""
-        question = self._question
+        request = self._question
         dead = self._dead_of(resource)
         found: Properties = {}
-        if question.is_usual:
+        if request.is_usual:
             details = () if is_member and self._has_short_rows else _DETAILS
             texts = ((name, self._live[name](resource)) for name in details)
             found = dead | {name: print_name(name, one) for name, one in texts if one is not None}
-        if not question.has_values:
+        if not request.has_values:
             return _row(resource, path, map(print_name, [*_usual_names(resource), *found]))
-        usual = _usual_names(resource) if question.is_usual and question.names else ()
+        usual = _usual_names(resource) if request.is_usual and request.names else ()
         lacking = []
-        for name in question.names:
+        for name in request.names:
             if name in found or name in usual:
                 continue
             text = self._live[name](resource) if name in self._live else None
@@ -125,7 +125,7 @@ class Describer:
                 found[name] = dead[name]
             else:
                 lacking.append(print_name(name))
-        first = _usual(resource) if question.is_usual else ""
+        first = _usual(resource) if request.is_usual else ""
         return _row(resource, path, [first, *found.values()], lacking)
 
     def _dead_of(self, resource: Resource) -> Properties:
@@ -186,8 +186,8 @@ def _row(
     resource: Resource, path: TreePath, found: Iterable[str], lacking: Iterable[str] = ()
 ) -> str:
     address = print_address(path, is_folder=resource.is_folder)
-    told = print_status(found, FOUND) + print_status(lacking, _MISSING)
-    return f"<D:response><D:href>{address}</D:href>{told or print_status(' ', FOUND)}</D:response>"
+    statuses = print_status(found, FOUND) + print_status(lacking, _MISSING)
+    return f"<D:response><D:href>{address}</D:href>{statuses or print_status(' ', FOUND)}</D:response>"
 
 
 def _usual_names(resource: Resource) -> list[str]:
