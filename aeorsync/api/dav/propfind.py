@@ -38,8 +38,8 @@ _STREAM_MEMORY: Final = _PAGES_HELD * _PAGE_BYTES
 async def respond(call: Call) -> Response:
     """Return the response to a PROPFIND; a long one is streamed."""
     depth = read_depth(call)
-    question = await documents.read_body(call, MAX_BODY, Question.parse)
-    listing = _Listing(call, Describer(call, question), depth)
+    request = await documents.read_body(call, MAX_BODY, Question.parse)
+    listing = _Listing(call, Describer(call, request), depth)
     start = await run_limited(call, listing.first_page)
     call.share.take(len(start))
     if not listing.is_complete:
