@@ -63,8 +63,8 @@ def greet(scope: Scope) -> Response | None:
         return dav_response(200, _CLASSES)
     if scope["method"] != "OPTIONS" or scope["raw_path"] != b"/":
         return None
-    told = _CLASSES if is_windows(scope) else [("Allow", "GET, HEAD, OPTIONS")]
-    return dav_response(200, told)
+    headers = _CLASSES if is_windows(scope) else [("Allow", "GET, HEAD, OPTIONS")]
+    return dav_response(200, headers)
 
 
 @routes.add("OPTIONS", PATH, **DAV_ROUTE_OPTIONS)
@@ -95,11 +95,11 @@ async def get(call: Call) -> Response:
     return response
 
 
-def _respond(call: Call, asked: TreePath) -> tuple[Response, Read | None]:
+def _respond(call: Call, requested: TreePath) -> tuple[Response, Read | None]:
     """Return the response, and the record of this read if it needs one. Blocking."""
     node, access = call.node, call.caller.access
     with node.tree.view() as view:
-        path = locate(view, asked, access)
+        path = locate(view, requested, access)
         found = _find(call, view, path)
         if found.visible is None or view.is_folder(found.path):
             return _page(), None
@@ -108,13 +108,13 @@ def _respond(call: Call, asked: TreePath) -> tuple[Response, Read | None]:
         undated = _without_dates(headers)
         if undated != headers and version.vector and not client.has_read(found.path, version):
             headers = undated
-        question = replace(ReadRequest.read(call, path), headers=headers)
+        request = replace(ReadRequest.read(call, path), headers=headers)
         read = None
         # A key that cannot change the file needs no record of the read.
-        if not question.is_head and any(access.may(found.path, op) for op in _CHANGES):
+        if not request.is_head and any(access.may(found.path, op) for op in _CHANGES):
             is_reread = rereads_before_writing(call) and _holds_lock(call, view, found.path)
             read = client.record_of_read(found.path, version, is_reread=is_reread)
-    return respond_with(node, found, version, resources.validators(version), question), read
+    return respond_with(node, found, version, resources.validators(version), request), read
 
 
 def _find(call: Call, view: View, path: TreePath) -> ResolvedEntry:
