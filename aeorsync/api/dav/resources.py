@@ -77,42 +77,42 @@ def print_address(path: TreePath, *, is_folder: bool) -> str:
     return DAV.decode() + quote(path[1:]) + end
 
 
-def locate(view: View, asked: TreePath, access: Access) -> TreePath:
+def locate(view: View, requested: TreePath, access: Access) -> TreePath:
     """Return the tree path that a client's path refers to, whether or not it exists."""
-    if asked.isascii() and view.is_folder(parent(asked)):
-        return asked
+    if requested.isascii() and view.is_folder(parent(requested)):
+        return requested
     at = ROOT
-    for name in paths.to_names(asked):
+    for name in paths.to_names(requested):
         at = _spelled(view, join(_entered(view, at, access), name), access)
     return at
 
 
-def symlink_above(view: View, asked: TreePath, access: Access) -> TreePath | None:
+def symlink_above(view: View, requested: TreePath, access: Access) -> TreePath | None:
     """Return the first symlink that `locate` follows on its way to a path; None for none."""
-    if view.is_folder(parent(asked)):
+    if view.is_folder(parent(requested)):
         return None
     at = ROOT
-    for name in paths.to_names(parent(asked)):
+    for name in paths.to_names(parent(requested)):
         at = _spelled(view, join(at, name), access)
         if _entered(view, at, access) != at:
             return at
     return None
 
 
-def refuse_symlink_above(view: View, asked: TreePath, access: Access) -> None:
+def refuse_symlink_above(view: View, requested: TreePath, access: Access) -> None:
     """Refuse to delete, move or replace something by a path that goes through a symlink."""
-    link = symlink_above(view, asked, access)
+    link = symlink_above(view, requested, access)
     if link is not None:
         raise DeniedError(
             f"{link} is a symlink, and nothing is deleted or moved through one; nothing was"
-            f" changed. Use the real path, {locate(view, asked, access)}"
+            f" changed. Use the real path, {locate(view, requested, access)}"
         )
 
 
 def _entered(view: View, path: TreePath, access: Access) -> TreePath:
     """Return the folder that a path leads to, if it is a symlink to one; else the path."""
-    sight = view.sight(path)
-    if sight is None or sight.winner.kind != Kind.SYMLINK:
+    visible = view.sight(path)
+    if visible is None or visible.winner.kind != Kind.SYMLINK:
         return path
     try:
         return resolve.find(view, path, folder=True, access=access).path
