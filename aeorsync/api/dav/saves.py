@@ -127,15 +127,15 @@ class Client:
         With ``names_etag``, the request names the ETag of the current content.
         """
         entry = self._entries.entry(to_key(path))
-        sight = sight_of(entry)
-        if entry is None or sight is None:
+        visible = sight_of(entry)
+        if entry is None or visible is None:
             return None
         read = self._last(path)
         if read is not None and not (names_etag and self._known(read) is read.seen):
             return None if self._is_backup(path, read, entry) else self._covered(read, entry)
         # Conflict copies are files of their own to the client, so they stay.
-        has_copies = sight.losers and copies_of(self._call.node.repository, self._entries, path)
-        return sight.winner.context if names_etag or has_copies else None
+        has_copies = visible.losers and copies_of(self._call.node.repository, self._entries, path)
+        return visible.winner.context if names_etag or has_copies else None
 
     # Deleting and moving
 
@@ -275,8 +275,8 @@ class Client:
 
     def _source(self, path: TreePath, *, names_etag: bool) -> Source | None:
         entry, read = self._entries.entry(to_key(path)), self._last(path)
-        sight = sight_of(entry)
-        if entry is None or sight is None or sight.winner.kind != Kind.FILE:
+        visible = sight_of(entry)
+        if entry is None or visible is None or visible.winner.kind != Kind.FILE:
             return None
         if read is None or not self._call.caller.access.may_know(path):
             return Source(path, read)
@@ -284,7 +284,7 @@ class Client:
         if base is None:
             return Source(path, read, is_backup=self._is_backup(path, read, entry))
         unread = self._unread(path, entry, base)
-        known = self._known(read).content if sight.winner in unread else b""
+        known = self._known(read).content if visible.winner in unread else b""
         return Source(path, read, unread, known)
 
     def _unread(self, path: TreePath, entry: Entry, base: Vector) -> list[Version]:
@@ -336,8 +336,8 @@ class Client:
 def _kept_versions(draft: Draft, path: TreePath, displaced: Displaced) -> Iterator[Version]:
     """Yield the tombstones that `Client.note_removed` wrote, unless they were purged since."""
     for incarnation, n in displaced.dots:
-        place = place_of(to_key(path), f"{incarnation:x}-{n:x}")
-        entry = None if place is None else draft.entry(place)
+        storage_key = place_of(to_key(path), f"{incarnation:x}-{n:x}")
+        entry = None if storage_key is None else draft.entry(storage_key)
         if entry is not None and (kept := visible_versions(entry).winner).kind == Kind.FILE:
             yield kept
 
