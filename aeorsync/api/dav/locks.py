@@ -91,7 +91,7 @@ class Locks:
         With ``is_new``, the parent folder gains or loses an entry. With ``is_deep``, everything
         below the path changes too.
         """
-        met = self._meeting(path, is_deep=is_deep)
+        met = self._overlapping(path, is_deep=is_deep)
         if is_new and path != ROOT:
             met += [one.value for one in self._index.at([parent(path)]) if not one.value.is_deep]
         own = self._caller.owner
@@ -145,7 +145,7 @@ class Locks:
         entries = self._index.at({path: None, **dict.fromkeys(ancestors(path)), ROOT: None})
         return [one.value for one in entries if one.value.covers(path)]
 
-    def _meeting(self, path: TreePath, *, is_deep: bool) -> list[Lock]:
+    def _overlapping(self, path: TreePath, *, is_deep: bool) -> list[Lock]:
         """Return the visible locks that cover a path or, with ``is_deep``, are inside it."""
         above = [one for one in self._covering(path) if one.path != path]
         entries = self._index.inside(path) if is_deep else self._index.at([path])
@@ -182,7 +182,7 @@ class Locks:
     def _clear_way(self, new: Lock) -> None:
         """Reject a lock that conflicts with another, or remove the expired locks in its scope."""
         ended = []
-        for other in self._meeting(new.path, is_deep=new.is_deep):
+        for other in self._overlapping(new.path, is_deep=new.is_deep):
             if self._has_ended(other):
                 ended.append(other)
             elif not (new.is_shared and other.is_shared) and self._applies(other, new.path):
