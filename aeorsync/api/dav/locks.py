@@ -108,9 +108,9 @@ class Locks:
 
     def add(self, lock: Lock) -> None:
         """Grant a lock to the caller, if no other conflicts with it; durable on return."""
-        self._clear_way(lock)  # may be slow, so first run it without the mutex
+        self._check_conflicts(lock)  # may be slow, so first run it without the mutex
         with self._index.writing:
-            self._clear_way(lock)
+            self._check_conflicts(lock)
             self._make_room(_entry(lock))
             self._write(lock)
 
@@ -179,7 +179,7 @@ class Locks:
         except BadRequestError:
             return NOTHING  # this node cannot read its rules, and refuses its requests
 
-    def _clear_way(self, new: Lock) -> None:
+    def _check_conflicts(self, new: Lock) -> None:
         """Reject a lock that conflicts with another, or remove the expired locks in its scope."""
         ended = []
         for other in self._overlapping(new.path, is_deep=new.is_deep):
