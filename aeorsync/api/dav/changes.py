@@ -229,7 +229,7 @@ async def make_folder(call: Call) -> Response:
         lambda by: call.node.tree.commit(operation, by), lambda _: dav_response(201)
     )
     if changes:
-        may = [one for one in changes if not (one.is_protected or one.is_wrong)]
+        may = [one for one in changes if not (one.is_protected or one.is_invalid)]
         await patches.apply(call, path, may)
     return reply
 

@@ -93,7 +93,7 @@ class Change:
         return (self.element.text or "").strip().upper() == "T"
 
     @property
-    def is_wrong(self) -> bool:
+    def is_invalid(self) -> bool:
         """Whether the value is an invalid date."""
         return self.name in _DATES and self.element is not None and self.mtime is None
 
@@ -154,7 +154,7 @@ async def patch(call: Call) -> Response:
     changes = await documents.read_body(call, MAX_PATCH, parse_proppatch)
     path = await run_limited(call, partial(_pass, call))
     refused = {one.name: _REFUSED for one in changes if one.is_protected}
-    refused |= {one.name: _WRONG for one in changes if one.is_wrong}
+    refused |= {one.name: _WRONG for one in changes if one.is_invalid}
     if not refused:
         await apply(call, path, changes)
     names = dict.fromkeys(one.name for one in changes)
