@@ -273,7 +273,7 @@ async def delete(call: Call) -> Response:
         client.require_deletable(sources, path)
         operations.delete(draft, path, recursive=True, access=access, means_folder=True)
         for source in sources:
-            client.note_removed(draft, source)
+            client.record_removal(draft, source)
         client.save(draft)
 
     await snapshot_before_delete(call, path)

@@ -162,7 +162,7 @@ class Client:
         if refused:
             raise UnreadEditError({one.path: self._contents(one.unread, top) for one in refused})
 
-    def note_removed(self, draft: Draft, source: Source, to: TreePath | None = None) -> None:
+    def record_removal(self, draft: Draft, source: Source, to: TreePath | None = None) -> None:
         """Record that a file was just deleted, or moved ``to`` another path."""
         if source.read is None or draft.live(source.path) is not None:
             return
@@ -202,7 +202,7 @@ class Client:
 
     def note_moved(self, draft: Draft, source: Source, to: TreePath) -> None:
         """Record that a file was just moved; an unread version stays unread at its new path."""
-        self.note_removed(draft, source, to)
+        self.record_removal(draft, source, to)
         if source.known:
             self._table.put(self._new(self._file(to), Seen(source.known, ())))
 
@@ -334,7 +334,7 @@ class Client:
 
 
 def _kept_versions(draft: Draft, path: TreePath, displaced: Displaced) -> Iterator[Version]:
-    """Yield the tombstones that `Client.note_removed` wrote, unless they were purged since."""
+    """Yield the tombstones that `Client.record_removal` wrote, unless they were purged since."""
     for incarnation, n in displaced.dots:
         storage_key = place_of(to_key(path), f"{incarnation:x}-{n:x}")
         entry = None if storage_key is None else draft.entry(storage_key)
