@@ -101,7 +101,7 @@ class _PutOperation:
                     past.keep(draft, key, old)
         client = Client(self.call, draft, self.began_ms)
         if client.has_record(self.path):
-            version = client.note_written(draft, self.path, version, before)
+            version = client.record_write(draft, self.path, version, before)
             client.save(draft)
             self.first_record = None
         else:

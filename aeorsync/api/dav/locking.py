@@ -143,7 +143,7 @@ def _make_file(call: Call, path: TreePath, draft: Draft) -> None:
     content = call.node.repository.store_small(b"", is_ours=False)
     before, client = draft.entry(paths.to_key(path)), Client(call, draft)
     version = put_file(draft, path, FileState(content, content_type(None, paths.name(path), b"")))
-    client.note_written(draft, path, version, before)
+    client.record_write(draft, path, version, before)
     client.save(draft)
 
 

@@ -260,7 +260,7 @@ class _Transfer:
             visible = draft.live(to)
             if visible is None or not draft.is_edited(to_key(to)):
                 continue
-            client.note_written(draft, to, visible.winner, before if to == self.to else None)
+            client.record_write(draft, to, visible.winner, before if to == self.to else None)
             if source is not None:
                 client.note_moved(draft, source, to)
         client.save(draft)

@@ -182,7 +182,7 @@ class Client:
         """Whether the client has read or written a file at a path."""
         return self._last(path) is not None
 
-    def note_written(
+    def record_write(
         self, draft: Draft, path: TreePath, version: Version, before: Entry | None
     ) -> Version:
         """Complete a save with the version just written over ``before``; return the final one."""
