@@ -262,5 +262,5 @@ class _Transfer:
                 continue
             client.record_write(draft, to, visible.winner, before if to == self.to else None)
             if source is not None:
-                client.note_moved(draft, source, to)
+                client.record_move(draft, source, to)
         client.save(draft)

@@ -200,7 +200,7 @@ class Client:
             self._table.put(read)
         return version
 
-    def note_moved(self, draft: Draft, source: Source, to: TreePath) -> None:
+    def record_move(self, draft: Draft, source: Source, to: TreePath) -> None:
         """Record that a file was just moved; an unread version stays unread at its new path."""
         self.record_removal(draft, source, to)
         if source.known:
