@@ -206,7 +206,7 @@ class Client:
         if source.known:
             self._table.put(self._new(self._file(to), Seen(source.known, ())))
 
-    def note_warned(self, unread: Mapping[TreePath, bytes]) -> None:
+    def record_warning(self, unread: Mapping[TreePath, bytes]) -> None:
         """Record that the client was warned about unread versions; see `UnreadEditError`."""
         for path, contents in unread.items():
             self._allow_deletion(self._file(path), contents)
@@ -351,7 +351,7 @@ async def warning_once(call: Call, request: Awaitable[T]) -> T:
 
         def operation(draft: Draft) -> None:
             client = Client(call, draft)
-            client.note_warned(unread)
+            client.record_warning(unread)
             client.save(draft)
 
         await await_result(call.node.repository.commit(operation, call.intent))
