@@ -192,7 +192,7 @@ class Client:
         displaced = self._displaced(path)
         # Many programs create an empty file first, and send the content later.
         if displaced is not None and version.content.size:
-            self._bring_back(draft, path, version, displaced)
+            self._restore_displaced(draft, path, version, displaced)
             displaced = None
         seen, last = self._seen(version), self._last(path)
         read = self._new(self._file(path), seen, displaced=displaced)
@@ -231,7 +231,7 @@ class Client:
         state = state_of(version, content_type=content_type, executable=executable)
         return draft.write(path, state, version.context)
 
-    def _bring_back(
+    def _restore_displaced(
         self, draft: Draft, path: TreePath, winner: Version, displaced: Displaced
     ) -> None:
         """Put displaced versions in conflict with the one that took their path."""
