@@ -21,7 +21,7 @@ from aeorsync.api.dav.clients import (
 )
 from aeorsync.api.dav.documents import DAV
 from aeorsync.api.dav.gate import Gate, require_folder_above, run_limited
-from aeorsync.api.dav.locks import LONGEST_S, Lock, Locks
+from aeorsync.api.dav.locks import MAX_TIMEOUT_S, Lock, Locks
 from aeorsync.api.dav.properties import print_lock
 from aeorsync.api.dav.saves import Client
 from aeorsync.api.web.endpoint import ID, Call, Routes
@@ -99,7 +99,7 @@ def _lock_response(call: Call, granted: Lock, *, is_new: bool | None = None) -> 
 def _read_timeout(call: Call) -> int:
     """Return for how many seconds a lock is granted."""
     found = _SECONDS.search(call.request.headers.get("timeout", ""))
-    return LONGEST_S if found is None else min(max(1, int(found[1])), LONGEST_S)
+    return MAX_TIMEOUT_S if found is None else min(max(1, int(found[1])), MAX_TIMEOUT_S)
 
 
 def _grant(call: Call, lock_info: Element, timeout_s: int, *, is_deep: bool) -> tuple[Lock, bool]:

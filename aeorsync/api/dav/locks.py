@@ -28,7 +28,7 @@ from aeorsync.errors import BadRequestError, FullError, LockedError
 from aeorsync.storage.store.notes import Notes, packed
 from aeorsync.wire.limits import KIB
 
-LONGEST_S: Final = 3600
+MAX_TIMEOUT_S: Final = 3600
 MAX_LOCKS: Final = 20_000
 MAX_PER_CALLER: Final = 2_500
 """Both limits count a lock once more for each KiB of its path and owner."""
