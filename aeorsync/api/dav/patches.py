@@ -152,7 +152,7 @@ def _mkcol_changes(body: bytes) -> list[Change]:
 async def patch(call: Call) -> Response:
     """Set and remove properties."""
     changes = await documents.read_body(call, MAX_PATCH, parse_proppatch)
-    path = await run_limited(call, partial(_pass, call))
+    path = await run_limited(call, partial(_check_proppatch, call))
     refused = {one.name: _REFUSED for one in changes if one.is_protected}
     refused |= {one.name: _WRONG for one in changes if one.is_invalid}
     if not refused:
@@ -175,7 +175,7 @@ async def patch(call: Call) -> Response:
     return dav_response(207, body=body)
 
 
-def _pass(call: Call) -> TreePath:
+def _check_proppatch(call: Call) -> TreePath:
     """Check the request and return the path to change, following a symlink."""
     with call.node.tree.view() as view:
         gate = Gate(call, view)
