@@ -50,7 +50,7 @@ _date = lru_cache(4096)(print_date)
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class PropfindRequest:
     """The properties that a PROPFIND requests."""
 
     names: tuple[str, ...] = ()  # names of properties; those beside the usual ones if ``is_usual``
@@ -58,7 +58,7 @@ class Question:
     has_values: bool = True  # whether it wants values, not only names
 
     @classmethod
-    def parse(cls, body: bytes) -> "Question":
+    def parse(cls, body: bytes) -> "PropfindRequest":
         """Read the body of a PROPFIND."""
         if not body.strip():
             return cls()
@@ -80,7 +80,7 @@ class Question:
 class Describer:
     """Serializes the rows of one response, loading locks and dead properties lazily."""
 
-    def __init__(self, call: Call, request: Question) -> None:
+    def __init__(self, call: Call, request: PropfindRequest) -> None:
         self._node = call.node
         self._caller = call.caller
         self._access = call.caller.access

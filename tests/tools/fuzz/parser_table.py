@@ -1212,7 +1212,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "PROPFIND body",
-        lambda data: well_formed(properties.Question.parse(data).names),
+        lambda data: well_formed(properties.PropfindRequest.parse(data).names),
         [
             b'<propfind xmlns="DAV:"><prop><getetag/><xml:note/><a xmlns=""/></prop></propfind>',
             (
