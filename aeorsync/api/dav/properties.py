@@ -77,7 +77,7 @@ class PropfindRequest:
         raise BadRequestError("the body asks for no properties; see RFC 4918, 9.1")
 
 
-class Describer:
+class PropertySerializer:
     """Serializes the rows of one response, loading locks and dead properties lazily."""
 
     def __init__(self, call: Call, request: PropfindRequest) -> None:

@@ -17,7 +17,7 @@ from aeorsync.api.dav import documents, resources
 from aeorsync.api.dav.clients import read_depth
 from aeorsync.api.dav.conflict_copies import find_copy, with_copies
 from aeorsync.api.dav.gate import run_limited
-from aeorsync.api.dav.properties import Describer, PropfindRequest
+from aeorsync.api.dav.properties import PropertySerializer, PropfindRequest
 from aeorsync.api.dav.resources import Resource, is_walkable, locate, parse_place
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import missing
@@ -39,7 +39,7 @@ async def respond(call: Call) -> Response:
     """Return the response to a PROPFIND; a long one is streamed."""
     depth = read_depth(call)
     request = await documents.read_body(call, MAX_BODY, PropfindRequest.parse)
-    listing = _Listing(call, Describer(call, request), depth)
+    listing = _Listing(call, PropertySerializer(call, request), depth)
     start = await run_limited(call, listing.first_page)
     call.share.take(len(start))
     if not listing.is_complete:
@@ -56,7 +56,7 @@ async def respond(call: Call) -> Response:
 class _Listing:
     """Prints the pages of one response. Blocking."""
 
-    def __init__(self, call: Call, describer: Describer, depth: int | None) -> None:
+    def __init__(self, call: Call, describer: PropertySerializer, depth: int | None) -> None:
         """List ``depth`` levels below the path of the request; None means all levels."""
         self._call = call
         self._describer = describer
