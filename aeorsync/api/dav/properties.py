@@ -40,7 +40,7 @@ _MAX_NAMES: Final = 16 * KIB
 _MAX_LOCK_TEXT: Final = 64 * KIB
 """Characters of ``lockdiscovery`` after which further locks are left out."""
 _DETAILS: Final = (f"{DAV}getcontenttype", f"{DAV}supportedlock", f"{DAV}lockdiscovery")
-"""The properties of ``allprop`` that `_usual` does not print."""
+"""The properties of ``allprop`` that `_default_properties` does not print."""
 _UNLIMITED: Final = 1 << 62
 _LAST_S: Final = 253_402_300_799
 """The last second of the year 9999."""
@@ -125,7 +125,7 @@ class PropertySerializer:
                 found[name] = dead[name]
             else:
                 lacking.append(print_name(name))
-        first = _usual(resource) if request.is_usual else ""
+        first = _default_properties(resource) if request.is_usual else ""
         return _row(resource, path, [first, *found.values()], lacking)
 
     def _dead_of(self, resource: Resource) -> Properties:
@@ -199,7 +199,7 @@ def _usual_names(resource: Resource) -> list[str]:
     return [f"{DAV}{name}" for name in names]
 
 
-def _usual(resource: Resource) -> str:
+def _default_properties(resource: Resource) -> str:
     """Serialize the default properties. This runs for every row of a large folder."""
     version = resource.version
     if version is None:
