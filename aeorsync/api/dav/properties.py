@@ -112,8 +112,8 @@ class PropertySerializer:
             texts = ((name, self._live[name](resource)) for name in details)
             found = dead | {name: print_name(name, one) for name, one in texts if one is not None}
         if not request.has_values:
-            return _row(resource, path, map(print_name, [*_usual_names(resource), *found]))
-        usual = _usual_names(resource) if request.is_usual and request.names else ()
+            return _row(resource, path, map(print_name, [*_default_names(resource), *found]))
+        usual = _default_names(resource) if request.is_usual and request.names else ()
         lacking = []
         for name in request.names:
             if name in found or name in usual:
@@ -190,7 +190,7 @@ def _row(
     return f"<D:response><D:href>{address}</D:href>{statuses or print_status(' ', FOUND)}</D:response>"
 
 
-def _usual_names(resource: Resource) -> list[str]:
+def _default_names(resource: Resource) -> list[str]:
     """Return the names of the default properties."""
     names = ["resourcetype"]
     if resource.version is not None:
