@@ -173,7 +173,7 @@ class App:
 
     async def _respond(self, scope: Scope, receive: Receive, stack: ExitStack) -> Response:
         """Return the response. ``stack`` holds the request's memory until it is sent."""
-        response = self._cors.preflight(scope) or reading.greet(scope)
+        response = self._cors.preflight(scope) or reading.respond_to_root_options(scope)
         if response is None and self._pages is not None:
             response = self._pages.respond(scope, self._gate.waiting)
         if response is not None:

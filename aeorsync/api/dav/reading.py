@@ -52,7 +52,7 @@ _FOLDER: Final = b"""<!doctype html>
 routes = Routes()
 
 
-def greet(scope: Scope) -> Response | None:
+def respond_to_root_options(scope: Scope) -> Response | None:
     """Respond to the unauthenticated OPTIONS request that Windows first sends to the root.
 
     WebDAV is advertised there only to Windows, because other clients would treat the whole host as
