@@ -68,7 +68,7 @@ def respond_to_root_options(scope: Scope) -> Response | None:
 
 
 @routes.add("OPTIONS", PATH, **DAV_ROUTE_OPTIONS)
-async def tell_methods(_call: Call) -> Response:
+async def list_methods(_call: Call) -> Response:
     """List the supported WebDAV methods and compliance classes."""
     return dav_response(200, _CLASSES)
 
