@@ -27,7 +27,7 @@ from aeorsync.api.dav.clients import (
 )
 from aeorsync.api.dav.conflict_copies import copies_of, find_copy
 from aeorsync.api.dav.gate import Gate, require_folder_above, run_limited
-from aeorsync.api.dav.resources import parse_place, refuse_symlink_above
+from aeorsync.api.dav.resources import parse_dav_path, refuse_symlink_above
 from aeorsync.api.dav.saves import Client, Source, warning_once
 from aeorsync.api.files import uploads
 from aeorsync.api.files.change_groups import prepare_if_large
@@ -289,7 +289,7 @@ def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
     """Return the path that a DELETE may remove, its `Gate.home`, and `_names_etag`."""
     with call.node.tree.view() as view:
         gate = Gate(call, view)
-        refuse_symlink_above(view, parse_place(call.raw_path), call.caller.access)
+        refuse_symlink_above(view, parse_dav_path(call.raw_path), call.caller.access)
         gate.require(gate.path, Op.DELETE, is_deep=True)
         names_etag = _names_etag(request_headers(call), gate.tags, view.sight(gate.path))
         return gate.path, gate.home(gate.path), names_etag

@@ -28,7 +28,7 @@ from aeorsync.api.dav.clients import (
 )
 from aeorsync.api.dav.conflict_copies import ConflictCopy, find_copy
 from aeorsync.api.dav.gate import Gate, require_folder_above, run_limited
-from aeorsync.api.dav.resources import parse_address, parse_place, refuse_symlink_above
+from aeorsync.api.dav.resources import parse_address, parse_dav_path, refuse_symlink_above
 from aeorsync.api.dav.saves import Client, Source, warning_once
 from aeorsync.api.files.change_groups import prepare_if_large
 from aeorsync.api.files.changes import snapshot_before_delete
@@ -168,7 +168,7 @@ class _Transfer:
             # Clients are unaware of symlinks. Editing a copied symlink would change the original.
             path = gate.path if is_move else home
             if is_move:
-                refuse_symlink_above(view, parse_place(call.raw_path), access)
+                refuse_symlink_above(view, parse_dav_path(call.raw_path), access)
                 gate.require(path, Op.UPDATE, is_deep=True)
             elif not (access.may(path, Op.READ) or access.may_enter(path)):
                 raise missing(path)

@@ -18,7 +18,7 @@ from aeorsync.api.dav.clients import read_depth
 from aeorsync.api.dav.conflict_copies import find_copy, with_copies
 from aeorsync.api.dav.gate import run_limited
 from aeorsync.api.dav.properties import PropertySerializer, PropfindRequest
-from aeorsync.api.dav.resources import Resource, is_walkable, locate, parse_place
+from aeorsync.api.dav.resources import Resource, is_walkable, locate, parse_dav_path
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import missing
 from aeorsync.core.paths import TreePath
@@ -61,7 +61,7 @@ class _Listing:
         self._call = call
         self._describer = describer
         self._depth = depth
-        self._requested = parse_place(call.raw_path)
+        self._requested = parse_dav_path(call.raw_path)
         self._folder = self._requested  # where its content is, once the first page was read
         self._is_behind_symlink = False
         self._last: TreePath | None = None

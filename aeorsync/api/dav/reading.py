@@ -20,7 +20,7 @@ from aeorsync.api.dav.clients import (
 )
 from aeorsync.api.dav.conflict_copies import find_copy
 from aeorsync.api.dav.gate import Gate
-from aeorsync.api.dav.resources import locate, parse_place
+from aeorsync.api.dav.resources import locate, parse_dav_path
 from aeorsync.api.dav.saves import Client
 from aeorsync.api.files import resolve
 from aeorsync.api.files.downloads import ReadRequest, respond_with
@@ -89,7 +89,7 @@ async def list_methods(_call: Call) -> Response:
 )
 async def get(call: Call) -> Response:
     """Download a file. For a folder, return a short page for browsers."""
-    response, read = await with_recovery(call.node, _respond, call, parse_place(call.raw_path))
+    response, read = await with_recovery(call.node, _respond, call, parse_dav_path(call.raw_path))
     if read is not None:
         call.node.files.dav_reads.add(call.caller.owner, read)
     return response

@@ -48,7 +48,7 @@ _FORMS: Final = ("NFC", "NFD")
 # Resolving paths
 
 
-def parse_place(text: str) -> TreePath:
+def parse_dav_path(text: str) -> TreePath:
     """Return the path in a URL, decoded.
 
     Raises:
@@ -68,7 +68,7 @@ def parse_address(text: str) -> TreePath:
     prefix = DAV.decode()
     if not f"{address}/".startswith(prefix):
         raise BadRequestError(f"the header names nothing below {prefix}: {text[:200]}")
-    return parse_place(paths.decode(address[len(prefix) :].encode("latin-1", "replace")))
+    return parse_dav_path(paths.decode(address[len(prefix) :].encode("latin-1", "replace")))
 
 
 def print_address(path: TreePath, *, is_folder: bool) -> str:
