@@ -22,7 +22,7 @@ from aeorsync.api.dav.dead_properties import DeadProperties, QuotaError
 from aeorsync.api.dav.documents import DAV, print_name, print_status
 from aeorsync.api.dav.gate import Gate, run_limited
 from aeorsync.api.dav.properties import EXECUTABLE, FOUND
-from aeorsync.api.dav.resources import NS_PER_S, parse_dav_path, print_address
+from aeorsync.api.dav.resources import NS_PER_S, parse_dav_path, format_href
 from aeorsync.api.web.endpoint import ID, Call, Routes
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core.auth.access import EVERYTHING, Op, missing
@@ -167,7 +167,7 @@ async def patch(call: Call) -> Response:
         for rest in [_NOT_DONE if refused else FOUND]
         for status in (FOUND, _REFUSED, _WRONG, _NOT_DONE)
     )
-    address = print_address(parse_dav_path(call.raw_path), is_folder=call.raw_path.endswith("/"))
+    address = format_href(parse_dav_path(call.raw_path), is_folder=call.raw_path.endswith("/"))
     body = (
         f'{documents.HEAD}<D:multistatus xmlns:D="DAV:">'
         f"<D:response><D:href>{address}</D:href>{statuses}</D:response></D:multistatus>"

@@ -18,7 +18,7 @@ from aeorsync.api.dav.clients import is_windows
 from aeorsync.api.dav.dead_properties import DeadProperties, Properties
 from aeorsync.api.dav.documents import DAV, parse_document, print_name, print_status
 from aeorsync.api.dav.locks import Lock, Locks
-from aeorsync.api.dav.resources import Resource, print_address, tag
+from aeorsync.api.dav.resources import Resource, format_href, tag
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import ROOT, TreePath
@@ -171,7 +171,7 @@ class PropertySerializer:
 def print_lock(lock: Lock, now_ms: int, *, with_owner: bool = True) -> str:
     """Return a lock as responses report it."""
     scope = "shared" if lock.is_shared else "exclusive"
-    root = print_address(lock.path, is_folder=False)
+    root = format_href(lock.path, is_folder=False)
     return (
         f"<D:activelock><D:locktype><D:write/></D:locktype>"
         f"<D:lockscope><D:{scope}/></D:lockscope>"
@@ -185,7 +185,7 @@ def print_lock(lock: Lock, now_ms: int, *, with_owner: bool = True) -> str:
 def _row(
     resource: Resource, path: TreePath, found: Iterable[str], lacking: Iterable[str] = ()
 ) -> str:
-    address = print_address(path, is_folder=resource.is_folder)
+    address = format_href(path, is_folder=resource.is_folder)
     statuses = print_status(found, FOUND) + print_status(lacking, _MISSING)
     return f"<D:response><D:href>{address}</D:href>{statuses or print_status(' ', FOUND)}</D:response>"
 

@@ -71,7 +71,7 @@ def parse_address(text: str) -> TreePath:
     return parse_dav_path(paths.decode(address[len(prefix) :].encode("latin-1", "replace")))
 
 
-def print_address(path: TreePath, *, is_folder: bool) -> str:
+def format_href(path: TreePath, *, is_folder: bool) -> str:
     """Return the absolute path of a URL; that of a folder ends in a slash."""
     end = "/" if is_folder and path != ROOT else ""
     return DAV.decode() + quote(path[1:]) + end

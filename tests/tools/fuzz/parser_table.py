@@ -1246,7 +1246,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         latin(resources.parse_address),
         lines("/dav/a%20b", "http://host:1/dav/c/", "/dav"),
         ("api.dav.resources:parse_address", "api.dav.resources:parse_place"),
-        lambda path: resources.print_address(path, is_folder=False).encode(),
+        lambda path: resources.format_href(path, is_folder=False).encode(),
     ),
     Parser(
         "reads of WebDAV clients",
