@@ -83,7 +83,7 @@ def locate(view: View, requested: TreePath, access: Access) -> TreePath:
         return requested
     at = ROOT
     for name in paths.to_names(requested):
-        at = _existing_form(view, join(_entered(view, at, access), name), access)
+        at = _existing_form(view, join(_follow_to_folder(view, at, access), name), access)
     return at
 
 
@@ -94,7 +94,7 @@ def symlink_above(view: View, requested: TreePath, access: Access) -> TreePath |
     at = ROOT
     for name in paths.to_names(parent(requested)):
         at = _existing_form(view, join(at, name), access)
-        if _entered(view, at, access) != at:
+        if _follow_to_folder(view, at, access) != at:
             return at
     return None
 
@@ -109,7 +109,7 @@ def refuse_symlink_above(view: View, requested: TreePath, access: Access) -> Non
         )
 
 
-def _entered(view: View, path: TreePath, access: Access) -> TreePath:
+def _follow_to_folder(view: View, path: TreePath, access: Access) -> TreePath:
     """Return the folder that a path leads to, if it is a symlink to one; else the path."""
     visible = view.sight(path)
     if visible is None or visible.winner.kind != Kind.SYMLINK:
