@@ -28,7 +28,7 @@ from aeorsync.api.dav.clients import (
 from aeorsync.api.dav.conflict_copies import copies_of, find_copy
 from aeorsync.api.dav.gate import Gate, require_folder_above, run_limited
 from aeorsync.api.dav.resources import parse_dav_path, refuse_symlink_above
-from aeorsync.api.dav.saves import Client, Source, warning_once
+from aeorsync.api.dav.saves import Client, Source, commit_or_warn_once
 from aeorsync.api.files import uploads
 from aeorsync.api.files.change_groups import prepare_if_large
 from aeorsync.api.files.changes import snapshot_before_delete
@@ -278,7 +278,7 @@ async def delete(call: Call) -> Response:
 
     await snapshot_before_delete(call, path)
     ready = await prepare_if_large(call, path, operation)
-    reply = await warning_once(
+    reply = await commit_or_warn_once(
         call, call.commit(lambda by: call.node.tree.commit(ready, by), lambda _: dav_response(204))
     )
     await clear_annotations(call, path)

@@ -29,7 +29,7 @@ from aeorsync.api.dav.clients import (
 from aeorsync.api.dav.conflict_copies import ConflictCopy, find_copy
 from aeorsync.api.dav.gate import Gate, require_folder_above, run_limited
 from aeorsync.api.dav.resources import parse_address, parse_dav_path, refuse_symlink_above
-from aeorsync.api.dav.saves import Client, Source, warning_once
+from aeorsync.api.dav.saves import Client, Source, commit_or_warn_once
 from aeorsync.api.files.change_groups import prepare_if_large
 from aeorsync.api.files.changes import snapshot_before_delete
 from aeorsync.api.request.credentials import is_forwarded
@@ -191,7 +191,7 @@ class _Transfer:
             lambda by: call.node.tree.commit(ready, by),
             lambda replaced: dav_response(204 if replaced else 201),
         )
-        return await warning_once(call, committing)
+        return await commit_or_warn_once(call, committing)
 
     def _apply(self, draft: Draft) -> bool:
         """Change a draft; return whether something was replaced."""

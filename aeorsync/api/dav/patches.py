@@ -22,7 +22,7 @@ from aeorsync.api.dav.dead_properties import DeadProperties, QuotaError
 from aeorsync.api.dav.documents import DAV, print_name, print_status
 from aeorsync.api.dav.gate import Gate, run_limited
 from aeorsync.api.dav.properties import EXECUTABLE, FOUND
-from aeorsync.api.dav.resources import NS_PER_S, parse_dav_path, format_href
+from aeorsync.api.dav.resources import NS_PER_S, format_href, parse_dav_path
 from aeorsync.api.web.endpoint import ID, Call, Routes
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core.auth.access import EVERYTHING, Op, missing

@@ -342,7 +342,7 @@ def _kept_versions(draft: Draft, path: TreePath, displaced: Displaced) -> Iterat
             yield kept
 
 
-async def warning_once(call: Call, request: Awaitable[T]) -> T:
+async def commit_or_warn_once(call: Call, request: Awaitable[T]) -> T:
     """Await a commit. If it raises `UnreadEditError`, record that, so that a retry succeeds."""
     try:
         return await request
