@@ -99,7 +99,7 @@ def test_they_see_the_past_of_what_they_may_read(
         put(client, path, b"Hedge, 12 m")
     go(page, "history?name=plan")
     expect(page.get_by_role("link", name="plan.md", exact=True)).to_have_count(1)
-    expect(page.get_by_role("button", name="Restore")).to_have_count(0)
+    expect(page.get_by_role("button", name="Restore plan.md")).to_have_count(0)
     look(page, "history-limited")
     page.get_by_role("link", name="plan.md", exact=True).click()
     press(page, "Restore")

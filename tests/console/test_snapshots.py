@@ -29,7 +29,7 @@ def test_a_snapshot_is_taken_named_renamed_and_deleted(page: Page) -> None:
     name = page.get_by_role("textbox", name="Name")
     expect(name).not_to_have_value("")
     name.fill("Before the <i>move")
-    press(page, "Create")
+    press(page.get_by_role("dialog"), "Create")
     expect(page.get_by_role("cell", name="Before the <i>move", exact=True)).to_be_visible()
     audit(page, "snapshots")
     act(page, "Before", "Rename")

@@ -132,7 +132,7 @@ export async function undo(path, before) {
   const since = await restore(path, { at: before + 1, dry_run: true });
   if (since.changed || since.unknown.length) {
     location.hash = momentLink(path, before);
-    return note(t`Files have changed since the restore. Preview what undoing it would change.`);
+    return note(t`Files have changed since the restore, so it was not undone. Review the changes.`);
   }
   const { stays, unknown } = await restore(path, { at: before });
   if (stays) throw new Error(t`Partially undone. Could not restore ${named(unknown, stays)}.`);

@@ -53,7 +53,7 @@ export async function undo(id, changed, left) {
     const touched = changed.find(([top]) => items.some(({ path }) => isIn(path, top) && !isPrivate(path)));
     if (touched) {
       location.hash = `#/snapshots/${encodeURIComponent(touched[1])}`;
-      return note(t`Files have changed since the restore. Preview what undoing it would change.`);
+      return note(t`Files have changed since the restore, so it was not undone. Review the changes.`);
     }
     after = next;
   }

@@ -94,7 +94,7 @@ function room(own, total, free) {
     h(
       "ul",
       { "aria-label": t`${size(total)} disk` },
-      legend("own", t`aeorsync data`, own),
+      legend("own", t`Node data`, own),
       legend("others", t`Other data`, others),
       legend("free", t`Free`, free),
     ),
