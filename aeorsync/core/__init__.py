@@ -1,15 +1,15 @@
-"""Defines the values and decisions of aeorsync, without any I/O, clock or chance.
+"""Value types and decision logic of aeorsync, free of I/O, clocks and randomness.
 
-Begin with `versions`, then `merge`: all other packages are built on these two.
+Read `versions` first, then `merge`. All other packages are built on these two modules.
 
-    versions, merge     versions of a path with their causal history; joining them, and conflicts
-    paths, globs        the normal form of a path; patterns over paths
-    protection          which paths are one object for key rules, policies and peer filters
-    chunks              cutting files into chunks; lists of chunks; deltas
+    versions, merge     versions of a path with their causal history; merging and conflicts
+    paths, globs        path normalization; path patterns
+    protection          which paths are equivalent for key rules, policies and peer filters
+    chunks              file chunking; chunk manifests; deltas
     tree                the Merkle tree that maps all paths to their versions
-    replication         what nodes remember of each other; when deletions may be forgotten
+    replication         the state that nodes keep about peers; when tombstones may be dropped
     auth                users, API keys, tokens and access rules
-    reconcile           the decision of the folder client about one path
+    reconcile           how the folder client decides what to do with a path
 
-Input that is refused raises `BadRequestError`, unless a function names another error.
+Invalid input raises `BadRequestError`, unless a function documents another error.
 """

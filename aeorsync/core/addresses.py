@@ -1,4 +1,4 @@
-"""Parses what says where a node is: its base URL, or a service whose SRV records name hosts."""
+"""Parses node addresses: base URLs, and DNS services whose SRV records list hosts."""
 
 import re
 from typing import Final
@@ -9,10 +9,10 @@ import msgspec
 from aeorsync.errors import BadRequestError
 
 PORT: Final = 6830
-"""The port of a node of which nothing else was said."""
+"""The default port of a node."""
 _MAX_ADDRESS: Final = 2048
 _WEB: Final = {"ws": "http", "wss": "https"}
-"""Schemes of WebSockets, by which other servers name their nodes, and what they are here."""
+"""Maps WebSocket schemes, which other servers use in node addresses, to HTTP schemes."""
 
 
 _ASKED: Final = re.compile(
@@ -41,10 +41,10 @@ def parse_address(text: str) -> str:
 
 
 def complete(text: str, scheme: str = "http") -> str:
-    """Return the URL that a person means by a host, perhaps with a port, or by a URL.
+    """Expand a user-supplied host, host and port, or URL to a full URL.
 
-    Such as ``192.168.1.2``, ``nas:6830`` or ``wss://nas:6830``; it is not checked. ``scheme`` is
-    added if it has none.
+    Examples are ``192.168.1.2``, ``nas:6830`` and ``wss://nas:6830``. The result is not validated.
+    ``scheme`` is added if the text has no scheme.
     """
     before, mark, rest = text.partition("://")
     if mark:
@@ -52,15 +52,15 @@ def complete(text: str, scheme: str = "http") -> str:
     try:
         has_port = urlsplit(f"//{text}").port is not None
     except ValueError:
-        has_port = True  # the URL is refused for it
+        has_port = True  # validation rejects the URL later
     return f"{scheme}://{text}" if has_port else f"{scheme}://{text}:{PORT}"
 
 
 def brief(address: str) -> str:
-    """Return what a person types for a base URL: the host, and the port if it is unusual.
+    """Return the short form of a base URL: the host, plus the port if not the default.
 
-    `complete` understands that. Who gets it has to find out whether the node speaks HTTPS. A URL
-    without a port, as of a proxy, stays whole.
+    `expand_address` accepts the short form. The recipient has to detect whether the node uses
+    HTTPS. A URL without a port, such as that of a proxy, is returned unchanged.
     """
     parts = urlsplit(address)
     if parts.port is None:
@@ -92,10 +92,10 @@ def _printed(scheme: str, host: str, port: int | None) -> str:
 
 
 class Service(msgspec.Struct, frozen=True):
-    """A service to ask for."""
+    """A DNS service to look up."""
 
     name: str  # name of its SRV records
-    # IP address of the name server to ask; None for those of this machine.
+    # IP address of the name server to query, or None for the system's name servers.
     server: str | None = None
     port: int = 53
 

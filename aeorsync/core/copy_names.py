@@ -1,8 +1,9 @@
 """Names of conflict copies: ``report (conflict 3f2a09 2026-11-21 15-04-05).txt``.
 
-A copy shows a version that readers do not see, beside the one they see. Its name contains a short
-hash of that version's id, and the time (UTC) when a node accepted it, so every folder gives it the
-same name. If the name is taken, it gets a number; if it is too long, its stem is cut. Pure.
+A conflict copy holds a losing version and is placed next to the winning version. Its name contains
+a short hash of the version id and the time (UTC) at which a node accepted the version, so every
+synced folder uses the same name. A number is appended if the name is taken. The stem is truncated
+if the name is too long. All functions are pure.
 """
 
 import re
@@ -24,10 +25,10 @@ _MARK: Final = re.compile(
 
 
 def copy_name(name: str, version: str, updated_ms: int, taken: Container[str] = ()) -> str:
-    """Return the name of the copy that shows a version of the file ``name``.
+    """Return the name of the conflict copy for a version of the file ``name``.
 
-    ``name`` is the last component of the path; a node accepted the version at ``updated_ms``.
-    Names that are ``taken`` are not used.
+    ``name`` is the last component of the path. ``updated_ms`` is the time at which a node accepted
+    the version. Names in ``taken`` are skipped.
     """
     stem, suffix = _split(name)
     day = datetime.fromtimestamp(min(max(updated_ms, 0), _MAX_MS) // 1000, UTC)
@@ -38,18 +39,18 @@ def copy_name(name: str, version: str, updated_ms: int, taken: Container[str] = 
 
 
 def numbered(name: str, taken: Container[str], mark: str = " {}") -> str:
-    """Return a name with the first number from 2 on that makes it free: ``plan 2.txt``.
+    """Return the name with the lowest free number, starting at 2: ``plan 2.txt``.
 
-    ``mark`` says how the number is written.
+    ``mark`` is the format string for the number.
     """
     names = (_with_number(name, number, mark) for number in count(2))
     return next(one for one in names if one not in taken)
 
 
 def numbered_quickly(name: str, taken: Container[str], mark: str = " {}") -> str:
-    """Return a free name like `numbered`, with few lookups however many numbers are taken.
+    """Return a free name like `numbered`, using a logarithmic number of lookups.
 
-    Beyond `_FEW_NUMBERS` it may pass over a gap.
+    Above `_FEW_NUMBERS`, the search may skip free numbers.
     """
 
     def is_free(number: int) -> bool:
@@ -72,12 +73,12 @@ def _with_number(name: str, number: int, mark: str) -> str:
 
 
 def looks_like_copy(name: str) -> bool:
-    """Whether a name has the form of a copy's; only its content tells whether it is one."""
+    """Whether a name has the form of a conflict copy. Only the content can confirm it."""
     return _MARK.search(name) is not None
 
 
 def may_show(name: str, original: str) -> bool:
-    """Whether a name has the form of a copy of the file ``original``."""
+    """Whether a name has the form of a conflict copy of the file ``original``."""
     found = _MARK.search(name)
     if found is None:
         return False
@@ -89,12 +90,12 @@ def may_show(name: str, original: str) -> bool:
 
 
 def original_of(name: str) -> str:
-    """Return the name of the file that a copy belongs to, or what is left of it in a long name."""
+    """Return the original file name of a conflict copy. A long name stays truncated."""
     return _MARK.sub("", name)
 
 
 def _split(name: str) -> tuple[str, str]:
-    """Return stem and suffix; a leading dot begins no suffix, nor does one far from the end."""
+    """Return the stem and suffix. A leading dot or a dot far from the end starts no suffix."""
     stem, dot, suffix = name.rpartition(".")
     if not stem.strip(".") or len(suffix.encode()) > _MAX_SUFFIX:
         return name, ""
@@ -102,7 +103,7 @@ def _split(name: str) -> tuple[str, str]:
 
 
 def _first_free(stem: str, tails: Iterable[str], taken: Container[str]) -> str:
-    """Return the first name that is free; its stem is cut so that its tail fits."""
+    """Return the first free name, truncating the stem so that the tail fits."""
     raw = stem.encode()
     names = (
         raw[: max(MAX_NAME - len(tail.encode()), 0)].decode(errors="ignore") + tail

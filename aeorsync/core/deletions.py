@@ -1,26 +1,29 @@
-"""Decides whether a version that is missing in a folder was deleted there.
+"""Decides whether a version that is missing from a synced folder was deleted there.
 
-Absence is not an act: a disk may not be mounted, a listing may lack names, a key may see less than
-before, a copy may be older than what it is compared with. A version counts as deleted only if all
-of this holds. Else it is *not seen*: nothing goes, and what is there counts as new.
+A missing file does not prove a deletion. A disk may be unmounted, a listing may be incomplete, a
+key may have lost access, or a copy may be older than the state it is compared with. A version
+counts as deleted only if all conditions below hold. Otherwise it is *unseen*: nothing is deleted,
+and existing files are treated as new.
 
-    place      it is missing where it was seen before. Where a folder, a disk in it, its records or
-               the server is another one, or was put back, the client forgets what was agreed
-               (`folder.observe`), and what is not agreed is never missing
-    question   everything there was read, and the name itself was asked for (`folder.scan.scan`)
-    version    what would go on the server is the very version that was here, not one like it
+    location   The file is missing from the location where it was seen before. If the folder, a
+               disk in it, its ledger or the server was replaced or restored, the client discards
+               the synced state (`folder.observe`). A path without synced state is never missing.
+    lookup     The whole directory was read and the name itself was looked up (`folder.scan.scan`).
+    version    The version to delete on the server is exactly the version that existed locally.
 
-`folder.plan` asks `is_deletion` before it deletes anything on a server. Whoever deletes a conflict
-copy gives up the one version that it names, so for these the scan's question is enough. What is
-missing on a server is a deletion here only if the server knows of it (`folder.observe.unseen`);
-between nodes, `core.replication.deleted_elsewhere` decides, and `core.lost_bytes` about bytes.
+`folder.plan` calls `is_deletion` before it deletes anything on a server. Deleting a conflict copy
+discards only the version that the copy names, so the lookup condition is sufficient for conflict
+copies. A file that is missing on a server is deleted locally only if the server knows of the
+deletion (`folder.observe.unseen`). Between nodes, `core.replication.deleted_elsewhere` decides for
+versions and `core.lost_bytes` for file content.
 """
 
 
 def is_deletion(*, was_asked_for: bool, is_same_version: bool) -> bool:
-    """Whether somebody has deleted a version that was agreed on; if not, it is only not seen.
+    """Whether a synced version was deleted, as opposed to merely unseen.
 
-    ``was_asked_for`` says whether its folder was read to the end, and asked for the name itself.
-    ``is_same_version`` says whether the version that would go elsewhere is the one that was here.
+    ``was_asked_for`` is true if the directory was read completely and the name itself was looked
+    up. ``is_same_version`` is true if the remote version to delete is the version that existed
+    locally.
     """
     return was_asked_for and is_same_version

@@ -1,14 +1,15 @@
-"""Says in the name of a version who wrote it.
+"""Encodes the author of a version in its dot.
 
-The second half of a dot is a number of 64 bits, in new versions of two parts:
+The second half of a dot is a 64-bit number. In new versions it has two parts:
 
-    number of the write in its incarnation (32 bits)   mark of the API key (32 bits)
+    write counter of the incarnation (32 bits)   mark of the API key (32 bits)
 
-Nodes only ask which of two such numbers of one incarnation is higher, and the upper part decides
-that. So nodes older than this feature need not know of the lower part; they count 1, 2, 3, ... A
-version costs no further field, record or write for its author, and no comparison sees the author.
+Nodes only compare two such numbers of the same incarnation, and the upper part decides the
+comparison. Nodes that predate this feature therefore need not know about the lower part. They
+count 1, 2, 3, ... Recording the author needs no extra field, record or write, and the author never
+affects a comparison.
 
-The *mark* of a key is the first 8 hex digits of its id; 0 stands for nobody.
+The *mark* of a key is the first 8 hex digits of its id. The mark 0 means no author.
 """
 
 from typing import Final
@@ -18,7 +19,7 @@ NOBODY: Final = 0
 _BITS: Final = 32
 _MARKS: Final = (1 << _BITS) - 1
 LAST: Final = _MARKS << _BITS
-"""An incarnation that has come to this number is full."""
+"""An incarnation that has reached this number is exhausted."""
 
 
 def mark_of(key_id: UUID) -> int:
@@ -32,7 +33,7 @@ def following(n: int, mark: int) -> int:
 
 
 def count(n: int) -> int:
-    """Return how many numbers came before ``n``; authors make no difference."""
+    """Return how many numbers precede ``n``, ignoring authors."""
     return n >> _BITS
 
 
@@ -42,5 +43,5 @@ def author(n: int) -> int:
 
 
 def is_ahead(seen: int, n: int) -> bool:
-    """Whether ``seen`` is a number that whoever counted up to ``n`` has not given out."""
+    """Whether ``seen`` was never issued by a writer whose counter is at ``n``."""
     return seen > n or (seen != n and seen >> _BITS == n >> _BITS)

@@ -1,16 +1,16 @@
-"""Makes and reads the ETag of a path, which tells what its reader has seen.
+"""Creates and parses ETags, which record the versions of a path that a client has seen.
 
-An ETag contains the version vector of the entry it was read from. A client that sends it with a
-later write (in ``If-Match``, or as the base) thereby states what it had seen. The server needs no
-table for this, and any node of the cluster can read the ETag.
+An ETag contains the version vector of the entry it was read from. A client sends it with a later
+write (in ``If-Match``, or as the base) to state which versions it has seen. The server needs no
+table for this, and any node of the cluster can parse the ETag.
 
     etag = base64url( vector ‖ tag )            no padding
     vector = msgpack array of [incarnation, n]  strictly ascending incarnations
     tag = first 8 bytes of BLAKE3(key = secret, path ‖ NUL ‖ vector)
 
-*Not forgeable*: a client with a made-up vector could claim to have seen versions that it never
-read, and so replace them. A tag of 64 bits is enough against guessing over HTTP. *Bound to its
-path*: an ETag is valid for one path only, so it tells nothing about paths its bearer may not read.
+*Unforgeable*: with a forged vector, a client could claim to have seen versions that it never read,
+and overwrite them. A 64-bit tag is sufficient against guessing over HTTP. *Bound to its path*: an
+ETag is valid for one path only, so it reveals nothing about paths that its holder may not read.
 """
 
 import base64
@@ -47,7 +47,7 @@ def make_etag(secret: bytes, path: str, vector: Vector) -> str:
 
 def read_etag(secret: bytes, path: str, text: str) -> Vector | None:
     """Return the vector in an ETag; None for any text that is not an ETag of ``path``."""
-    # A remainder of one character spells no byte.
+    # Base64 text with one leftover character is invalid.
     if len(text) > MAX_SEAL or len(text) % 4 == 1 or not _FORM.match(text):
         return None
     raw = _from_text(text)
@@ -63,7 +63,7 @@ def read_etag(secret: bytes, path: str, text: str) -> Vector | None:
 
 
 def cover_the_same(one: str, other: str) -> bool:
-    """Whether two ETags contain the same vector, whatever secrets they were made with."""
+    """Whether two ETags contain the same vector, regardless of their secrets."""
     if not all(len(text) % 4 != 1 and _FORM.match(text) for text in (one, other)):
         return False
     return _from_text(one)[:-TAG_SIZE] == _from_text(other)[:-TAG_SIZE]

@@ -43,16 +43,16 @@ MAX_ALTERNATIVES = 256
 MAX_EXPANDED = 4096  # symbols of one glob, braces expanded
 MAX_EXPANDED_ALL = 16_384  # symbols of a set; hostile ones cost 0.1 ms each byte of a path
 
-MAX_WEIGHT = 4096  # of globs that anybody may state; the worst take 1 ms for a path of 250 bytes
+MAX_WEIGHT = 4096  # limit for user-supplied globs; worst case 1 ms for a 250-byte path
 _LOOSE = 64
-"""Weight of a `?` or of brackets behind a star: each may double the states that RE2 has."""
+"""Weight of a `?` or of brackets after a star. Each may double the number of RE2 states."""
 
 _SLASH, _STAR, _STARS = b"/", b"*", b"**"
 _ONE_BYTE = b"[^/]"
 _SEGMENT_RUN, _ANYTHING, _SEGMENTS = b"[^/]*", b".*", b"(?:.*/)?"
 
 _FIXED = re.compile(r"(?:/(?:[^*?\[{\\/]|\\[^/])*+(?=/|\Z))+")
-"""Whole names without a wildcard, from the root on."""
+"""Matches the leading path segments that contain no wildcard."""
 _SPECIAL = frozenset("\\*?[]{}!")
 _ESCAPE = re.compile(r"\\(.)", re.DOTALL)
 
@@ -69,21 +69,21 @@ class _Pattern(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Glob:
-    """One pattern."""
+    """A parsed glob pattern."""
 
     text: str
-    is_negated: bool = field(repr=False)  # whether it matches what its expression does not
+    is_negated: bool = field(repr=False)  # whether the result of the expression is inverted
     expression: bytes = field(repr=False)  # regular expression over bytes
     size: int = field(repr=False)  # symbols in all alternatives together
     weight: int = field(repr=False)  # how long matching may take; see `MAX_WEIGHT`
-    # Whether its expression matches no path there can be: those begin with a slash, and neither
-    # end in one nor have two in a row.
+    # Whether the expression cannot match any valid path. Valid paths begin with a slash, do not
+    # end in a slash and have no consecutive slashes.
     is_vain: bool = field(repr=False)
     _pattern: _Pattern = field(repr=False, compare=False)
 
     @classmethod
     def parse(cls, text: str) -> "Glob":
-        """Return the glob that ``text`` spells."""
+        """Parse ``text`` as a glob."""
         try:
             raw = text.encode()
         except UnicodeEncodeError as error:
@@ -108,7 +108,7 @@ class Glob:
         return (self._pattern.fullmatch(path.encode()) is None) is self.is_negated
 
     def outlines(self) -> list[bytes]:
-        """Return what its expression matches, with a NUL for each part that is not fixed."""
+        """Return a template for each alternative, with a NUL in place of each wildcard."""
         return [_outline(symbols) for symbols in _alternatives(self.text.encode().lstrip(b"!"))]
 
 
@@ -124,12 +124,12 @@ def escape(path: str) -> str:
 
 
 def is_one_path(text: str) -> bool:
-    """Whether a glob has no wildcard; an escaped sign is none."""
+    """Whether a glob has no wildcard. Escaped characters are not wildcards."""
     return _FIXED.fullmatch(text) is not None
 
 
 def parse_stated(text: str) -> Glob:
-    """Return the glob in a rule or setting, after checking that it can match a path."""
+    """Parse a glob from a rule or setting, and check that it can match a path."""
     glob = Glob.parse(text)
     if not glob.is_vain:
         return glob
@@ -147,7 +147,7 @@ def parse_stated(text: str) -> Glob:
 
 
 def require_light(globs: Iterable[Glob]) -> None:
-    """Check globs that somebody states for a question or a key of their own."""
+    """Reject user-supplied globs for a query or key if they are too expensive to match."""
     if sum(glob.weight for glob in globs) > MAX_WEIGHT:
         raise BadRequestError(
             "it would take too long to match: use fewer ? and brackets behind stars, and fewer"
@@ -164,7 +164,7 @@ class Globs:
 
     @classmethod
     def parse(cls, texts: Iterable[str]) -> "Globs":
-        """Return the set of the globs that ``texts`` spell."""
+        """Parse ``texts`` as a set of globs."""
         globs: list[Glob] = []
         for text in texts:
             globs.append(Glob.parse(text))
@@ -264,7 +264,7 @@ class _Reader:
         return self._text[self._at : self._at + 1]
 
     def _next(self) -> bytes:
-        """Take one byte; a glob that ends here has an open bracket, brace or escape."""
+        """Consume one byte. Input that ends here has an unclosed bracket, brace or escape."""
         if self._at >= len(self._text):
             raise BadRequestError("A glob ends within brackets, braces or an escape.")
         self._at += 1
@@ -272,7 +272,7 @@ class _Reader:
 
 
 def _literal(byte: bytes) -> bytes:
-    # A slash stays one symbol however it is written: segments end at it.
+    # A slash is always the same symbol, even if escaped, because it separates segments.
     return _SLASH if byte == _SLASH else b"\\x%02x" % byte[0]
 
 
@@ -310,7 +310,7 @@ def _translate(symbols: _Symbols) -> bytes:
             parts.append(_ANYTHING)
         elif symbol == _STARS and before in ([], [_SLASH]) and after == [_SLASH]:
             parts.append(_SEGMENTS)
-            at += 1  # the slash is part of the expression: with no segment there is none
+            at += 1  # the expression includes the slash, so zero segments match no slash
         elif symbol in {_STAR, _STARS}:
             parts.append(_SEGMENT_RUN)
         else:
@@ -320,7 +320,7 @@ def _translate(symbols: _Symbols) -> bytes:
 
 def _outline(symbols: _Symbols) -> bytes:
     above, slash, name = b"".join(map(_fixed, symbols)).rpartition(_SLASH)
-    # Two stars at the end stand for slashes, too.
+    # A trailing `**` also matches slashes.
     return above + slash + (b"\0" if symbols[-1:] == [_STARS] else name)
 
 
@@ -331,7 +331,7 @@ def _fixed(symbol: bytes) -> bytes:
 
 
 def _weight(symbols: _Symbols) -> int:
-    """Return how much may follow a star, where it is not known how far that went."""
+    """Return the matching cost of the symbols that follow a star."""
     weight, star = 0, b""
     for symbol in symbols:
         if symbol in {_STAR, _STARS}:
@@ -362,10 +362,10 @@ _MAX_SHOWN = 100
 
 
 class Filter(msgspec.Struct, frozen=True):
-    """Decides by two lists of globs which paths pass."""
+    """A path filter with a list of included globs and a list of excluded globs."""
 
     included: Globs | None = None  # only paths that match one of these pass; None for all paths
-    # Paths that match one of these do not pass; None for no exception.
+    # Paths that match one of these globs are rejected. None excludes nothing.
     excluded: Globs | None = None
     start_ms: int | None = None  # start time of the link, see `core.start_times`; None without one
     excluded_in_nfc: Globs | None = None  # `excluded` in composed form, without negated globs
@@ -397,14 +397,14 @@ class Filter(msgspec.Struct, frozen=True):
         return in_nfc is None or path.isascii() or not in_nfc.matches(composed(path))
 
     def beginnings(self) -> list[bytes]:
-        """Return some bytes, with one of which each path that passes begins."""
+        """Return prefixes such that every accepted path starts with one of them."""
         if self.included is None or any(glob.is_negated for glob in self.included.globs):
             return [b""]
         outlines = (outline for glob in self.included.globs for outline in glob.outlines())
         return [outline.partition(b"\0")[0] for outline in outlines]
 
     def leads_through(self, folder: str) -> bool:
-        """Whether something is named below a folder, and so passes though the folder does not."""
+        """Whether an included glob names a path below a folder, even if the folder is rejected."""
         globs = () if self.included is None else self.included.globs
         inside = folder.encode() + b"/"
         return any(
@@ -424,11 +424,12 @@ def _in_nfc(texts: Sequence[str]) -> Globs | None:
 
 
 def read_globs(stated: Sequence[str]) -> tuple[str, ...]:
-    """Return the globs that a user stated for a link, after checking them.
+    """Validate and return the globs that a user supplied for a peer connection.
 
-    A path without any wildcard means the file, or the folder and all that is in it.
+    A path without a wildcard means the file, or the folder and all its contents.
 
-    Raises `BadRequestError` if one cannot be parsed, or no path can match it; the text says which.
+    Raises `BadRequestError` if a glob cannot be parsed or cannot match any path. The message names
+    the glob.
     """
     found: list[str] = []
     for text in stated:
@@ -437,7 +438,8 @@ def read_globs(stated: Sequence[str]) -> tuple[str, ...]:
         except BadRequestError as error:
             raise BadRequestError(f"{text[:_MAX_SHOWN]!r}: {error.message}") from error
         found.append(text)
-        # Only programs escape a hyphen (`paths.literal`), and they ask for what is inside apart.
+        # Only programs escape a hyphen (`paths.literal`), and they request folder contents
+        # separately.
         if is_one_path(text) and "\\-" not in text:
             found.append(f"{text.rstrip('/')}/**")
     return tuple(dict.fromkeys(found))

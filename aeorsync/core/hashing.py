@@ -26,20 +26,20 @@ _SHORT = 32 * 1024
 
 
 def chunk_id(data: Buffer) -> Hash:
-    """Return the name of a chunk."""
+    """Return the id of a chunk."""
     if len(data) <= _SHORT:
-        # One call less, which is worth more than the copy.
+        # For short chunks, copying is cheaper than a second call.
         return blake3(b"chunk:" + data).digest()
     return blake3(b"chunk:").update(data).digest()
 
 
 def content_hash(data: Buffer) -> Hash:
-    """Return the hash of a whole file that is in memory; for a longer one see `hasher`."""
+    """Return the hash of a whole file in memory. Use `hasher` for larger files."""
     return blake3(data).digest()
 
 
 def hasher() -> blake3:
-    """Return an empty hasher: ``update`` it with a file's bytes, then ``digest`` is as above."""
+    """Return an incremental hasher whose ``digest`` equals `content_hash` of its input."""
     return blake3()
 
 
@@ -58,12 +58,12 @@ def symlink_identity(path: str, target: str) -> Hash:
 
 
 def node_id(body: Buffer) -> Hash:
-    """Return the name of a tree node."""
+    """Return the id of a tree node."""
     return blake3(b"node:").update(body).digest()
 
 
 def parse_hash(text: str) -> Hash:
-    """Return the hash that ``text`` spells in 64 hex digits."""
+    """Parse a hash from 64 hex digits."""
     try:
         name = bytes.fromhex(text)
     except ValueError:
@@ -75,7 +75,7 @@ def parse_hash(text: str) -> Hash:
 
 
 def parse_ids(data: bytes) -> list[Hash]:
-    """Return the hashes that stand in ``data`` one after another, as raw bytes."""
+    """Split concatenated raw hashes into a list."""
     if len(data) % HASH_SIZE:
         raise BadRequestError(f"this is not a whole number of {HASH_SIZE}-byte ids")
     return [data[at : at + HASH_SIZE] for at in range(0, len(data), HASH_SIZE)]

@@ -12,7 +12,7 @@ TICK_BITS = 16
 MAX_STAMP = 2**63 - 1
 MAX_AHEAD_MS = 30_000
 EARLIEST_MS = 1_796_083_200_000
-"""December 2026. A clock that shows less is wrong: this program is younger than that."""
+"""December 2026. An earlier clock reading is wrong, because it predates this program."""
 
 
 def make_stamp(wall_ms: int, tick: int = 0) -> int:
@@ -42,8 +42,8 @@ def is_too_far_ahead(stamp: int, wall_ms: int) -> bool:
 
 
 def observe(last: int, remote: int) -> int:
-    """Return what ``last`` becomes when a stamp of another node is accepted.
+    """Return the new value of ``last`` after accepting a stamp from another node.
 
-    The caller has refused stamps that are `is_too_far_ahead`.
+    The caller must already have rejected stamps for which `is_too_far_ahead` is true.
     """
     return max(last, remote)
