@@ -282,22 +282,22 @@ def _alternatives(body: bytes) -> list[_Symbols]:
 
 def _expand(sequence: _Sequence) -> list[_Symbols]:
     """Return every sequence of symbols that the braces of ``sequence`` allow."""
-    ways: list[_Symbols] = [[]]
+    expansions: list[_Symbols] = [[]]
     for item in sequence:
         tails = (
             [tail for alternative in item.alternatives for tail in _expand(alternative)]
             if isinstance(item, _Choice)
             else [[item]]
         )
-        count = len(ways) * len(tails)
-        size = len(tails) * sum(map(len, ways)) + len(ways) * sum(map(len, tails))
+        count = len(expansions) * len(tails)
+        size = len(tails) * sum(map(len, expansions)) + len(expansions) * sum(map(len, tails))
         if count > MAX_ALTERNATIVES or size > MAX_EXPANDED:
             raise BadRequestError("The braces of a glob stand for too many alternatives.")
         if count == 1:
-            ways[0] += tails[0]
+            expansions[0] += tails[0]
         else:
-            ways = [head + tail for head in ways for tail in tails]
-    return ways
+            expansions = [head + tail for head in expansions for tail in tails]
+    return expansions
 
 
 def _translate(symbols: _Symbols) -> bytes:
