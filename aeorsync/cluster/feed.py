@@ -85,7 +85,7 @@ class ReaderFilter(msgspec.Struct, frozen=True):
         """Return the key prefixes to list, in tree order; none is a prefix of another."""
         if self.shows_system or not self.given.is_everything:
             return [b""]  # a peer also needs system records and the hidden-change flag
-        keys = (one[1:].replace(b"/", b"\0").rstrip(b"\0") for one in self.wanted.beginnings())
+        keys = (one[1:].replace(b"/", b"\0").rstrip(b"\0") for one in self.wanted.path_prefixes())
         found: list[bytes] = []
         for key in sorted(keys):
             if not found or not key.startswith(found[-1]):

@@ -396,7 +396,7 @@ class Filter(msgspec.Struct, frozen=True):
         in_nfc = self.excluded_in_nfc
         return in_nfc is None or path.isascii() or not in_nfc.matches(composed(path))
 
-    def beginnings(self) -> list[bytes]:
+    def path_prefixes(self) -> list[bytes]:
         """Return prefixes such that every accepted path starts with one of them."""
         if self.included is None or any(glob.is_negated for glob in self.included.globs):
             return [b""]
