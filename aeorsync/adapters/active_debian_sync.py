@@ -20,7 +20,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.on_demand import TriggerReport
 from aeorsync.cluster.peers.records import PeerState
-from aeorsync.core.addresses import PORT, complete
+from aeorsync.core.addresses import PORT, expand_address
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
 from aeorsync.runtime import bridge
 from aeorsync.storage.records.sync_history import (
@@ -367,7 +367,7 @@ async def add_node(call: Call) -> Json[Outcome]:
     request = await call.body(NodeRequest)
     if not (request.name and request.address):
         raise BadRequestError("Name and address are required")
-    member, address = call.node.member, complete(request.address)
+    member, address = call.node.member, expand_address(request.address)
     known = await _find(call.node, request.name)
     if known is None:
         await member.add_peer(address, PeerTerms(label=request.name, enabled=request.enabled))

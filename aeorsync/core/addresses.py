@@ -40,7 +40,7 @@ def parse_address(text: str) -> str:
     return _printed(parts.scheme, host, port)
 
 
-def complete(text: str, scheme: str = "http") -> str:
+def expand_address(text: str, scheme: str = "http") -> str:
     """Expand a user-supplied host, host and port, or URL to a full URL.
 
     Examples are ``192.168.1.2``, ``nas:6830`` and ``wss://nas:6830``. The result is not validated.

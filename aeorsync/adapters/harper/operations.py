@@ -38,7 +38,7 @@ from aeorsync.api.request.credentials import read_password
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.cluster.peers.records import Direction, PeerState
-from aeorsync.core.addresses import complete, parse_address
+from aeorsync.core.addresses import expand_address, parse_address
 from aeorsync.core.auth.serials import parse_serial
 from aeorsync.core.hlc import wall_ms
 from aeorsync.core.replication.peer_state import LinkState
@@ -322,7 +322,7 @@ def _host_and_port(address: str) -> tuple[str | None, int]:
 def _address(call: Call, route: AnyRoute) -> str:
     """Return the base URL that a route stands for."""
     if isinstance(route, str):
-        return parse_address(complete(route, scheme_of(call)))
+        return parse_address(expand_address(route, scheme_of(call)))
     host = f"[{route.hostname}]" if ":" in route.hostname else route.hostname
     return parse_address(f"{scheme_of(call)}://{host}:{route.port}")
 

@@ -20,7 +20,7 @@ from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles, pee
 from aeorsync.cli.output.text import count
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.settings import Exit, Target
-from aeorsync.core.addresses import complete
+from aeorsync.core.addresses import expand_address
 from aeorsync.core.globs import read_globs
 from aeorsync.errors import BadRequestError
 
@@ -152,7 +152,7 @@ def add(
 def add_peer(caller: Caller, address: str, terms: PeerOptions) -> Reply:
     """Add a peer connection. A bare ``host:port`` gets the scheme of the calling node."""
     if ":" in address:  # a mere word may be the name of a node
-        address = complete(address, urlsplit(caller.node.url).scheme)
+        address = expand_address(address, urlsplit(caller.node.url).scheme)
     return caller.request("POST", "/sync/peers", {"address": address, **terms.given()})
 
 

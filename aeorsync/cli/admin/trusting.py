@@ -20,7 +20,7 @@ from aeorsync.config import values
 from aeorsync.config.profiles import Profiles
 from aeorsync.config.settings import Exit, Target
 from aeorsync.config.target import expected_fingerprint
-from aeorsync.core.addresses import PORT, complete, is_weaker
+from aeorsync.core.addresses import PORT, expand_address, is_weaker
 from aeorsync.core.auth.codes import Code
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import (
@@ -127,7 +127,7 @@ def redeem(address: str, code: Code) -> RedeemedCode:
     """
     schemes = ("https", "http") if "://" not in address else ("",)
     urls = [
-        values.parse_url(values.RawValue(complete(address, one), "ADDRESS")) for one in schemes
+        values.parse_url(values.RawValue(expand_address(address, one), "ADDRESS")) for one in schemes
     ]
     return asyncio.run(_redeemed(urls, code))
 

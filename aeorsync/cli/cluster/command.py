@@ -27,7 +27,7 @@ from aeorsync.cli.undo_commands import node_command
 from aeorsync.config import values
 from aeorsync.config.settings import Exit, Profiles, Target, target
 from aeorsync.config.target import FINGERPRINT_VARIABLE, expected_fingerprint, join_key
-from aeorsync.core.addresses import complete
+from aeorsync.core.addresses import expand_address
 from aeorsync.errors import AeorError, NotFoundError, UnavailableError
 from aeorsync.runtime.redact import printable
 
@@ -329,7 +329,7 @@ push.command("records", help="Push changes to peers now, like aeorsync peers pus
 def _url(address: str, node: Target) -> str:
     """Return the URL of another node; ``host:port`` gets the scheme by which ``node`` is asked."""
     return values.parse_url(
-        values.RawValue(complete(address, node.url.partition(":")[0]), "ADDRESS")
+        values.RawValue(expand_address(address, node.url.partition(":")[0]), "ADDRESS")
     )
 
 
