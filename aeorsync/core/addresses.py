@@ -56,7 +56,7 @@ def expand_address(text: str, scheme: str = "http") -> str:
     return f"{scheme}://{text}" if has_port else f"{scheme}://{text}:{PORT}"
 
 
-def brief(address: str) -> str:
+def shorten_address(address: str) -> str:
     """Return the short form of a base URL: the host, plus the port if not the default.
 
     `expand_address` accepts the short form. The recipient has to detect whether the node uses

@@ -24,7 +24,7 @@ from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.json_body import parse_body
 from aeorsync.core import dots, paths
-from aeorsync.core.addresses import brief, expand_address, parse_address, seen_as
+from aeorsync.core.addresses import shorten_address, expand_address, parse_address, seen_as
 from aeorsync.core.auth import delegation, tokens
 from aeorsync.core.auth.access import Op, rules_inside
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
@@ -362,4 +362,4 @@ def _command(url: str, made: Invitation) -> str:
         return f"aeorsync start{tls} --join {shlex.quote(url)} --join-token {made.code}"
     # Never suggest a hidden folder such as ~/.ssh, whose contents the guest's programs trust.
     name = local_name(made.terms.path).lstrip(".") or local_name(paths.ROOT)
-    return f"aeorsync accept {shlex.quote(brief(url))} {made.code} ~/{shlex.quote(name)}"
+    return f"aeorsync accept {shlex.quote(shorten_address(url))} {made.code} ~/{shlex.quote(name)}"
