@@ -69,7 +69,7 @@ def shorten_address(address: str) -> str:
     return _printed("", parts.hostname or "", port).removeprefix("://")
 
 
-def seen_as(address: str, host: str) -> str:
+def replace_host(address: str, host: str) -> str:
     """Return ``address`` with its host replaced by ``host``."""
     parts = urlsplit(address)
     return _printed(parts.scheme, host, parts.port)

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from aeorsync.core.addresses import is_weaker, parse_address, seen_as
+from aeorsync.core.addresses import is_weaker, parse_address, replace_host
 from aeorsync.errors import BadRequestError
 
 
@@ -49,8 +49,8 @@ def test_any_text_is_an_address_or_refused(text: str) -> None:
 
 
 def test_what_is_on_another_machine_is_called_by_the_address_of_that() -> None:
-    assert seen_as("http://localhost:6830", "10.0.0.7") == "http://10.0.0.7:6830"
-    assert seen_as("https://127.0.0.1", "fd00::7") == "https://[fd00::7]"
+    assert replace_host("http://localhost:6830", "10.0.0.7") == "http://10.0.0.7:6830"
+    assert replace_host("https://127.0.0.1", "fd00::7") == "https://[fd00::7]"
 
 
 def test_only_from_https_to_http_is_a_step_down() -> None:

@@ -24,7 +24,7 @@ from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.json_body import parse_body
 from aeorsync.core import dots, paths
-from aeorsync.core.addresses import shorten_address, expand_address, parse_address, seen_as
+from aeorsync.core.addresses import shorten_address, expand_address, parse_address, replace_host
 from aeorsync.core.auth import delegation, tokens
 from aeorsync.core.auth.access import Op, rules_inside
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
@@ -352,7 +352,7 @@ async def _url(call: Call, given: str | None) -> str:
         return parse_address(expand_address(given, asked.partition(":")[0]))
     if not asked.partition("://")[2].startswith(_LOOPBACK):
         return asked
-    return call.node.address or seen_as(asked, await call.node.nearby())
+    return call.node.address or replace_host(asked, await call.node.nearby())
 
 
 def _command(url: str, made: Invitation) -> str:

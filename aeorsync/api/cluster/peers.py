@@ -19,7 +19,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, NO_STORE, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.peers.records import LinkRemoval, PeerState
-from aeorsync.core.addresses import parse_address, seen_as
+from aeorsync.core.addresses import parse_address, replace_host
 from aeorsync.core.paths import SYSTEM, join
 from aeorsync.errors import (
     BadRequestError,
@@ -282,7 +282,7 @@ def _caller_address(call: Call) -> str | None:
         host = getattr(seen, "ipv4_mapped", None) or seen
         if not is_whole and (host.is_unspecified or host.is_link_local):
             return None
-        return parse_address(stated if is_whole else seen_as(stated, str(host)))
+        return parse_address(stated if is_whole else replace_host(stated, str(host)))
     except (ValueError, BadRequestError):
         return None
 

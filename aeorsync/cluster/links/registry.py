@@ -42,7 +42,7 @@ from aeorsync.cluster.peers.records import (
     is_id,
 )
 from aeorsync.cluster.peers.scope import PeerScope, scope_of_links
-from aeorsync.core.addresses import encrypted, is_weaker, parse_address, seen_as
+from aeorsync.core.addresses import encrypted, is_weaker, parse_address, replace_host
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.errors import UNREADABLE, AeorError, ConflictError, NotFoundError
 from aeorsync.remote.peer import PeerClient
@@ -481,7 +481,7 @@ def _seen_from(helper: str, address: str) -> str:
     parts = urlsplit(address)
     if parts.hostname not in _LOOPBACK_HOSTS:
         return address
-    return seen_as(address, urlsplit(helper).hostname or "")
+    return replace_host(address, urlsplit(helper).hostname or "")
 
 
 def _without_downgrades(known: str, addresses: Iterable[str]) -> list[str]:
