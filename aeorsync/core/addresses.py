@@ -75,7 +75,7 @@ def replace_host(address: str, host: str) -> str:
     return _printed(parts.scheme, host, parts.port)
 
 
-def encrypted(address: str) -> str:
+def with_https(address: str) -> str:
     """Return ``address`` with ``https`` in place of ``http``."""
     parts = urlsplit(address)
     return _printed("https", parts.hostname or "", parts.port)

@@ -42,7 +42,7 @@ from aeorsync.cluster.peers.records import (
     is_id,
 )
 from aeorsync.cluster.peers.scope import PeerScope, scope_of_links
-from aeorsync.core.addresses import encrypted, is_weaker, parse_address, replace_host
+from aeorsync.core.addresses import with_https, is_weaker, parse_address, replace_host
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.errors import UNREADABLE, AeorError, ConflictError, NotFoundError
 from aeorsync.remote.peer import PeerClient
@@ -242,7 +242,7 @@ class LinkRegistry:
         vacant = [one for link in others for one in link.record.others[:1]]
         vacant += [link.record.address for link in others if not link.is_active]
         if self.all[record.id].may_be_https:
-            vacant.insert(0, encrypted(record.address))
+            vacant.insert(0, with_https(record.address))
         return await self.discovery.find(record, vacant)
 
     def _describe_responder(self, node_id: int, address: object) -> str:
