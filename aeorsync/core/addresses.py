@@ -37,7 +37,7 @@ def parse_address(text: str) -> str:
         raise BadRequestError("a peer's address must be http://host:port or https://host:port")
     if parts.path.strip("/") or parts.query or parts.fragment or "@" in parts.netloc:
         raise BadRequestError("a peer's address must have nothing but a scheme, a host and a port")
-    return _printed(parts.scheme, host, port)
+    return _format_url(parts.scheme, host, port)
 
 
 def expand_address(text: str, scheme: str = "http") -> str:
@@ -66,19 +66,19 @@ def shorten_address(address: str) -> str:
     if parts.port is None:
         return address
     port = None if parts.port == PORT else parts.port
-    return _printed("", parts.hostname or "", port).removeprefix("://")
+    return _format_url("", parts.hostname or "", port).removeprefix("://")
 
 
 def replace_host(address: str, host: str) -> str:
     """Return ``address`` with its host replaced by ``host``."""
     parts = urlsplit(address)
-    return _printed(parts.scheme, host, parts.port)
+    return _format_url(parts.scheme, host, parts.port)
 
 
 def with_https(address: str) -> str:
     """Return ``address`` with ``https`` in place of ``http``."""
     parts = urlsplit(address)
-    return _printed("https", parts.hostname or "", parts.port)
+    return _format_url("https", parts.hostname or "", parts.port)
 
 
 def is_weaker(address: str, than: str) -> bool:
@@ -86,7 +86,7 @@ def is_weaker(address: str, than: str) -> bool:
     return than.startswith("https:") and not address.startswith("https:")
 
 
-def _printed(scheme: str, host: str, port: int | None) -> str:
+def _format_url(scheme: str, host: str, port: int | None) -> str:
     shown = f"[{host}]" if ":" in host else host
     return f"{scheme}://{shown}" + (f":{port}" if port is not None else "")
 
