@@ -15,7 +15,7 @@ _WEB: Final = {"ws": "http", "wss": "https"}
 """Maps WebSocket schemes, which other servers use in node addresses, to HTTP schemes."""
 
 
-_ASKED: Final = re.compile(
+_SERVICE_PATTERN: Final = re.compile(
     r"(?P<name>_[A-Za-z0-9-]{1,62}\._(?:tcp|udp)(?:\.[A-Za-z0-9_-]{1,63})+)\.?"
     r"(?:@(?P<server>[0-9.]{7,15}|\[[0-9A-Fa-f:.]{2,45}\])(?::(?P<port>[0-9]{1,5}))?)?"
 )
@@ -102,7 +102,7 @@ class Service(msgspec.Struct, frozen=True):
 
 def parse_service(text: str) -> Service:
     """Return the service that ``_aeorsync._tcp.example.org`` or ``…@10.0.0.2:8600`` names."""
-    match = _ASKED.fullmatch(text)
+    match = _SERVICE_PATTERN.fullmatch(text)
     port = int(match["port"] or 53) if match else 0
     if not match or len(match["name"]) > _MAX_NAME or not 0 < port < 1 << 16:
         raise BadRequestError("is not a service like _aeorsync._tcp.example.org")
