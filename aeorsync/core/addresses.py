@@ -11,7 +11,7 @@ from aeorsync.errors import BadRequestError
 PORT: Final = 6830
 """The default port of a node."""
 _MAX_ADDRESS: Final = 2048
-_WEB: Final = {"ws": "http", "wss": "https"}
+_WEBSOCKET_SCHEMES: Final = {"ws": "http", "wss": "https"}
 """Maps WebSocket schemes, which other servers use in node addresses, to HTTP schemes."""
 
 
@@ -48,7 +48,7 @@ def expand_address(text: str, scheme: str = "http") -> str:
     """
     before, mark, rest = text.partition("://")
     if mark:
-        return f"{_WEB.get(before, before)}://{rest}"
+        return f"{_WEBSOCKET_SCHEMES.get(before, before)}://{rest}"
     try:
         has_port = urlsplit(f"//{text}").port is not None
     except ValueError:
