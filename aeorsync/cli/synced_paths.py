@@ -7,7 +7,7 @@ from pathlib import Path
 from aeorsync.cli.private.local import enclosing_private_folder
 from aeorsync.config.values import RawValue, parse_path
 from aeorsync.config.xdg import app_directory
-from aeorsync.core.copy_names import looks_like_copy, may_show
+from aeorsync.core.copy_names import looks_like_copy, looks_like_copy_of
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 
 
@@ -105,6 +105,6 @@ def _original(inside: str, note: StatusRecord) -> str | None:
             return conflict.path
     folder, slash, name = inside.rpartition("/")
     for other in sorted(Path(note.local, folder).glob("*")):
-        if not looks_like_copy(other.name) and may_show(name, other.name):
+        if not looks_like_copy(other.name) and looks_like_copy_of(name, other.name):
             return f"{folder}{slash}{other.name}"
     return None

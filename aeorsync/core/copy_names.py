@@ -77,7 +77,7 @@ def looks_like_copy(name: str) -> bool:
     return _MARK.search(name) is not None
 
 
-def may_show(name: str, original: str) -> bool:
+def looks_like_copy_of(name: str, original: str) -> bool:
     """Whether a name has the form of a conflict copy of the file ``original``."""
     found = _MARK.search(name)
     if found is None:

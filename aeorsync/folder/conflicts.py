@@ -25,7 +25,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from aeorsync.core.copy_names import copy_name, looks_like_copy, may_show
+from aeorsync.core.copy_names import copy_name, looks_like_copy, looks_like_copy_of
 from aeorsync.core.versions import Kind
 from aeorsync.errors import (
     AeorError,
@@ -167,7 +167,7 @@ def _adopt_if_copy(
     for path, remote_state in changes.items():
         if remote_state is None or not remote_state.losers or local.parent(path) != folder:
             continue
-        if not may_show(name, local.name(path)):
+        if not looks_like_copy_of(name, local.name(path)):
             continue
         known = {one.version for one in context.ledger.copies_of(path).values()}
         for loser in remote_state.losers:
@@ -373,7 +373,7 @@ def _needs_copy(loser: LosingVersion) -> bool:
 
 def _entries(handle: int, original: str) -> list[str]:
     """Return the names in a folder that may be copies of a file."""
-    return sorted(entry.name for entry in entries(handle) if may_show(entry.name, original))
+    return sorted(entry.name for entry in entries(handle) if looks_like_copy_of(entry.name, original))
 
 
 def _may_match(fingerprint: Fingerprint, loser: LosingVersion) -> bool:

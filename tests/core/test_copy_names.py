@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aeorsync.core.copy_names import MAX_NAME, copy_name, looks_like_copy, may_show, original_of
+from aeorsync.core.copy_names import MAX_NAME, copy_name, looks_like_copy, looks_like_copy_of, original_of
 
 WHEN = 1_795_273_445_000
 names = st.text(
@@ -53,11 +53,11 @@ def test_every_name_has_a_copy_that_is_known_again(name: str, version: str, when
         taken.add(copy)
         assert len(copy.encode()) <= MAX_NAME
         assert looks_like_copy(copy)
-        assert may_show(copy, name)
+        assert looks_like_copy_of(copy, name)
     assert len(taken) == 3
 
 
 def test_other_files_are_no_copies() -> None:
     assert not looks_like_copy("a (conflict of interest).txt")
     assert not looks_like_copy("a.txt")
-    assert not may_show("b (conflict 2a3f 2026-11-21 15-04-05).txt", "a.txt")
+    assert not looks_like_copy_of("b (conflict 2a3f 2026-11-21 15-04-05).txt", "a.txt")

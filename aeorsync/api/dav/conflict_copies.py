@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from aeorsync.api.dav.resources import Resource
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Access, Op
-from aeorsync.core.copy_names import copy_name, looks_like_copy, may_show, original_of
+from aeorsync.core.copy_names import copy_name, looks_like_copy, looks_like_copy_of, original_of
 from aeorsync.core.paths import TreePath, from_key, join, parent, to_key
 from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import DeniedError
@@ -105,5 +105,5 @@ def _possible_originals(view: View, path: TreePath) -> Iterator[TreePath]:
         prefix = to_key(join(folder, name[: name.rindex(" (conflict ")]))
         for key, _ in view.live_items(prefix, prefix + b"\xff"):
             other = from_key(key)
-            if parent(other) == folder and may_show(name, paths.name(other)):
+            if parent(other) == folder and looks_like_copy_of(name, paths.name(other)):
                 yield other
