@@ -27,7 +27,7 @@ def mark_of(key_id: UUID) -> int:
     return key_id.int >> 128 - _BITS
 
 
-def following(n: int, mark: int) -> int:
+def next_number(n: int, mark: int) -> int:
     """Return the number after ``n``, with the mark of its author."""
     return ((n >> _BITS) + 1) << _BITS | mark
 

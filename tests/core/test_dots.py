@@ -14,11 +14,11 @@ MARKS = [0, 1, 0x1A2B3C4D, (1 << 32) - 1]
 def test_numbers_ascend_keep_their_authors_and_betray_a_copy_of_the_database(
     a: int, b: int
 ) -> None:
-    own = dots.following(1 << 32, a)
-    later = dots.following(own, b)
-    assert 0 < dots.following(0, a) < own < later
+    own = dots.next_number(1 << 32, a)
+    later = dots.next_number(own, b)
+    assert 0 < dots.next_number(0, a) < own < later
     assert (dots.author(own), dots.author(later)) == (a, b)
-    assert dots.is_ahead(dots.following(1 << 32, b), own) == (a != b)  # it was never given out
+    assert dots.is_ahead(dots.next_number(1 << 32, b), own) == (a != b)  # it was never given out
     assert (dots.is_ahead(later, own), dots.is_ahead(1 << 32, own)) == (True, False)
 
 
@@ -31,4 +31,4 @@ def test_the_mark_of_a_key_is_the_beginning_of_its_id() -> None:
 
 
 def test_a_full_incarnation_still_has_numbers_that_fit() -> None:
-    assert dots.following(dots.LAST - (1 << 32), (1 << 32) - 1) < 1 << 64
+    assert dots.next_number(dots.LAST - (1 << 32), (1 << 32) - 1) < 1 << 64

@@ -385,7 +385,7 @@ class Draft:
             # The database may have been restored from a backup, so its next dots may exist.
             self._renew_incarnation()
         self._stamp = hlc.next_stamp(self._stamp, self.now_ms)
-        self._n = dots.following(self._n, self.author if state.author is None else state.author)
+        self._n = dots.next_number(self._n, self.author if state.author is None else state.author)
         return Version(
             kind=int(state.kind),
             deleted=state.deleted,
