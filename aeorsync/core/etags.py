@@ -62,7 +62,7 @@ def read_etag(secret: bytes, path: str, text: str) -> Vector | None:
     return vector if is_ascending else None
 
 
-def cover_the_same(one: str, other: str) -> bool:
+def have_same_vector(one: str, other: str) -> bool:
     """Whether two ETags contain the same vector, regardless of their secrets."""
     if not all(len(text) % 4 != 1 and _FORM.match(text) for text in (one, other)):
         return False

@@ -9,7 +9,7 @@ again (`folder.plan`). That is also the result if the client is killed in betwee
 
 from msgspec.structs import replace
 
-from aeorsync.core.etags import cover_the_same
+from aeorsync.core.etags import have_same_vector
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.remote import RemoteState
@@ -37,7 +37,7 @@ class FormerETags:
         if former is None or state is None:
             return
         synced = self._ledger.synced_state(path)
-        if synced is not None and cover_the_same(_unquote(former), _unquote(state.base)):
+        if synced is not None and have_same_vector(_unquote(former), _unquote(state.base)):
             self._ledger.record([(path, replace(synced, base=state.base))])
 
 
