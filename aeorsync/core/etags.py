@@ -25,7 +25,7 @@ from blake3 import blake3
 from aeorsync.core.versions import Vector
 from aeorsync.errors import UNREADABLE
 
-MAX_SEAL = 8192  # characters
+MAX_ETAG_LENGTH = 8192  # characters
 TAG_SIZE = 8  # bytes
 
 _FORM = re.compile(r"[A-Za-z0-9_-]+\Z")
@@ -48,7 +48,7 @@ def make_etag(secret: bytes, path: str, vector: Vector) -> str:
 def read_etag(secret: bytes, path: str, text: str) -> Vector | None:
     """Return the vector in an ETag; None for any text that is not an ETag of ``path``."""
     # Base64 text with one leftover character is invalid.
-    if len(text) > MAX_SEAL or len(text) % 4 == 1 or not _FORM.match(text):
+    if len(text) > MAX_ETAG_LENGTH or len(text) % 4 == 1 or not _FORM.match(text):
         return None
     raw = _from_text(text)
     body, tag = raw[:-TAG_SIZE], raw[-TAG_SIZE:]
