@@ -128,7 +128,7 @@ def is_one_path(text: str) -> bool:
     return _FIXED.fullmatch(text) is not None
 
 
-def parse_stated(text: str) -> Glob:
+def parse_user_glob(text: str) -> Glob:
     """Parse a glob from a rule or setting, and check that it can match a path."""
     glob = Glob.parse(text)
     if not glob.is_vain:
@@ -434,7 +434,7 @@ def read_globs(stated: Sequence[str]) -> tuple[str, ...]:
     found: list[str] = []
     for text in stated:
         try:
-            parse_stated(text)
+            parse_user_glob(text)
         except BadRequestError as error:
             raise BadRequestError(f"{text[:_MAX_SHOWN]!r}: {error.message}") from error
         found.append(text)

@@ -11,7 +11,7 @@ from random import Random
 
 import pytest
 
-from aeorsync.core.globs import Filter, Glob, Globs, parse_stated, read_globs
+from aeorsync.core.globs import Filter, Glob, Globs, parse_user_glob, read_globs
 from aeorsync.errors import BadRequestError
 
 TABLE = {
@@ -144,13 +144,13 @@ def test_a_glob_that_no_path_can_match_is_refused_with_a_better_one(
     text: str, advice: str
 ) -> None:
     with pytest.raises(BadRequestError, match="it matches") as refused:
-        parse_stated(text)
+        parse_user_glob(text)
     assert advice in refused.value.message
 
 
 @pytest.mark.parametrize("text", ["/", "**", "**/*.txt", "/a*", "{/a,/b}/**", "!/a/**", "\\/a"])
 def test_a_glob_that_some_path_matches_may_be_stated(text: str) -> None:
-    assert parse_stated(text).text == text
+    assert parse_user_glob(text).text == text
 
 
 @pytest.mark.parametrize(

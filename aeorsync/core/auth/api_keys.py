@@ -30,7 +30,7 @@ from blake3 import blake3
 from aeorsync.core.auth.access import MAX_RULES, NOTHING, Access, parse_flags
 from aeorsync.core.auth.public_links import PublicLink
 from aeorsync.core.auth.tokens import ROOT
-from aeorsync.core.globs import Glob, parse_stated, require_light
+from aeorsync.core.globs import Glob, parse_user_glob, require_light
 from aeorsync.errors import UNREADABLE, BadRequestError, UnauthorizedError
 
 PREFIX = "aeor_k_"
@@ -229,7 +229,7 @@ def _read(number: int, stated: Mapping[str, str]) -> KeyRule:
         )
     try:
         parse_flags(rule.permitted)
-        parse_stated(rule.glob)
+        parse_user_glob(rule.glob)
     except BadRequestError as error:
         text = f"rule {number}, {rule.glob[:_MAX_SHOWN]!r}: {error.message}"
         raise BadRequestError(text) from error
