@@ -15,7 +15,7 @@ A glob matches whole paths, byte by byte of their UTF-8, and case matters. Globs
 
 *Linear time*: globs become regular expressions of RE2, which never backtracks. Still, the time for
 each byte grows with what may follow a star, so globs that anybody may state have a limit for that
-(`require_light`). Those that are stored already stay valid.
+(`check_match_cost`). Those that are stored already stay valid.
 
 A link replicates the paths that match a glob of its first list and none of its second. The
 second list also matches the other Unicode form of a name (`core.protection`).
@@ -146,7 +146,7 @@ def parse_user_glob(text: str) -> Glob:
     raise BadRequestError(f"it matches {matched}: {advice}")
 
 
-def require_light(globs: Iterable[Glob]) -> None:
+def check_match_cost(globs: Iterable[Glob]) -> None:
     """Reject user-supplied globs for a query or key if they are too expensive to match."""
     if sum(glob.weight for glob in globs) > MAX_WEIGHT:
         raise BadRequestError(

@@ -50,7 +50,7 @@ from aeorsync.cluster.feed import (
 from aeorsync.cluster.inline import inline_frames
 from aeorsync.cluster.links.versionless import StatesRequest
 from aeorsync.core import etags
-from aeorsync.core.globs import Filter, read_globs, require_light
+from aeorsync.core.globs import Filter, read_globs, check_match_cost
 from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.merge import Visible, is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, from_key
@@ -189,7 +189,7 @@ def _reader_filter(call: Call, request: DiffRequest) -> ReaderFilter:
     state = tuple if call.is_from_node else read_globs
     wanted = Filter.parse(state(request.paths or ()), state(excludes or ()))
     if not (is_peer or call.caller.is_root):
-        require_light(
+        check_match_cost(
             glob for some in (wanted.included, wanted.excluded) if some for glob in some.globs
         )
     return ReaderFilter(

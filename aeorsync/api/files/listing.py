@@ -39,7 +39,7 @@ from aeorsync.api.web.endpoint import Parameter, json_response
 from aeorsync.api.web.replies import Item, Listing
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Access
-from aeorsync.core.globs import Glob, parse_user_glob, require_light
+from aeorsync.core.globs import Glob, parse_user_glob, check_match_cost
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, fold, from_key, to_key
 from aeorsync.core.versions import Kind, decode_entry
@@ -346,7 +346,7 @@ def _rows_to(view: View, folder: TreePath, depth: int, start: bytes) -> Iterator
 def parse_glob(text: str) -> Glob:
     """Parse the glob of a request, for `is_selected`."""
     glob = (parse_user_glob if "/" in text else Glob.parse)(text)
-    require_light([glob])
+    check_match_cost([glob])
     return glob
 
 

@@ -15,7 +15,7 @@ from blake3 import blake3
 from aeorsync.api.files.listing import is_selected, parse_glob
 from aeorsync.api.request.permissions import is_shown
 from aeorsync.core.auth.access import Access, Op
-from aeorsync.core.globs import Glob, require_light
+from aeorsync.core.globs import Glob, check_match_cost
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.versions import Kind, Version, decode_entry
@@ -108,7 +108,7 @@ class FileQuery:
         if request.size is not None and kind not in {None, Kind.FILE}:
             raise BadRequestError("size selects only files: omit size or type")
         media = Glob.parse(media_type.lower()) if media_type else None
-        require_light([media] if media else [])
+        check_match_cost([media] if media else [])
         among: dict[Fact, Between | None] = {fact: getattr(request, fact) for fact in FACTS}
         return cls(
             folder=folder,

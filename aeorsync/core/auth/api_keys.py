@@ -30,7 +30,7 @@ from blake3 import blake3
 from aeorsync.core.auth.access import MAX_RULES, NOTHING, Access, parse_flags
 from aeorsync.core.auth.public_links import PublicLink
 from aeorsync.core.auth.tokens import ROOT
-from aeorsync.core.globs import Glob, parse_user_glob, require_light
+from aeorsync.core.globs import Glob, parse_user_glob, check_match_cost
 from aeorsync.errors import UNREADABLE, BadRequestError, UnauthorizedError
 
 PREFIX = "aeor_k_"
@@ -212,7 +212,7 @@ def read_rules(stated: Sequence[Mapping[str, str]]) -> tuple[KeyRule, ...]:
         raise BadRequestError(f"there are more than {MAX_RULES} rules")
     rules = tuple(_read(number, rule) for number, rule in enumerate(stated, 1))
     try:
-        require_light(Glob.parse(rule.glob) for rule in rules)
+        check_match_cost(Glob.parse(rule.glob) for rule in rules)
     except BadRequestError as error:
         raise BadRequestError(f"the rules together: {error.message}") from error
     return rules

@@ -19,7 +19,7 @@ import msgspec
 
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.core.auth.tokens import ROOT
-from aeorsync.core.globs import Glob, is_one_path, require_light
+from aeorsync.core.globs import Glob, is_one_path, check_match_cost
 from aeorsync.core.hlc import EARLIEST_MS
 from aeorsync.errors import BadRequestError, DeniedError
 
@@ -60,7 +60,7 @@ def require_light_with(record: KeyRecord, maker: KeyRecord) -> None:
     if any(glob.weight for glob in own):
         inherited = dict.fromkeys(rule for rules in (*maker.bounds, maker.rules) for rule in rules)
         try:
-            require_light([*own, *(Glob.parse(rule.glob) for rule in inherited)])
+            check_match_cost([*own, *(Glob.parse(rule.glob) for rule in inherited)])
         except BadRequestError as error:
             text = f"the rules, with those of the keys it comes from: {error.message}"
             raise BadRequestError(text) from error
