@@ -123,7 +123,7 @@ def escape(path: str) -> str:
     return "".join(f"\\{letter}" if letter in _SPECIAL else letter for letter in path)
 
 
-def is_one_path(text: str) -> bool:
+def is_literal_path(text: str) -> bool:
     """Whether a glob has no wildcard. Escaped characters are not wildcards."""
     return _FIXED.fullmatch(text) is not None
 
@@ -440,6 +440,6 @@ def read_globs(stated: Sequence[str]) -> tuple[str, ...]:
         found.append(text)
         # Only programs escape a hyphen (`paths.literal`), and they request folder contents
         # separately.
-        if is_one_path(text) and "\\-" not in text:
+        if is_literal_path(text) and "\\-" not in text:
             found.append(f"{text.rstrip('/')}/**")
     return tuple(dict.fromkeys(found))

@@ -29,7 +29,7 @@ from itertools import chain, takewhile
 
 from blake3 import blake3
 
-from aeorsync.core.globs import Glob, escape, fixed_part, is_one_path
+from aeorsync.core.globs import Glob, escape, fixed_part, is_literal_path
 from aeorsync.core.paths import ROOT, TreePath, is_inside
 from aeorsync.core.protection import (
     composed,
@@ -219,8 +219,8 @@ class Rules:
         inside = TreePath(composed(folder))
         for rule in self.rules:
             text, target = rule.glob.text, TreePath(composed(rule.target) or ROOT)
-            is_above = is_inside(inside, target) and not is_one_path(text)
-            if is_above and (text == _ALL or is_one_path(text.removesuffix(f"/{_ALL}"))):
+            is_above = is_inside(inside, target) and not is_literal_path(text)
+            if is_above and (text == _ALL or is_literal_path(text.removesuffix(f"/{_ALL}"))):
                 return op in rule.flags
             if op in rule.flags and (is_above or _is_below(target, inside)):
                 return True

@@ -19,7 +19,7 @@ import msgspec
 
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.core.auth.tokens import ROOT
-from aeorsync.core.globs import Glob, is_one_path, check_match_cost
+from aeorsync.core.globs import Glob, is_literal_path, check_match_cost
 from aeorsync.core.hlc import EARLIEST_MS
 from aeorsync.errors import BadRequestError, DeniedError
 
@@ -106,7 +106,7 @@ def warnings(rules: Sequence[KeyRule]) -> tuple[str, ...]:
     return tuple(
         f"the rule {glob} is for that path alone; what is in a folder needs {inside}"
         for glob in globs
-        if (inside := f"{glob.removesuffix('/')}/**") not in globs and is_one_path(glob)
+        if (inside := f"{glob.removesuffix('/')}/**") not in globs and is_literal_path(glob)
     )
 
 
