@@ -99,7 +99,7 @@ class Glob:
             expression=expression,
             size=sum(map(len, alternatives)),
             weight=sum(map(_weight, alternatives)),
-            is_vain=all(map(_is_vain, alternatives)),
+            is_vain=all(map(_matches_no_path, alternatives)),
             _pattern=_compile(expression),
         )
 
@@ -343,7 +343,7 @@ def _weight(symbols: _Symbols) -> int:
     return weight
 
 
-def _is_vain(symbols: _Symbols) -> bool:
+def _matches_no_path(symbols: _Symbols) -> bool:
     if symbols == [_SLASH]:
         return False
     is_rooted = symbols[:1] == [_SLASH] or symbols[:2] in ([_STARS], [_STARS, _SLASH])

@@ -373,7 +373,9 @@ def _needs_copy(loser: LosingVersion) -> bool:
 
 def _entries(handle: int, original: str) -> list[str]:
     """Return the names in a folder that may be copies of a file."""
-    return sorted(entry.name for entry in entries(handle) if looks_like_copy_of(entry.name, original))
+    return sorted(
+        entry.name for entry in entries(handle) if looks_like_copy_of(entry.name, original)
+    )
 
 
 def _may_match(fingerprint: Fingerprint, loser: LosingVersion) -> bool:

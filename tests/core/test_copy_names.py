@@ -6,7 +6,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aeorsync.core.copy_names import MAX_NAME, copy_name, looks_like_copy, looks_like_copy_of, original_of
+from aeorsync.core.copy_names import (
+    MAX_NAME,
+    copy_name,
+    looks_like_copy,
+    looks_like_copy_of,
+    original_of,
+)
 
 WHEN = 1_795_273_445_000
 names = st.text(

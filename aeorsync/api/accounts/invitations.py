@@ -24,7 +24,7 @@ from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.json_body import parse_body
 from aeorsync.core import dots, paths
-from aeorsync.core.addresses import shorten_address, expand_address, parse_address, replace_host
+from aeorsync.core.addresses import expand_address, parse_address, replace_host, shorten_address
 from aeorsync.core.auth import delegation, tokens
 from aeorsync.core.auth.access import Op, rules_inside
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule

@@ -50,7 +50,7 @@ from aeorsync.cluster.feed import (
 from aeorsync.cluster.inline import inline_frames
 from aeorsync.cluster.links.versionless import StatesRequest
 from aeorsync.core import etags
-from aeorsync.core.globs import Filter, read_globs, check_match_cost
+from aeorsync.core.globs import Filter, check_match_cost, read_globs
 from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.merge import Visible, is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, from_key

@@ -39,7 +39,7 @@ from aeorsync.api.web.endpoint import Parameter, json_response
 from aeorsync.api.web.replies import Item, Listing
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Access
-from aeorsync.core.globs import Glob, parse_user_glob, check_match_cost
+from aeorsync.core.globs import Glob, check_match_cost, parse_user_glob
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, fold, from_key, to_key
 from aeorsync.core.versions import Kind, decode_entry

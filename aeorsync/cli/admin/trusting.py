@@ -127,7 +127,8 @@ def redeem(address: str, code: Code) -> RedeemedCode:
     """
     schemes = ("https", "http") if "://" not in address else ("",)
     urls = [
-        values.parse_url(values.RawValue(expand_address(address, one), "ADDRESS")) for one in schemes
+        values.parse_url(values.RawValue(expand_address(address, one), "ADDRESS"))
+        for one in schemes
     ]
     return asyncio.run(_redeemed(urls, code))
 

@@ -42,7 +42,7 @@ from aeorsync.cluster.peers.records import (
     is_id,
 )
 from aeorsync.cluster.peers.scope import PeerScope, scope_of_links
-from aeorsync.core.addresses import with_https, is_weaker, parse_address, replace_host
+from aeorsync.core.addresses import is_weaker, parse_address, replace_host, with_https
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.errors import UNREADABLE, AeorError, ConflictError, NotFoundError
 from aeorsync.remote.peer import PeerClient

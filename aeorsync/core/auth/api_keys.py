@@ -30,7 +30,7 @@ from blake3 import blake3
 from aeorsync.core.auth.access import MAX_RULES, NOTHING, Access, parse_flags
 from aeorsync.core.auth.public_links import PublicLink
 from aeorsync.core.auth.tokens import ROOT
-from aeorsync.core.globs import Glob, parse_user_glob, check_match_cost
+from aeorsync.core.globs import Glob, check_match_cost, parse_user_glob
 from aeorsync.errors import UNREADABLE, BadRequestError, UnauthorizedError
 
 PREFIX = "aeor_k_"

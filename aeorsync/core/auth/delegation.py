@@ -19,7 +19,7 @@ import msgspec
 
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.core.auth.tokens import ROOT
-from aeorsync.core.globs import Glob, is_literal_path, check_match_cost
+from aeorsync.core.globs import Glob, check_match_cost, is_literal_path
 from aeorsync.core.hlc import EARLIEST_MS
 from aeorsync.errors import BadRequestError, DeniedError
 
