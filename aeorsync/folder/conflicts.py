@@ -55,8 +55,8 @@ from aeorsync.folder.model.local import (
 )
 from aeorsync.folder.model.remote import LosingVersion, RemoteState
 from aeorsync.folder.model.steps import Download, EditCopy, Upload
+from aeorsync.folder.upload.batch import commit_file
 from aeorsync.folder.upload.large_files import report_rejected, send_file
-from aeorsync.folder.upload.push import commit_file
 from aeorsync.runtime import bridge
 from aeorsync.runtime.disk.open_files import entries
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitLink, CommitRequest

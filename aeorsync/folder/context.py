@@ -139,13 +139,6 @@ class PassContext(msgspec.Struct):
         tries: For each path, the number of consecutive passes during which it changed.
         conflict_updates: Paths whose conflict copies are written at the end of the pass. Until
             then their remote changes stay pending in the ledger.
-        recreated: Paths that were deleted on both sides and exist on the server again.
-        sent: Changes whose commit got no response, by path (`observe.interrupted`).
-        recognised: Paths where such a commit turned out to have succeeded. They may have been
-            scanned before that was known.
-        placed: Downloads that an earlier run installed but did not record. The scan records them.
-        unreported_edits: Paths that were edited locally and that the server should report as
-            changed, but does not.
     """
 
     root: SafeRoot
@@ -160,11 +153,6 @@ class PassContext(msgspec.Struct):
     tries: dict[str, int] = msgspec.field(default_factory=dict)
     remaining: RemainingWork = msgspec.field(default_factory=RemainingWork)
     conflict_updates: set[str] = msgspec.field(default_factory=set)
-    recreated: set[str] = msgspec.field(default_factory=set)
-    sent: dict[str, list[SentChange]] = msgspec.field(default_factory=dict)
-    recognised: set[str] = msgspec.field(default_factory=set)
-    placed: dict[str, SyncedState] = msgspec.field(default_factory=dict)
-    unreported_edits: set[str] = msgspec.field(default_factory=set)
 
     @property
     def request_sizer(self) -> RequestSizer:

@@ -30,6 +30,9 @@ from aeorsync.folder.disk import identity, names
 from aeorsync.folder.disk.root import DiskClock, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import PairLock, lock_path
+from aeorsync.folder.local_checks import state_reset
+from aeorsync.folder.local_checks.private_folders import PrivateFolders
+from aeorsync.folder.local_checks.state_reset import generation_key
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import (
     Conflicted,
@@ -47,11 +50,9 @@ from aeorsync.folder.model.events import (
 )
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
-from aeorsync.folder.observe import state_reset
-from aeorsync.folder.observe.private_folders import PrivateFolders
-from aeorsync.folder.observe.state_reset import generation_key
+from aeorsync.folder.pair import ScanScope, SyncPair
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
-from aeorsync.folder.sync_pass import ScanScope, SyncPair, SyncPass
+from aeorsync.folder.sync_pass import SyncPass
 from aeorsync.folder.transfers import TransferManager
 from aeorsync.folder.watch.confirmations import poll_confirmations
 from aeorsync.folder.watch.progress import ProgressMeter

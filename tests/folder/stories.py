@@ -17,8 +17,8 @@ from aeorsync.core.reconcile import Direction
 from aeorsync.errors import UnavailableError
 from aeorsync.folder.model.events import Outcome, PassEnded, Problem, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
+from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.session import FolderSync
-from aeorsync.folder.sync_pass import ScanScope
 from tests.support.clock import PassingClock
 from tests.support.hosts import Hook, Host, Wire
 from tests.support.loops import until

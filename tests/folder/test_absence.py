@@ -13,9 +13,9 @@ from msgspec.structs import replace
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import parse
 from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.local_checks import state_reset
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.options import Options
-from aeorsync.folder.observe import state_reset
 from aeorsync.folder.scan import listing
 from aeorsync.runtime.disk import birth, mounts
 from aeorsync.storage.maintenance.collector import Collector

@@ -17,7 +17,7 @@ from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.download.pull import _Pull
 from aeorsync.folder.model.events import Conflicted, Settled
 from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.sync_pass import ScanScope
+from aeorsync.folder.pair import ScanScope
 from tests.folder.stories import (
     Make,
     Person,

@@ -15,7 +15,7 @@ import pytest
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import is_recent_timestamp
-from aeorsync.folder.sync_pass import ScanScope
+from aeorsync.folder.pair import ScanScope
 from aeorsync.runtime.disk import mounts
 from tests.folder.stories import Make, Person, share, sync, told
 from tests.support.mounts import disk, run

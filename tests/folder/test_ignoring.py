@@ -14,10 +14,10 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.options import Options
+from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan import withheld
 from aeorsync.folder.scan import program_files
 from aeorsync.folder.scan.ignore import FILE_NAME
-from aeorsync.folder.sync_pass import ScanScope
 from tests.folder.stories import (
     PULL,
     Make,

@@ -10,10 +10,10 @@ import pytest
 
 from aeorsync.core import own_files
 from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.local_checks import exclusions
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.observe import exclusions
+from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.scan.scan import Scan
-from aeorsync.folder.sync_pass import ScanScope
 from tests.folder.stories import (
     Make,
     Person,
@@ -340,7 +340,7 @@ def test_a_stand_in_that_an_older_client_sent_is_not_deleted_here_when_it_goes_t
     a: Person, b: Person
 ) -> None:
     a.write("report.txt.nextcloud", " ")
-    with patch("aeorsync.folder.observe.placeholders.program_files._ENDS", ()):
+    with patch("aeorsync.folder.local_checks.placeholders.program_files._ENDS", ()):
         sync(a, b)
         b.delete("report.txt.nextcloud")
         b.sync()

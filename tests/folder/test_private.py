@@ -17,8 +17,8 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.observe import forgeries
+from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan.holds import release_forged
-from aeorsync.folder.sync_pass import ScanScope
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitFile, CommitRequest
 from tests.folder.stories import are_equal, lose_answer, sync, told

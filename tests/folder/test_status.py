@@ -10,11 +10,12 @@ from aeorsync.folder.disk import temp_names
 from aeorsync.folder.ledger.ledger import Ledger, PartialDownload
 from aeorsync.folder.model.events import Mended, PassEnded, Problem, ProblemReason, Side
 from aeorsync.folder.model.options import Options
+from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.plan.holds import release
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME
-from aeorsync.folder.sync_pass import ScanScope, SyncPass
+from aeorsync.folder.stages.collect import ChangeCollector
 from aeorsync.folder.watch.triggers import PassTriggers
 from tests.folder.stories import (
     PUSH,
@@ -32,7 +33,7 @@ from tests.support.loops import until
 
 def test_a_run_that_never_completes_a_full_pass_does_not_report_success(a: Person) -> None:
     a.make("new")
-    with patch.object(SyncPass, "_selection_changed", return_value=True):
+    with patch.object(ChangeCollector, "_selection_changed", return_value=True):
         outcome = a.sync()
     assert told(outcome.problems) == [("", ProblemReason.CHANGING)]
 

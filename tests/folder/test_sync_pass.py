@@ -7,7 +7,7 @@ from aeorsync.folder.disk import file_content
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.model.local import Fingerprint, SyncedState
 from aeorsync.folder.model.steps import DeleteRemote, Plan, Upload
-from aeorsync.folder.sync_pass import read_moved
+from aeorsync.folder.stages.planning import read_moved
 
 OLD, NEW = b"old text", b"new text"
 

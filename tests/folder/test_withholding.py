@@ -10,10 +10,12 @@ import pytest
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import ProblemReason, Uploaded, Waiting
 from aeorsync.folder.model.options import Options
+from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan import settling, withheld
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME
-from aeorsync.folder.sync_pass import ScanScope, SyncPass
+from aeorsync.folder.stages.planning import _PlanBuilder
+from aeorsync.folder.sync_pass import SyncPass
 from tests.folder.stories import PULL, Person, arrives, interrupt, sync, told, watched
 from tests.support.loops import until
 
@@ -263,18 +265,18 @@ def test_a_single_run_waits_for_a_directory_that_grows_during_the_run(
     a: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.make("shop/.env")
-    plan = SyncPass._plan
+    plan = _PlanBuilder.build
 
-    def copy_on(self: SyncPass, *given: object) -> object:
+    def copy_on(self: _PlanBuilder) -> object:
         while (
             RULES not in a.names or (a.path / "shop").stat().st_ctime_ns <= self._context.began_ns
         ):
             a.write("rules", ".env\n")
             a.move("rules", RULES)
-        monkeypatch.setattr(SyncPass, "_plan", plan)
-        return plan(self, *given)
+        monkeypatch.setattr(_PlanBuilder, "build", plan)
+        return plan(self)
 
-    monkeypatch.setattr(SyncPass, "_plan", copy_on)
+    monkeypatch.setattr(_PlanBuilder, "build", copy_on)
     monkeypatch.setattr(settling, "QUIET_S", 0.1)
     assert a.sync().uploaded == 2
     assert leaked(a) == []

@@ -45,7 +45,7 @@ OWN = {
     "runtime.disk.birth:birth_ns": "an answer of the kernel",
     "core.etags:_from_text": "part of `read_etag`; its callers check the form first",
     "core.globs:_expand": "part of `Glob.parse`",
-    "folder.download.chunks:unpack": "hands zstd to `expand`, and compares the hash",
+    "folder.chunks:unpack": "hands zstd to `expand`, and compares the hash",
     "storage.content.files:FileReader._unpack": "hands zstd to `expand`, and compares the hash",
     "storage.records.json_records:_Record.from_json": "what records promise; each has its own",
     "wire.framing:Decoder._take": "part of `Decoder.feed`",

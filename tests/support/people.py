@@ -10,8 +10,8 @@ from aeorsync import AsyncClient
 from aeorsync.client.call import PATIENCE_S
 from aeorsync.folder.model.events import Event, Outcome
 from aeorsync.folder.model.options import Options
+from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.session import FolderSync, Status
-from aeorsync.folder.sync_pass import ScanScope
 from tests.support.loops import run
 from tests.support.nodes import NodeProcess
 

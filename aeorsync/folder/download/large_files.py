@@ -19,10 +19,7 @@ from blake3 import blake3
 from aeorsync.core.chunks.chunking import Chunker, Chunking
 from aeorsync.core.hashing import Buffer, chunk_id, hasher
 from aeorsync.errors import AeorError, CorruptError, ForgedError, StaleError
-from aeorsync.folder.context import PassContext
-from aeorsync.folder.disk.directory import Directory, NameTakenError, StagedFile
-from aeorsync.folder.disk.root import BadNameError, DiskError, disk_errors
-from aeorsync.folder.download.chunks import (
+from aeorsync.folder.chunks import (
     ChunkLocations,
     ChunkSources,
     DamagedError,
@@ -31,6 +28,9 @@ from aeorsync.folder.download.chunks import (
     find_sources,
     split_chunk_ids,
 )
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.disk.directory import Directory, NameTakenError, StagedFile
+from aeorsync.folder.disk.root import BadNameError, DiskError, disk_errors
 from aeorsync.folder.download.local_writer import (
     LocalWriter,
     NoFolderError,

@@ -25,6 +25,12 @@ from msgspec.structs import replace
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, ConflictError, CorruptError, StaleError
+from aeorsync.folder.chunks import (
+    ChunkLocations,
+    ChunkSources,
+    DamagedError,
+    split_chunk_ids,
+)
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import file_content, names
 from aeorsync.folder.disk.directory import (
@@ -35,12 +41,6 @@ from aeorsync.folder.disk.directory import (
     StagedFile,
 )
 from aeorsync.folder.disk.root import BadNameError, ParentGoneError, SafeRoot, disk_errors
-from aeorsync.folder.download.chunks import (
-    ChunkLocations,
-    ChunkSources,
-    DamagedError,
-    split_chunk_ids,
-)
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import ProblemReason

@@ -23,10 +23,7 @@ from typing import Final
 
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError
-from aeorsync.folder.context import PassContext, ProgressCount
-from aeorsync.folder.disk import names
-from aeorsync.folder.disk.root import DiskError
-from aeorsync.folder.download.chunks import (
+from aeorsync.folder.chunks import (
     MIN_LOCAL_COPY_SIZE,
     ChunkLocations,
     fetch_chunks,
@@ -34,6 +31,9 @@ from aeorsync.folder.download.chunks import (
     find_sources,
     split_chunk_ids,
 )
+from aeorsync.folder.context import PassContext, ProgressCount
+from aeorsync.folder.disk import names
+from aeorsync.folder.disk.root import DiskError
 from aeorsync.folder.download.large_files import PER_FILE_ERRORS, LargeDownload
 from aeorsync.folder.download.local_writer import (
     MAX_OPEN_DIRECTORIES,

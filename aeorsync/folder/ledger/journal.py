@@ -310,7 +310,7 @@ class Journal:
     folder_id = NamedRecord("folder id", TEXT)
     """The id in the folder; ledgers from before the ids have only `root`."""
     generation = NamedRecord("generation", TEXT)
-    """Key, generation, and the next one while it is written (`observe.state_reset`)."""
+    """Key, generation, and the next one while it is written (`local_checks.state_reset`)."""
     tag = NamedRecord("tag", TEXT)
     """The tag in the names of this folder's temporary files."""
 
@@ -321,7 +321,7 @@ class Journal:
     ignore_files = NamedRecord("ignore-files", as_json(dict[str, str]))
     """Digests of all ignore files, by their folders, at the last comparison of everything."""
     deletions = NamedRecord("deletions", TEXT)
-    """Which directions of deletions were synced (`observe.state_reset`)."""
+    """Which directions of deletions were synced (`local_checks.state_reset`)."""
     limit = NamedRecord("limit", TEXT)
     """Its `DeleteLimit`; raising that for a single run is a confirmation."""
     fresh_start = NamedRecord("fresh-start", NUMBER)
@@ -368,9 +368,9 @@ class Journal:
         )
         """Paths with several versions, and how many of these are deletions."""
         self.exclusions = PathRecords(texts, "place", TEXT)
-        """Automatically excluded paths and their kinds (`observe.exclusions`)."""
+        """Automatically excluded paths and their kinds (`local_checks.exclusions`)."""
         self.placeholders = PathRecords(texts, "elsewhere", FLAG)
-        """Paths that have a placeholder, or whose parent has one (`observe.placeholders`)."""
+        """Paths that have a placeholder, or whose parent has one (`local_checks.placeholders`)."""
         self.hidden = PathRecords(texts, "hidden", as_json(SyncedState))
         """The former synced state of paths that this user may no longer see (`observe.unseen`)."""
         self.forged = PathRecords(texts, "forged", _HELD)

@@ -1,1 +1,1 @@
-"""Reads and verifies remote changes, and detects local paths that need special handling."""
+"""Reads the remote changes and verifies them."""

@@ -30,11 +30,13 @@ altogether. The journal records that doubt, and if the server has never seen the
 the user decides (`plan.deletion_limit`).
 """
 
+from collections.abc import Mapping
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 from typing import Final
 
+import msgspec
 from msgspec.structs import replace
 
 from aeorsync.client.calls.changes import diff_pages
@@ -46,6 +48,7 @@ from aeorsync.folder.model import remote
 from aeorsync.folder.model.events import Phase, Progress
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.remote import RemoteScope, RemoteState, Server
+from aeorsync.folder.model.steps import SentChange
 from aeorsync.folder.observe import interrupted
 from aeorsync.folder.observe.former_etags import FormerETags
 from aeorsync.runtime import bridge
@@ -60,15 +63,46 @@ _OTHER_CLUSTER_MESSAGE: Final = (
 )
 
 
-class RemoteChangeReader:
-    """Reads the server's changes once.
+class RemoteReport(msgspec.Struct):
+    """The findings of reading the remote changes. The changes themselves are in the ledger.
 
     Attributes:
-        has_listed: Whether the server listed everything, as it does when the key's rules changed.
+        paths: Paths that have a new pending change.
+        is_listing: Whether the server listed everything, as it does when the key's rules changed.
+        recreated: Paths that were deleted on both sides and exist on the server again.
+        recognised: Paths where a commit without a response turned out to have succeeded. They may
+            have been scanned before that was known.
+        unreported_edits: Paths that were edited locally and that the server should report as
+            changed, but does not.
     """
 
-    def __init__(self, context: PassContext, conflicted: set[str], *, sends: bool) -> None:
-        """With ``sends``, versions that the server lost are re-uploaded. Else the user decides."""
+    paths: set[str] = msgspec.field(default_factory=set)
+    is_listing: bool = False
+    recreated: set[str] = msgspec.field(default_factory=set)
+    recognised: set[str] = msgspec.field(default_factory=set)
+    unreported_edits: set[str] = msgspec.field(default_factory=set)
+
+
+class RemoteChangeReader:
+    """Reads the server's changes once."""
+
+    def __init__(
+        self,
+        context: PassContext,
+        conflicted: set[str],
+        unconfirmed: Mapping[str, list[SentChange]],
+        unrecorded_downloads: Mapping[str, SyncedState],
+        *,
+        sends: bool,
+    ) -> None:
+        """Prepare the reader.
+
+        ``unconfirmed`` and ``unrecorded_downloads`` are left from an interrupted run
+        (`interrupted`). With ``sends``, versions that the server lost are uploaded again.
+        Otherwise the user decides.
+        """
+        self._unconfirmed = unconfirmed
+        self._unrecorded_downloads = unrecorded_downloads
         self._sends = sends
         self._context = context
         self._ledger = context.ledger
@@ -79,18 +113,18 @@ class RemoteChangeReader:
         self._cluster = ""
         self._is_verified = False
         self._has_top = False
-        self.has_listed = False
+        self._report = RemoteReport()
 
-    async def run(self) -> set[str]:
-        """Store the server's changes, and return their paths."""
+    async def run(self) -> RemoteReport:
+        """Store the server's changes in the ledger, and return the findings."""
         changed = await self._read_changes(await bridge.run(self._first_cursor))
         if self._has_lost_deletions:
             changed |= await self._read_changes(None, doubts=False)
-        if self._context.sent:
+        if self._unconfirmed:
             # All changes were read, so commits that were not recognized in them never arrived.
             await bridge.run(self._journal.sent.clear)
-            self._context.sent.clear()
-        return changed
+        self._report.paths = changed
+        return self._report
 
     def _first_cursor(self) -> str | None:
         """Return the cursor; an older client's is dropped once, for `_learn_permissions`."""
@@ -110,7 +144,7 @@ class RemoteChangeReader:
             if page.full and (listed is None or page.begins):
                 # A listing also restarts if the server was replaced in the middle of it.
                 listed, changed = set(), set()
-                self.has_listed, self._has_top = True, False
+                self._report.is_listing, self._has_top = True, False
                 is_doubtful = doubts and not (is_new or self._is_verified)
             resumes = listed is None and page.more
             paths, new_changes = await bridge.run(
@@ -198,15 +232,15 @@ class RemoteChangeReader:
             self._record_root_state(page)
             for path, state in found.items():
                 self._former_etags.renew(path, state)
-                interrupted.match_sent_change(self._context, path, state)
+                self._match_unconfirmed(path, state)
                 synced = None if is_new else self._ledger.synced_state(path)
                 if state is None and synced is None:
-                    synced = self._context.placed.get(
+                    synced = self._unrecorded_downloads.get(
                         path
                     )  # it was downloaded, and must be deleted
                 if synced and state and has_pending and self._is_recreated(path, synced, state):
                     self._ledger.forget([path])
-                    self._context.recreated.add(path)
+                    self._report.recreated.add(path)
                     synced = None
                 if self._is_unchanged(path, synced, state):
                     unchanged.append(path)
@@ -225,6 +259,12 @@ class RemoteChangeReader:
                 self._journal.cursor = page.root_hash
         return list(found), list(new_changes)
 
+    def _match_unconfirmed(self, path: str, state: RemoteState | None) -> None:
+        """Check whether a remote state is the result of a commit that got no response."""
+        sent = self._unconfirmed.get(path)
+        if sent and interrupted.match_sent_change(self._context, path, sent, state):
+            self._report.recognised.add(path)
+
     def _record_root_state(self, page: DiffReply) -> None:
         """Record whether a page reports the synced path itself as present or as deleted."""
         top, changes = self._context.scope.prefix, page.changes
@@ -236,7 +276,12 @@ class RemoteChangeReader:
         self, path: str, synced: SyncedState | None, state: RemoteState | None
     ) -> None:
         """Record the permissions of an entry that an older client has synced."""
-        if synced and state and synced.permissions is None and path not in self._context.placed:
+        if (
+            synced
+            and state
+            and synced.permissions is None
+            and path not in self._unrecorded_downloads
+        ):
             known = replace(synced, permissions=state.permissions(None))
             self._ledger.add_permissions(path, self._context.root.confirm_permissions(path, known))
 
@@ -285,20 +330,20 @@ class RemoteChangeReader:
         made = self._journal.made.all()
         for path, what in made.items():
             if what is ChangeKind.EDITED:
-                self._context.unreported_edits.add(path)
+                self._report.unreported_edits.add(path)
             elif what is ChangeKind.DELETED:
                 self._has_lost_deletions = True
             elif self._ledger.pending_at(path) is None:
                 # Else it was reported before, as when the server had the same version already.
                 gone.append(path)
-        self._journal.made.remove(made.keys() - self._context.unreported_edits)
+        self._journal.made.remove(made.keys() - self._report.unreported_edits)
         self._ledger.add_pending(dict.fromkeys(gone, b""))
         return gone
 
     def _record_missing(self, listed: set[str]) -> list[str]:
         """Store as deleted what a complete listing does not contain; return these paths."""
-        for path in self._context.sent.keys() - listed:
-            interrupted.match_sent_change(self._context, path, None)
+        for path in self._unconfirmed.keys() - listed:
+            self._match_unconfirmed(path, None)
         gone = [path for path, _ in self._ledger.below() if path not in listed]
         stale = [path for path, _ in self._ledger.pending() if path not in listed]
         if gone and not (listed or self._has_top):

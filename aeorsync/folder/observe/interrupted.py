@@ -57,27 +57,29 @@ def log_commit(context: PassContext, sent: list[SentChange]) -> str:
     return op
 
 
-async def recover_commits(context: PassContext) -> None:
-    """Query commits that got no response. Unknown ones are kept in `PassContext.sent`."""
+async def recover_commits(context: PassContext) -> dict[str, list[SentChange]]:
+    """Query commits that got no response. Return the changes of unknown ones, by path."""
+    unconfirmed: dict[str, list[SentChange]] = {}
     for op, rows in (await bridge.run(context.ledger.journal.sent.all)).items():
         try:
             reply = await context.server.committed(op)
         except NotFoundError:
             for row in rows:
-                context.sent.setdefault(row.path, []).append(row)
+                unconfirmed.setdefault(row.path, []).append(row)
             continue
         await bridge.run(context.record_commit, op, rows, reply)
+    return unconfirmed
 
 
-def match_sent_change(context: PassContext, path: str, remote_state: RemoteState | None) -> None:
+def match_sent_change(
+    context: PassContext, path: str, rows: list[SentChange], remote_state: RemoteState | None
+) -> bool:
     """Record a remote version as synced if it matches a commit without response. Blocking.
 
     The synced state is dropped if this client deleted the path, the server has another version or
-    none, and the path exists locally again.
+    none, and the path exists locally again. Returns whether the synced state has changed.
     """
-    rows = context.sent.get(path)
-    if rows is None:
-        return
+    is_dropped = False
     synced = context.ledger.synced_state(path)
     is_other = remote_state is None or synced is None or remote_state.version != synced.version
     if (
@@ -86,9 +88,9 @@ def match_sent_change(context: PassContext, path: str, remote_state: RemoteState
         and context.root.fingerprint(path) is not None
     ):
         context.ledger.forget([path])
-        context.recognised.add(path)
+        is_dropped = True
     if remote_state is None:
-        return
+        return is_dropped
     versions: list[tuple[RemoteState | LosingVersion, str]] = [(remote_state, remote_state.base)]
     versions += [(loser, loser.etag) for loser in remote_state.losers]
     for row in rows:
@@ -96,8 +98,8 @@ def match_sent_change(context: PassContext, path: str, remote_state: RemoteState
             known = row.to_synced_state(base, shown.version) if row.matches_remote(shown) else None
             if known is not None:
                 context.ledger.record([(path, known)])
-                context.recognised.add(path)
-                return
+                return True
+    return is_dropped
 
 
 def log_replacements(ledger: Ledger, downloads: Iterable[Download]) -> None:

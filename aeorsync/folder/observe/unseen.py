@@ -78,17 +78,23 @@ class VersionStatus(msgspec.Struct, frozen=True):
 
 
 async def query_version_status(
-    context: PassContext, remote_changes: Iterable[tuple[str, bytes]]
+    context: PassContext,
+    remote_changes: Iterable[tuple[str, bytes]],
+    unreported_edits: set[str],
+    recreated: set[str],
 ) -> VersionStatus:
     """Query the status of versions that remote changes would delete, replace or restore.
 
-    Local edits that the server does not report are queried too (`PassContext.unreported_edits`).
+    The ``unreported_edits`` are queried too, and ``recreated`` paths are not. See
+    `changes.RemoteReport`.
 
     Raises:
         UnavailableError: The server is too old to support this query.
     """
-    rows = {**dict.fromkeys(context.unreported_edits, b""), **dict(remote_changes)}
-    held, resurrected = await bridge.run(_versions_at_risk, context, rows) if rows else ({}, {})
+    rows = {**dict.fromkeys(unreported_edits, b""), **dict(remote_changes)}
+    held, resurrected = (
+        await bridge.run(_versions_at_risk, context, rows, recreated) if rows else ({}, {})
+    )
     bare = (
         await bridge.run(_deleted_folders, context.ledger, rows, resurrected)
         if rows
@@ -114,7 +120,7 @@ async def query_version_status(
     folders = {path for path, one in held.items() if not one.version}
     not_seen = held.keys() - current - set(map(relative, reply.past)) - (folders - late)
     await bridge.run(
-        context.ledger.journal.made.remove, context.unreported_edits - not_seen
+        context.ledger.journal.made.remove, unreported_edits - not_seen
     )  # edits that the server has seen
     for path in sorted(late):
         context.report_problem(path, ProblemReason.UNHEARD, _LATE)
@@ -183,7 +189,7 @@ def _deleted_folders(
 
 
 def _versions_at_risk(
-    context: PassContext, rows: Mapping[str, bytes]
+    context: PassContext, rows: Mapping[str, bytes], recreated: set[str]
 ) -> tuple[dict[str, Held], dict[str, SyncedState]]:
     """Return the versions that the changes would replace, and those they resurrect."""
     held, resurrected = {}, {}
@@ -197,7 +203,7 @@ def _versions_at_risk(
             if gone is not None:
                 resurrected[path] = gone
                 held[path] = Held(gone.version, gone.base, deleted=True)
-        elif path not in context.recreated and _needs_query(synced, row):
+        elif path not in recreated and _needs_query(synced, row):
             held[path] = Held(synced.version, synced.base)
     shown = {
         path for path, one in held.items() if _has_version(remote.decode(rows[path]), one.version)

@@ -14,9 +14,9 @@ Each side is checked separately, using the first row that applies:
     any other                                                   applied and counted
 
 The limit applies to the files that the folder had at any moment of the last day, so neither new
-files nor a slow pace hide a mass deletion (`_Count`). Young files count only for a few minutes,
-because an inbox or a set of rotating backups loses most of them every day. The server stores which
-deletions are confirmed and reports that to the other machines.
+files nor a slow pace hide a mass deletion (`DeletionCount`). Young files count only for a few
+minutes, because an inbox or a set of rotating backups loses most of them every day. The server
+stores which deletions are confirmed and reports that to the other machines.
 
 A hold stops a single run, which then applies only released deletions. A watching client skips the
 held deletions and continues. A path stays in the journal (`holds`) until it is restored or
@@ -27,7 +27,6 @@ server may be a different one and has never seen a local version that it would d
 """
 
 import posixpath
-from bisect import bisect_left
 from collections.abc import Collection, Container, Iterable
 from dataclasses import dataclass, field
 from typing import Final
@@ -52,17 +51,15 @@ from aeorsync.folder.model.options import (
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.observe.unseen import VersionStatus
 from aeorsync.folder.plan import git_checkouts, holds, restoring, routine_deletions
+from aeorsync.folder.plan.deletion_count import BURST_MS, DeletionCount, burst_since
 from aeorsync.runtime import bridge
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.wire.sync import Held
 
-_BURST_MS: Final = 60_000
-"""Deletions that follow each other within this time are one event."""
 _YOUNG_MS: Final = 3 * DAY_MS
 """Rotation deletes over half of the files in a day only if it keeps them for under two days."""
 _YOUNG_COUNT_MS: Final = 300_000
 """How long the deletion of a young file counts."""
-_DEFAULT_LIMIT: Final = DeleteLimit()
 
 
 class MassDeletionError(ConflictError):
@@ -79,46 +76,6 @@ class MassDeletionError(ConflictError):
         super().__init__(message)
         self.paths = frozenset(paths)
         self.question = question or f"{message}\nDelete them anyway?"
-
-
-@dataclass(frozen=True, slots=True)
-class _Count:
-    """The unconfirmed deletions on one side: those that still count, and those of this pass."""
-
-    earlier: list[Deletion]
-    planned: list[Deletion]
-
-    def exceeded_since(self, limit: DeleteLimit, burst_ms: int) -> int | None:
-        """Return the latest time since which too many of the then existing files were deleted.
-
-        Returns None if there is no such time. Times that are not within ``burst_ms`` count only if
-        the default limit is exceeded too, because a limit of ten files does not mean ten files a
-        day.
-        """
-        if not self.planned:
-            return None
-        now = self.planned[0]
-        if not limit.allows(len(self.planned), now.total):
-            return now.deleted_ms
-        births = sorted(one.born_ms for one in (*self.earlier, *self.planned))
-        deaths = sorted(one.deleted_ms for one in self.earlier)
-        moments = {(one.deleted_ms, one.total) for one in self.earlier}
-        for moment, total in sorted(moments, reverse=True):
-            gone = bisect_left(births, moment) - bisect_left(deaths, moment)
-            is_burst = 0 <= now.deleted_ms - moment < burst_ms
-            if not (
-                limit.allows(gone, total) or (not is_burst and _DEFAULT_LIMIT.allows(gone, total))
-            ):
-                return moment
-        return None
-
-
-def _burst_since(deletions: list[Deletion], moment: int) -> list[Deletion]:
-    """Return the deletions from the start of the burst that a moment is in."""
-    for time in sorted({one.deleted_ms for one in deletions}, reverse=True):
-        if 0 < moment - time < _BURST_MS:
-            moment = time
-    return [one for one in deletions if one.deleted_ms >= moment]
 
 
 @dataclass(slots=True)
@@ -317,7 +274,7 @@ class DeletionGuard:
         is_recounted = not held_flags.keys().isdisjoint(routine | elsewhere)
         was_held = bool(decision.held) or not (is_recounted or paths.isdisjoint(held_flags))
         planned = self._planned_deletions(paths, deleted, decision.total)
-        count = _Count(self._earlier_deletions(side, deleted), planned)
+        count = DeletionCount(self._earlier_deletions(side, deleted), planned)
         self._apply_limit(decision, count, was_held=was_held)
         followed = self._planned_deletions(elsewhere, deleted, decision.total)
         if self._is_reviewed(decision, count, followed):
@@ -341,7 +298,9 @@ class DeletionGuard:
         is_trusting = side is Side.LOCAL and not self._options.max_delete.is_strict
         return paths & self._seen_response.confirmed if is_trusting else set()
 
-    def _is_reviewed(self, decision: _Decision, count: _Count, elsewhere: list[Deletion]) -> bool:
+    def _is_reviewed(
+        self, decision: _Decision, count: DeletionCount, elsewhere: list[Deletion]
+    ) -> bool:
         """Whether a person has seen a mass deletion, so that earlier deletions no longer count.
 
         A confirmation on another machine shows that only if the deletions exceed the limit.
@@ -350,7 +309,7 @@ class DeletionGuard:
             return False
         if decision.confirmed:
             return True
-        both = _Count(count.earlier, [*count.planned, *elsewhere])
+        both = DeletionCount(count.earlier, [*count.planned, *elsewhere])
         return bool(elsewhere) and both.exceeded_since(self._options.max_delete, 0) is not None
 
     def _earlier_deletions(self, side: Side, deleted: Container[str]) -> list[Deletion]:
@@ -372,19 +331,19 @@ class DeletionGuard:
         is_young = bool(born_ms) or abs(self._now_ms - modified_ms) < _YOUNG_MS
         return Deletion(path, content, born_ms, self._now_ms, total, is_young)
 
-    def _apply_limit(self, decision: _Decision, count: _Count, *, was_held: bool) -> None:
+    def _apply_limit(self, decision: _Decision, count: DeletionCount, *, was_held: bool) -> None:
         """Decide about the deletions that nobody has confirmed so far."""
         paths = {one.path for one in count.planned}
         limit = self._options.max_delete
         previous = DeleteLimit.parse(self._journal.limit or str(limit))
-        since = count.exceeded_since(limit, _BURST_MS if self._is_watching else 0)
+        since = count.exceeded_since(limit, BURST_MS if self._is_watching else 0)
         if paths <= self._options.confirmed_paths:
             decision.confirmed |= paths
         elif since is not None or (was_held and limit == previous and not limit.is_unlimited):
             decision.held |= paths
             recent = self._ledger.recent.deletions(decision.side)
             earlier = [one for one in recent if one.path not in paths]
-            decision.burst = _burst_since(earlier, since or self._now_ms)
+            decision.burst = burst_since(earlier, since or self._now_ms)
         elif not self._is_watching and (was_held or count.exceeded_since(previous, 0)):
             decision.confirmed |= paths
         else:
@@ -484,7 +443,7 @@ class DeletionGuard:
             return False
         recent = self._ledger.recent
         additions = filter(None, (recent.addition(step.path) for step in self._plan.local_deletes))
-        since = hold.before_ms - _BURST_MS
+        since = hold.before_ms - BURST_MS
         if any(one.side == Side.REMOTE.value and one.added_ms >= since for one in additions):
             return True
         downloads = set(self._written(Side.LOCAL))
@@ -503,7 +462,7 @@ class DeletionGuard:
 
         def deleted_here() -> set[str]:
             recent = self._ledger.recent.deletions(Side.REMOTE)
-            latest = {one.path for one in recent if self._now_ms - one.deleted_ms < _BURST_MS}
+            latest = {one.path for one in recent if self._now_ms - one.deleted_ms < BURST_MS}
             return latest.union(
                 self._deleted(Side.REMOTE), holds.held_paths(self._ledger)[Side.REMOTE]
             )

@@ -13,9 +13,9 @@ from contextlib import suppress
 from typing import Final
 
 from aeorsync.errors import CorruptError, StaleError
+from aeorsync.folder.chunks import fetch_chunks, unpack
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.root import DiskError
-from aeorsync.folder.download.chunks import fetch_chunks, unpack
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.steps import Plan

@@ -31,14 +31,14 @@ from msgspec.structs import replace
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Kind
 from aeorsync.errors import StaleError
+from aeorsync.folder.chunks import DamagedError, fetch_chunks, split_chunk_ids, unpack
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.root import BadNameError, DiskError
-from aeorsync.folder.download.chunks import DamagedError, fetch_chunks, split_chunk_ids, unpack
+from aeorsync.folder.local_checks.state_reset import record_as_outdated
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.local import Fingerprint, LocalChange
 from aeorsync.folder.model.remote import RemoteState
-from aeorsync.folder.observe.state_reset import record_as_outdated
 from aeorsync.folder.scan.program_files import is_git_bookkeeping
 from aeorsync.runtime import bridge
 from aeorsync.wire.limits import MIB

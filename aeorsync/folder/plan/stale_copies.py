@@ -36,12 +36,12 @@ from msgspec.structs import replace
 from aeorsync.core.reconcile import Direction
 from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.local_checks.state_reset import read_contents, unversioned_state
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Noted, Planned, PlannedAction, ProblemReason
 from aeorsync.folder.model.local import FOLDER, LocalChange, SyncedState
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import is_folder
-from aeorsync.folder.observe.state_reset import read_contents, unversioned_state
 from aeorsync.folder.plan import withheld
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.scan import program_files

@@ -11,7 +11,7 @@
     lock files and system files     the whole folder            after all other rules
     (`program_files`)
     automatic exclusions            at and below the path       always ignored
-    (`observe.exclusions`)
+    (`local_checks.exclusions`)
     nested private folders          at and below the folder     always ignored
 
 As in git, the last matching pattern of an ignore file decides, and the contents of an ignored

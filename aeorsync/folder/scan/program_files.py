@@ -23,7 +23,7 @@ There are four kinds, each recognized by its distinctive names:
         FETCH_HEAD, the lists that `git gc` writes, and the like
 
     placeholders                of other sync clients, which keep NAME in their cloud. They are
-                                never synced, and NAME is not deleted (`observe.placeholders`)
+                                never synced, and NAME is not deleted (`local_checks.placeholders`)
         NAME.nextcloud          one byte; likewise NAME.owncloud
         .NAME.icloud            a few hundred bytes
         NAME.cloud, .cloudf     empty: odrive, for files and for folders

@@ -29,12 +29,11 @@ import asyncio
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import nullcontext
-from functools import cache, partial
+from functools import partial
 from typing import Final
 
 import msgspec
 
-from aeorsync.core.modes import PLAIN, RUN
 from aeorsync.core.versions import MAX_TIME, Kind
 from aeorsync.errors import (
     AeorError,
@@ -51,6 +50,7 @@ from aeorsync.errors import (
 from aeorsync.folder.context import PassContext, ProgressCount
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.disk.file_content import ReadResults, modes_of, read_files, read_wanted_chunks
+from aeorsync.folder.local_checks import exclusions
 from aeorsync.folder.model.events import (
     Deleted,
     Moved,
@@ -61,25 +61,19 @@ from aeorsync.folder.model.events import (
     Side,
     Uploaded,
 )
-from aeorsync.folder.model.local import Content, chunk_ids, folders_above, path_and_ancestors
-from aeorsync.folder.model.remote import RemoteScope, RemoteState
+from aeorsync.folder.model.local import chunk_ids, folders_above, path_and_ancestors
 from aeorsync.folder.model.steps import DeleteRemote, Plan, SentChange, Upload
-from aeorsync.folder.observe import exclusions, interrupted
+from aeorsync.folder.observe import interrupted
+from aeorsync.folder.upload.batch import CommitBatch, build_request, sent_changes
 from aeorsync.folder.upload.large_files import LargeUploads, read_all_chunks, report_rejected
 from aeorsync.folder.upload.origins import Origins, find_origins
 from aeorsync.folder.upload.recipes import RecipeSender, find_missing_chunks
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.task_group import end
 from aeorsync.wire.blobs import (
-    CommitDelete,
-    CommitFile,
-    CommitFolder,
-    CommitLink,
     CommitReply,
-    CommitRequest,
 )
 from aeorsync.wire.framing import Chunk
-from aeorsync.wire.headers import print_mode
 from aeorsync.wire.limits import KIB
 
 MAX_CHANGES: Final = 2500
@@ -95,53 +89,6 @@ _NOT_EMPTY_REMOTELY: Final = (
     "it contains unsynced files on the server, so it will be created again, empty"
 )
 _FAR_DATE: Final = "servers store dates from 1823 to 2116, so it got the nearest such date there"
-
-
-class CommitBatch(msgspec.Struct):
-    """The changes of one commit.
-
-    Attributes:
-        deletes: Paths to delete, deepest first.
-        uploads: Paths to create or replace.
-        size: Bytes of the files that the server does not have yet.
-        moves: The old paths of moved files, which are deleted, by new path.
-    """
-
-    deletes: list[DeleteRemote] = msgspec.field(default_factory=list)
-    uploads: list[Upload] = msgspec.field(default_factory=list)
-    size: int = 0
-    moves: dict[str, str] = msgspec.field(default_factory=dict)
-
-    @property
-    def count(self) -> int:
-        """How many changes the commit has."""
-        return len(self.deletes) + len(self.uploads)
-
-    def delete_at(self, path: str) -> DeleteRemote | None:
-        """Return the deletion of a path, if it has one."""
-        return next((delete for delete in self.deletes if delete.path == path), None)
-
-    def add(self, other: "CommitBatch") -> None:
-        """Add the changes of another one."""
-        self.deletes += other.deletes
-        self.uploads += other.uploads
-        self.size += other.size
-        self.moves |= other.moves
-
-    def without(self, *paths: str) -> "CommitBatch":
-        """Return the batch without some paths; a file that moves to one stays where it was."""
-        gone = {*paths, *(self.moves[path] for path in paths if path in self.moves)}
-        return CommitBatch(
-            [delete for delete in self.deletes if delete.path not in gone],
-            [upload for upload in self.uploads if upload.path not in gone],
-            self.size,
-            {path: was for path, was in self.moves.items() if was not in paths},
-        )
-
-    def with_contents(self, contents: Mapping[str, Content]) -> "CommitBatch":
-        """Return the batch with the contents of files that were read meanwhile."""
-        uploads = [upload.with_content(contents.get(upload.path)) for upload in self.uploads]
-        return CommitBatch(self.deletes, uploads, self.size, self.moves)
 
 
 _Ready = tuple[CommitBatch, list[Chunk]]
@@ -322,7 +269,7 @@ class _Push:
     async def _commit(self, batch: CommitBatch, chunks: list[Chunk]) -> None:
         batch, modes = await self._with_modes(self._without_needed(batch))
         while batch.count:
-            rows = _sent(batch)
+            rows = sent_changes(batch)
             self._context.urgency.touched.update(row.path for row in rows)
             op = await bridge.run(interrupted.log_commit, self._context, rows)
             whole = [upload for upload in batch.uploads if upload.path in self._whole]
@@ -332,7 +279,7 @@ class _Push:
             origins = self._origins.for_request(stated, self._context.scope)
             try:
                 began = self._context.request_sizer.start_time()
-                request = _request(batch, self._context.scope, op, self._cursor, modes)
+                request = build_request(batch, self._context.scope, op, self._cursor, modes)
                 reply = await self._context.server.commit(
                     msgspec.structs.replace(request, origins=origins),
                     chunks,
@@ -597,99 +544,6 @@ def _ordered_deletes(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]
     return blocking, drops
 
 
-def _request(
-    batch: CommitBatch,
-    scope: RemoteScope,
-    op: str,
-    since: str | None,
-    modes: Mapping[str, int] | None,
-) -> CommitRequest:
-    """Return the request that commits a batch, of which all files were read.
-
-    ``since`` is the cursor; None to have the server report this commit like any other change.
-    ``modes`` are the permission bits (`file_content.modes_of`).
-    """
-    absolute = scope.absolute
-    bits = modes or {}
-    files, links, folders = [], [], []
-    for upload in batch.uploads:
-        path, fingerprint, visible = (
-            absolute(upload.path),
-            upload.fingerprint,
-            upload.visible_version,
-        )
-        match fingerprint.kind:
-            case Kind.DIRECTORY:
-                mode = print_mode(
-                    is_executable=True, closed=upload.restricted_bits(bits.get(upload.path, RUN))
-                )
-                folders.append(CommitFolder(path=path, mode=mode))
-            case Kind.SYMLINK:
-                links.append(_link(path, upload.target, upload.base, fingerprint.mtime_ns))
-            case Kind.FILE:
-                files.append(commit_file(path, upload, bits.get(upload.path)))
-        # Written last, so that it stays the visible version.
-        if visible is not None and visible.kind == Kind.FILE:
-            files.append(_resubmit_file(path, visible))
-        elif visible is not None:
-            links.append(_link(path, visible.content.decode(), visible.base, visible.mtime_ns))
-    deletes = [_delete(absolute(delete.path), delete) for delete in batch.deletes]
-    return CommitRequest(
-        deletes=deletes,
-        folders=folders,
-        files=files,
-        links=links,
-        on_conflict="refuse"
-        if any(upload.fails_on_conflict for upload in batch.uploads)
-        else "keep",
-        op=op,
-        since_root_hash=since,
-    )
-
-
-def commit_file(path: str, upload: Upload, mode: int | None) -> CommitFile:
-    """Return a file's part of the request; without permission bits where the disk has none."""
-    # No content means that only the times or the executable bit changed.
-    content = upload.content or (upload.synced.file_content if upload.synced else None)
-    if content is None:
-        raise StaleError(f"{path} has not been read")
-    return CommitFile(
-        path=path,
-        chunks=[name.hex() for name in chunk_ids(content.chunks)],
-        content_type=upload.media_type,
-        content_hash=content.hash.hex(),
-        size=content.size,
-        base=upload.base,
-        mtime_ns=upload.fingerprint.mtime_ns,
-        executable=None if mode is None else upload.fingerprint.executable,
-        mode=_print_closed(upload.restricted_bits(PLAIN if mode is None else mode)),
-        exact_mode=upload.widens_access,
-    )
-
-
-def _link(path: str, target: str, base: str | None, mtime_ns: int) -> CommitLink:
-    return CommitLink(path=path, target=target, base=base, mtime_ns=mtime_ns)
-
-
-def _resubmit_file(path: str, visible: RemoteState) -> CommitFile:
-    return CommitFile(
-        path=path,
-        chunk_ids=visible.chunks,
-        content_hash=visible.content.hex(),
-        size=visible.size,
-        base=visible.base,
-        mtime_ns=visible.mtime_ns,
-        executable=visible.executable,
-        mode=print_mode(is_executable=False, closed=visible.closed),
-    )
-
-
-@cache
-def _print_closed(closed: int) -> str:
-    """Return the mode of a file on the server that is closed to these users."""
-    return print_mode(is_executable=False, closed=closed)
-
-
 def _may_be_key(upload: Upload, batch: CommitBatch) -> bool:
     """Whether an already hashed file must be checked for keys before it is uploaded."""
     return (
@@ -706,39 +560,3 @@ def _is_refusal(error: AeorError) -> bool:
     if isinstance(error, UnauthorizedError | UnavailableError | UnconfirmedError):
         return False
     return error.path is not None or isinstance(error, ReadOnlyError)
-
-
-def _sent(batch: CommitBatch) -> list[SentChange]:
-    """Return the state to record for each path of a batch if its commit succeeds."""
-    return [
-        *(SentChange(delete.path, None) for delete in batch.deletes),
-        *(
-            SentChange(
-                upload.path,
-                upload.fingerprint,
-                upload.fingerprint.mtime_ns,
-                *_uploaded_content(upload),
-                upload.synced is None,
-                upload.permissions,
-            )
-            for upload in batch.uploads
-        ),
-    ]
-
-
-def _uploaded_content(upload: Upload) -> tuple[bytes, bytes]:
-    """Return the content hash and chunk list to record after an upload."""
-    if upload.content is not None:
-        return upload.content.hash, upload.content.chunks
-    if upload.fingerprint.kind is Kind.SYMLINK:
-        return upload.target.encode(), b""
-    if upload.synced is not None and upload.fingerprint.kind is Kind.FILE:
-        return upload.synced.content, upload.synced.chunks
-    return b"", b""
-
-
-def _delete(path: str, delete: DeleteRemote) -> CommitDelete:
-    if delete.kind is Kind.DIRECTORY:
-        # Folders have no version to name: the server deletes one if it is still an empty folder.
-        return CommitDelete(path=path, folder=True)
-    return CommitDelete(path=path, base=delete.base, confirmed=delete.is_confirmed)

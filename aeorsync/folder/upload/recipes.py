@@ -11,8 +11,8 @@ from typing import Final
 from aeorsync.client.calls.uploading import unpack
 from aeorsync.core.chunks.delta_bases import find_replaced
 from aeorsync.core.chunks.signature import write_steps
+from aeorsync.folder.chunks import MIN_LOCAL_COPY_SIZE
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.download.chunks import MIN_LOCAL_COPY_SIZE
 from aeorsync.folder.model.local import REFERENCE, chunk_ids
 from aeorsync.folder.model.steps import Upload
 from aeorsync.runtime import bridge

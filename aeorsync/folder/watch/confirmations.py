@@ -12,8 +12,8 @@ from typing import Final
 from aeorsync.errors import AeorError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Side
+from aeorsync.folder.pair import SyncPair
 from aeorsync.folder.plan import holds
-from aeorsync.folder.sync_pass import SyncPair
 from aeorsync.folder.watch.triggers import PassTriggers
 from aeorsync.runtime import bridge
 

@@ -29,14 +29,14 @@ from aeorsync.errors import AeorError
 from aeorsync.folder.context import RemainingWork, Urgency
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.local_checks import exclusions
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, ProblemReason, Report
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
-from aeorsync.folder.observe import exclusions
+from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.scan.ignore import Ignore, Selection
 from aeorsync.folder.scan.scan import PRIVATE
-from aeorsync.folder.sync_pass import ScanScope
 from aeorsync.folder.watch.watch import Skip, Watch, WatchTiming
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.backoff import backoff

@@ -22,8 +22,9 @@ from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.model.steps import Download, SentChange
+from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.session import FolderSync
-from aeorsync.folder.sync_pass import ScanScope, SyncPass
+from aeorsync.folder.stages.collect import ChangeCollector
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitReply, Committed
 from tests.folder.stories import Person, are_equal, counted, interrupt, lose_answer, share, sync
@@ -63,13 +64,13 @@ def test_what_was_placed_and_not_written_down_goes_if_it_was_deleted_meanwhile(
     assert b.read("new") == "new"
     a.move("new", "moved")
     a.sync()
-    scan = SyncPass._scan
+    scan = ChangeCollector.scan
 
-    def scan_late(self: SyncPass) -> object:
+    def scan_late(self: ChangeCollector) -> object:
         time.sleep(0.3)  # the deletion is read before
         return scan(self)
 
-    monkeypatch.setattr(SyncPass, "_scan", scan_late)
+    monkeypatch.setattr(ChangeCollector, "scan", scan_late)
     b.sync()
     assert are_equal(a, b)
 

@@ -4,7 +4,7 @@ import pytest
 
 from aeorsync.folder.context import RemainingWork
 from aeorsync.folder.model.events import Problem, ProblemReason
-from aeorsync.folder.sync_pass import ScanScope
+from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.watch.triggers import MAX_CHANGING_RETRY_S, MAX_ECHO_S, SLICE, PassTriggers
 
 SOME = frozenset({"x"})

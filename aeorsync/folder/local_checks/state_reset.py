@@ -102,7 +102,9 @@ def find_reset_reasons(ledger: Ledger, options: Options, age: RelativeAge) -> Re
 def _legacy_deletion_flags(ledger: Ledger) -> str:
     """Infer `deletion_flags` from the problems that an older release recorded."""
     reasons = {why for _, why, _ in ledger.journal.problems or []}
-    return f"{int(ProblemReason.LOCAL_CHANGE.value not in reasons)}{int(ProblemReason.REMOTE_CHANGE.value not in reasons)}"
+    sends = ProblemReason.LOCAL_CHANGE.value not in reasons
+    receives = ProblemReason.REMOTE_CHANGE.value not in reasons
+    return f"{int(sends)}{int(receives)}"
 
 
 def deletion_flags(options: Options) -> str:

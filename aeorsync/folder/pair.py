@@ -1,0 +1,81 @@
+"""The inputs of a sync pass: the folder and server to sync, and the paths to examine."""
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from aeorsync.core.reconcile import Direction
+from aeorsync.folder.disk.root import SafeRoot
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.local_checks.private_folders import PrivateFolders
+from aeorsync.folder.model.options import Options
+from aeorsync.folder.model.remote import RemoteScope, Server
+from aeorsync.folder.plan.settling import GrowingDirectories
+from aeorsync.folder.transfers import TransferManager
+from aeorsync.runtime.clock import WallClock
+
+if TYPE_CHECKING:
+    from aeorsync.client.private.server import PrivateServer
+
+
+class ScanScope(msgspec.Struct, frozen=True):
+    """The paths and sides that a pass examines.
+
+    Attributes:
+        reason: Why the pass runs. See `events.PassStarted`.
+        paths: Local paths to scan, or None for all paths.
+        remote: Whether to request changes from the server.
+        all_pending: Whether to also process every remote change that is pending in the ledger, as
+            after an interrupted pass.
+    """
+
+    reason: str = "start"
+    paths: frozenset[str] | None = None
+    remote: bool = True
+    all_pending: bool = False
+
+
+class SyncPair(msgspec.Struct):
+    """A local folder, its path on a server, and the state that all their passes share.
+
+    Attributes:
+        private: The same object as ``server`` if the folder is private, otherwise None.
+        private_folders: Recognizes this machine's private folders on disk.
+        is_watching: Whether the folder is watched. If so, a mass deletion is held while other
+            changes continue to sync. In a single run it stops the run.
+        temps_cleaned: Whether the temporary files of earlier runs were cleaned up.
+        ledger_checked: Whether this run has discarded the synced state that became unreliable
+            since the last run.
+        is_rolled_back: Whether the folder or its ledger was restored to an older state, and the
+            server has not yet been asked which files are outdated.
+        is_generation_current: Whether nothing was synced since the folder's generation was
+            incremented, and that generation matches the ledger's.
+        tries: For each path, the number of consecutive passes during which it changed.
+        problem_paths: Paths that were reported as problems.
+        waiting: Paths that are not ignored and may still have a pending remote change.
+        settling: New directories that are not uploaded until they stop growing.
+    """
+
+    root: SafeRoot
+    ledger: Ledger
+    server: Server
+    scope: RemoteScope
+    options: Options
+    clock: WallClock
+    traffic: TransferManager
+    private: "PrivateServer | None" = None
+    private_folders: PrivateFolders = msgspec.field(default_factory=PrivateFolders)
+    is_watching: bool = False
+    temps_cleaned: bool = False
+    ledger_checked: bool = False
+    is_rolled_back: bool = False
+    is_generation_current: bool = True
+    tries: dict[str, int] = msgspec.field(default_factory=dict)
+    problem_paths: set[str] = msgspec.field(default_factory=set)
+    waiting: set[str] = msgspec.field(default_factory=set)
+    settling: GrowingDirectories = msgspec.field(default_factory=GrowingDirectories)
+
+    @property
+    def sends(self) -> bool:
+        """Whether the options allow uploading local changes."""
+        return self.options.direction is not Direction.PULL

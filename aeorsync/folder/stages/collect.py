@@ -1,0 +1,241 @@
+"""The first stage of a sync pass: collects the local and the remote changes.
+
+The stage first recovers from interrupted runs and loads the ignore rules. It then scans the folder
+while it reads the remote changes into the ledger.
+"""
+
+import asyncio
+from collections.abc import Mapping
+
+import msgspec
+from msgspec.structs import replace
+
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.disk.leftovers import clean_temp_files, delete_obsolete_partials
+from aeorsync.folder.local_checks import exclusions, placeholders, state_reset
+from aeorsync.folder.local_checks.state_reset import RelativeAge
+from aeorsync.folder.model.events import Noted, Problem
+from aeorsync.folder.model.local import LocalChange, SyncedState
+from aeorsync.folder.observe import interrupted
+from aeorsync.folder.observe.changes import RemoteChangeReader, RemoteReport
+from aeorsync.folder.observe.unseen import (
+    recheck_hidden,
+)
+from aeorsync.folder.pair import ScanScope, SyncPair
+from aeorsync.folder.plan import (
+    ignore_files_first,
+    restoring,
+)
+from aeorsync.folder.scan.ignore import Ignore
+from aeorsync.folder.scan.scan import Scan
+from aeorsync.runtime import bridge
+from aeorsync.runtime.concurrency.task_group import end
+
+
+class LocalScan(msgspec.Struct, frozen=True):
+    """The result of scanning the folder.
+
+    Attributes:
+        changes: The paths that differ from their synced state.
+        scan: The finished scan, with the temporary files and ignore files that it found.
+    """
+
+    changes: Mapping[str, LocalChange]
+    scan: Scan
+
+
+class Changes(msgspec.Struct, frozen=True):
+    """The changes on both sides, and the rules under which they were collected.
+
+    Attributes:
+        rules: The ignore rules of the folder's root.
+        exclusions: The automatically excluded paths, with their kinds.
+        conflicted: The paths that were in conflict when the pass began.
+        problems: The paths that the scan skipped. Reading an ignore file later may add more.
+    """
+
+    local: LocalScan
+    remote: RemoteReport
+    rules: Ignore
+    exclusions: Mapping[str, str]
+    conflicted: set[str]
+    problems: list[Problem]
+
+
+class ChangeCollector:
+    """Collects the changes for one pass."""
+
+    def __init__(self, pair: SyncPair, scan_scope: ScanScope, context: PassContext) -> None:
+        self._pair = pair
+        self._scan_scope = scan_scope
+        self._context = context
+        self._ledger = pair.ledger
+        self._options = pair.options
+        self._problems: list[Problem] = []
+        self._conflicted: set[str] = set()
+        self._needs_listing = False
+        self._exclusions: dict[str, str] = {}
+        self._has_lost_placeholders = False
+        self._unrecorded_downloads: dict[str, SyncedState] = {}
+        self._rules = Ignore.parse(
+            pair.options.include, pair.options.exclude, self._problems.append
+        )
+
+    async def run(self) -> Changes | None:
+        """Return the changes, or None if they are incomplete and a full pass must follow."""
+        await bridge.run(self._prepare)
+        scanned, report = await self._collect_changes()
+        if self._pair.private is None:
+            await exclusions.require_not_converted(self._context)
+        if await bridge.run(self._selection_changed, scanned, report) or await bridge.run(
+            restoring.forget_missing, self._ledger, self._options.restore, scanned.changes.values()
+        ):
+            return None
+        return Changes(
+            scanned, report, self._rules, self._exclusions, self._conflicted, self._problems
+        )
+
+    def scan(self) -> LocalScan:
+        """Scan the folder, cleaning up after an interrupted run if necessary. Blocking."""
+        pair = self._pair
+        if self._scan_scope.paths and not pair.root.has_reliable_timestamps:
+            # These files may have been written without a change to their timestamps.
+            self._ledger.mark_racy(self._scan_scope.paths)
+        scanned = self._run_scan()
+        has_cleaned = False
+        if not pair.temps_cleaned and self._scan_scope.paths is None:
+            pair.temps_cleaned = True
+            if scanned.scan.temps and not self._options.dry_run:
+                self._clean_temp_files(scanned.scan)
+                has_cleaned = True
+        # This must follow the cleanup, which identifies temporary files by the synced state.
+        downloads = self._unrecorded_downloads
+        if downloads:
+            self._ledger.record(downloads.items())
+        if interrupted.forget_replaced(self._ledger, pair.root) or has_cleaned or downloads:
+            return self._run_scan()
+        return scanned
+
+    async def _collect_changes(self) -> tuple[LocalScan, RemoteReport]:
+        """Scan the folder and read the remote changes, concurrently where that is safe."""
+        if not self._scan_scope.remote:
+            return await bridge.run(self.scan), RemoteReport()
+        # This must precede the scan, which compares the disk with the synced state.
+        unconfirmed = await interrupted.recover_commits(self._context)
+        if self._scan_scope.paths is None:
+            await recheck_hidden(self._context)
+        may_be_interrupted = self._scan_scope.all_pending or not self._pair.temps_cleaned
+        if may_be_interrupted and not self._options.dry_run:
+            self._unrecorded_downloads = await bridge.run(
+                interrupted.find_unrecorded_downloads, self._context
+            )
+        # The scan drops newly ignored paths. Only then does a listing store them as pending.
+        scans_first = self._needs_listing and not await bridge.run(self._ledger.is_empty)
+        scanned = await bridge.run(self.scan) if scans_first else None
+        reader = RemoteChangeReader(
+            self._context,
+            self._conflicted,
+            unconfirmed,
+            self._unrecorded_downloads,
+            sends=self._pair.sends,
+        )
+        reading = asyncio.create_task(reader.run())
+        try:
+            if scanned is None:
+                scanned = await bridge.run(self.scan)
+            return scanned, await reading
+        finally:
+            await end([reading])
+
+    def _prepare(self) -> None:
+        """Load the conflicts and ignore rules, and reset the cursor if the patterns changed.
+
+        With different patterns other paths are synced, so the server must list everything again.
+        """
+        self._context.began_ns = self._pair.clock.now_ns()
+        self._ledger.detect_external_writes()
+        private_folders = self._pair.private_folders
+        private_folders.refresh()
+        if self._pair.private is None:
+            private_folders.require_outside(self._pair.root.path)
+        self._exclusions = exclusions.refresh(
+            self._pair.root, self._ledger, private_folders.is_private
+        )
+        rules = replace(self._rules, is_private=private_folders.is_private)
+        self._rules = rules.without(self._exclusions)
+        if not self._pair.ledger_checked:
+            self._discard_unreliable_state()
+            self._pair.ledger_checked = True
+        self._conflicted = self._ledger.conflicted()
+        self._rules = replace(self._rules, copies=ignore_files_first.copies(self._ledger))
+        salt = self._rules.salt.hex()
+        journal = self._ledger.journal
+        if journal.rules != salt:
+            with self._ledger.transaction():
+                journal.cursor, journal.rules = None, salt
+                state_reset.begin_fresh_start(self._ledger)
+        self._needs_listing = journal.cursor is None
+
+    def _discard_unreliable_state(self) -> None:
+        pair, ledger = self._pair, self._ledger
+        key = state_reset.generation_key(ledger, pair.scope)
+        age = state_reset.compare_generations(pair.root, ledger, key) if key else RelativeAge.SAME
+        needed = state_reset.find_reset_reasons(ledger, self._options, age)
+        if needed.is_needed:
+            self._rules = replace(self._rules, copies=ignore_files_first.copies(ledger))
+            scan = self._new_scan()
+            local_changes = list(scan.all())
+            problems: list[Problem] = []
+            if scan.temps and not self._options.dry_run:
+                # The cleanup needs the synced state to identify files that were moved aside.
+                self._clean_temp_files(scan)
+                problems = list(self._problems)
+                local_changes = list(self._new_scan().all())
+            state_reset.discard_unreliable(ledger, needed, local_changes)
+            self._problems[:] = problems
+        if not self._options.dry_run:
+            ledger.journal.deletions = state_reset.deletion_flags(self._options)
+        pair.is_rolled_back = age is not RelativeAge.SAME
+        if pair.is_rolled_back:
+            text = f"{age.value}: both sides will be compared again"
+            self._context.report(Noted("", text))
+
+    def _selection_changed(self, scanned: LocalScan, report: RemoteReport) -> bool:
+        """Whether the set of synced paths changed during this pass, so that it must restart.
+
+        Newly found exclusions are recorded, and the next pass compares without them.
+        """
+        ledger, paths = self._ledger, self._scan_scope.paths
+        links = exclusions.find_outside_links(self._pair.root, ledger, scanned.changes.values())
+        found = scanned.scan.exclusions | links
+        exclusions.record(ledger, found)
+        if self._has_lost_placeholders:
+            ledger.journal.cursor = None
+        if ignore_files_first.has_new_rules(
+            ledger, self._rules.files, paths, needs_listing=self._needs_listing
+        ):
+            return True
+        # Paths that are synced again are listed again, and a partial scan may miss them.
+        needs_all = self._needs_listing or report.is_listing or bool(ledger.journal.remote_gone)
+        return bool(found) or self._has_lost_placeholders or (needs_all and paths is not None)
+
+    def _run_scan(self) -> LocalScan:
+        scan, paths = self._new_scan(), self._scan_scope.paths
+        found = scan.all() if paths is None else scan.some(paths)
+        changes = {change.path: change for change in found}
+        self._context.stats.unscanned |= scan.unread
+        exclusions.keep_parent_directories(self._ledger, self._exclusions, changes)
+        self._has_lost_placeholders |= placeholders.filter_local_changes(
+            self._pair.root, self._ledger, changes
+        )
+        return LocalScan(changes, scan)
+
+    def _clean_temp_files(self, scan: Scan) -> None:
+        pair = self._pair
+        delete_obsolete_partials(pair.root, self._ledger, pair.traffic.downloads.__contains__)
+        # Another scan follows, so only the problems of the cleanup are kept.
+        self._problems[:] = clean_temp_files(pair.root, self._ledger, scan.temps, pair.clock)
+
+    def _new_scan(self) -> Scan:
+        pair = self._pair
+        return Scan(pair.root, self._ledger, self._rules, pair.clock, self._problems.append)

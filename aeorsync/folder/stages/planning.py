@@ -1,0 +1,266 @@
+"""The third stage of a sync pass: turns the verified changes into a plan.
+
+`plan.plan.Planner` decides each path. This module selects the paths, leaves out those that are
+ignored or must wait, and removes the steps that are not allowed. Blocking.
+"""
+
+from collections.abc import Container, Mapping
+
+import msgspec
+from msgspec.structs import replace
+
+from aeorsync.core.reconcile import Policy
+from aeorsync.core.versions import Kind
+from aeorsync.errors import StaleError
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.disk.file_content import read_files
+from aeorsync.folder.disk.root import SafeRoot
+from aeorsync.folder.local_checks import exclusions, placeholders
+from aeorsync.folder.model import local, remote
+from aeorsync.folder.model.events import ProblemReason
+from aeorsync.folder.model.local import Content, LocalChange, SyncedState
+from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.observe.unseen import (
+    VersionStatus,
+    reread_for_upload,
+    withhold_hidden,
+)
+from aeorsync.folder.pair import ScanScope, SyncPair
+from aeorsync.folder.plan import (
+    deleted_directories,
+    ignore_files_first,
+    restoring,
+    withheld,
+)
+from aeorsync.folder.plan.plan import UNCHANGED, Planner
+from aeorsync.folder.scan.ignore import Selection
+from aeorsync.folder.stages.collect import Changes
+from aeorsync.folder.stages.verify import VerifiedChanges
+
+
+class PlanResult(msgspec.Struct, frozen=True):
+    """A plan, and the remote changes that it leaves pending.
+
+    Attributes:
+        skipped: Paths whose remote changes are ignored or blocked by a placeholder.
+        remote_exclusions: Remote directories that contain aeorsync's own data, with their kinds.
+    """
+
+    plan: Plan
+    skipped: set[str]
+    remote_exclusions: Mapping[str, str]
+
+
+def build_plan(
+    pair: SyncPair,
+    scan_scope: ScanScope,
+    context: PassContext,
+    changes: Changes,
+    verified: VerifiedChanges,
+) -> PlanResult:
+    """Return the plan for the verified changes."""
+    return _PlanBuilder(pair, scan_scope, context, changes, verified).build()
+
+
+class _PlanBuilder:
+    """Builds the plan of one pass."""
+
+    def __init__(
+        self,
+        pair: SyncPair,
+        scan_scope: ScanScope,
+        context: PassContext,
+        changes: Changes,
+        verified: VerifiedChanges,
+    ) -> None:
+        self._pair = pair
+        self._scan_scope = scan_scope
+        self._context = context
+        self._ledger = pair.ledger
+        self._options = pair.options
+        self._changes = changes
+        self._verified = verified
+
+    def build(self) -> PlanResult:
+        options, pending = self._options, self._verified.pending
+        # Each path is removed from this copy once it is planned or postponed.
+        local_changes = dict(self._verified.local.changes)
+        withheld_paths, growing = self._not_to_upload(local_changes)
+        policy = Policy(options.direction, options.delete_local, options.delete_remote)
+        planner = Planner(policy, self._changes.conflicted, withheld_paths.keys() | growing)
+        is_all = self._scan_scope.paths is None or self._scan_scope.all_pending
+        own_data = exclusions.find_remote_own_data(self._ledger, dict(pending), is_all=is_all)
+        if is_all:
+            self._pair.waiting.clear()
+        self._pair.waiting.update(path for path, _ in pending)
+        status = self._verified.status
+        # While the server's identity is in doubt, the user must decide first. Until then, versions
+        # that the server has never seen are not uploaded again.
+        if self._ledger.journal.server_in_doubt:
+            status = VersionStatus(status.current, late=status.late, hidden=status.hidden)
+        skipped = self._add_remote_changes(planner, local_changes, status, own_data)
+        self._pair.waiting -= skipped
+        for path, change in local_changes.items():
+            planner.add(path, change.synced or status.resurrected.get(path), change, UNCHANGED)
+        plan = self._finish(planner)
+        if not self._context.remaining.needs_full_pass:  # else the next pass reports them
+            not_uploaded = planner.skipped & withheld_paths.keys()
+            withheld.report(self._context, (withheld_paths[path] for path in not_uploaded))
+        return PlanResult(plan, skipped, own_data)
+
+    def _add_remote_changes(
+        self,
+        planner: Planner,
+        local_changes: dict[str, LocalChange],
+        status: VersionStatus,
+        own_data: Mapping[str, str],
+    ) -> set[str]:
+        """Plan the changed conflict copies and remote changes. Return the skipped paths."""
+        context, report = self._context, self._changes.remote
+        selection = Selection(self._pair.root, self._changes.rules)
+        placeholder_files = placeholders.Placeholders(self._pair.root)
+        is_first_sync = self._ledger.is_empty()
+        blocked = status.late | status.hidden
+        pending = [(path, row) for path, row in self._verified.pending if path not in blocked]
+        postponed = self._postpone_recognised(local_changes)
+        postponed |= read_files_changed_remotely(context, local_changes, pending) | status.current
+        postponed |= deleted_directories.in_moved_stores(
+            local_changes, (path for path, _ in pending)
+        )
+        copies = {path: one.copy for path, one in local_changes.items() if one.copy is not None}
+        for path, copy in copies.items():
+            planner.add_copy(local_changes.pop(path), copy)
+        self._add_gone_copies(planner, pending, copies)
+        # Local edits that the server has never seen count as if it had deleted the paths.
+        lost = (report.unreported_edits & status.unseen).difference(path for path, _ in pending)
+        skipped: set[str] = set()
+        for path, row in (*pending, *((path, b"") for path in sorted(lost))):
+            if path in postponed or path in copies:
+                continue
+            change = local_changes.pop(path, None)
+            change = None if path in report.recreated else change
+            synced = None if is_first_sync else self._synced_state(path, change)
+            synced = synced or status.resurrected.get(path)
+            state = remote.decode(row)
+            is_included = selection.includes(path, is_folder=remote.is_folder(state or synced))
+            is_own = own_data and not own_data.keys().isdisjoint(local.path_and_ancestors(path))
+            if not is_included or is_own or placeholder_files.blocks_change(path, state):
+                skipped.add(path)
+                continue
+            is_unseen = path in status.unseen
+            if is_unseen and synced is not None:
+                change = change or reread_for_upload(context, path, synced, status)
+            planner.add(path, synced, change, state, is_unseen=is_unseen)
+        return skipped
+
+    def _synced_state(self, path: str, change: LocalChange | None) -> SyncedState | None:
+        return self._ledger.synced_state(path) if change is None else change.synced
+
+    def _not_to_upload(
+        self, local_changes: dict[str, LocalChange]
+    ) -> tuple[dict[str, str], set[str]]:
+        """Return the withheld paths, and the paths in growing directories."""
+        pair, context, scanned = self._pair, self._context, self._scan_scope.paths
+        withholding = withheld.WithheldFinder(
+            context, self._options, self._verified.local.scan, local_changes
+        )
+        withheld_paths = withholding.find(is_full=scanned is None)
+        if self._options.dry_run or not pair.sends:
+            return withheld_paths, set()
+        others = {path: one for path, one in local_changes.items() if path not in withheld_paths}
+        is_watching = pair.is_watching
+        growing = pair.settling.postpone(
+            context, pair.clock, others, scanned, is_watching=is_watching
+        )
+        return withheld_paths, growing
+
+    def _add_gone_copies(
+        self, planner: Planner, pending: list[tuple[str, bytes]], known: Container[str]
+    ) -> None:
+        """Add the deleted conflict copies whose versions are now the visible ones.
+
+        A partial pass may not have scanned these copies.
+        """
+        copies = {at: copy for at, copy in self._ledger.copies().items() if at not in known}
+        rows = dict(pending) if copies else {}
+        for at, copy in copies.items():
+            shown = remote.decode(rows.get(copy.path, b""))
+            is_shown = shown is not None and copy.version == shown.version
+            if is_shown and not copy.is_provisional and self._context.root.fingerprint(at) is None:
+                planner.add_copy(LocalChange(at, None, copy=copy), copy)
+
+    def _postpone_recognised(self, local_changes: dict[str, LocalChange]) -> frozenset[str]:
+        """Defer paths whose synced state was recorded after the scan, and return them."""
+        recognised = frozenset(self._changes.remote.recognised)
+        self._context.remaining.retry_paths |= recognised
+        for path in recognised:
+            local_changes.pop(path, None)
+        return recognised
+
+    def _finish(self, planner: Planner) -> Plan:
+        plan = planner.finish()
+        if self._options.restore is not None:
+            restoring.restrict(self._context, self._options.restore, plan)
+        if not self._options.dry_run and ignore_files_first.prioritize(plan, self._ledger):
+            self._ledger.journal.cursor = None
+            self._context.remaining.needs_full_pass = True
+        if plan.uploads:
+            withhold_hidden(self._context, plan)
+        if plan.uploads or plan.problems:
+            exclusions.block_uploads_to_private_folders(self._context, plan)
+        return plan
+
+
+def read_files_changed_remotely(
+    context: PassContext, local_changes: dict[str, LocalChange], pending: list[tuple[str, bytes]]
+) -> frozenset[str]:
+    """Read the changed local files that also have a remote change. Blocking.
+
+    Returns:
+        The paths of files that changed again or could not be read.
+    """
+    some = {
+        path: found.fingerprint
+        for path, _ in pending
+        if (found := local_changes.get(path)) and found.is_unread and found.fingerprint
+    }
+    fresh = read_files(context.root, some, keep_data=False)
+    for path, data in fresh.contents.items():
+        local_changes[path] = replace(local_changes[path], content=data, is_unread=False)
+    for path, error in fresh.failed.items():
+        del local_changes[path]
+        if isinstance(error, StaleError):
+            context.remaining.retry_paths.add(path)
+        else:
+            context.report_problem(path, ProblemReason.UNREADABLE, error.message)
+    return frozenset(fresh.failed)
+
+
+def read_moved(root: SafeRoot, plan: Plan) -> None:
+    """Read new files that may be moved ones, so a move is not counted as a deletion.
+
+    Blocking. Files in a renamed directory keep their fingerprints and are not read again, because
+    any write would have changed their ctime.
+    """
+    gone = {
+        delete.synced.fingerprint: delete.synced
+        for delete in plan.remote_deletes
+        if delete.kind is Kind.FILE
+    }
+    known = {
+        upload.path: Content(was.content, upload.fingerprint.size, was.chunks)
+        for upload in plan.uploads
+        if upload.is_unread
+        and (was := gone.get(upload.fingerprint))
+        and was.chunks
+        and not was.is_racy
+    }
+    sizes = {fingerprint.size for fingerprint in gone}
+    some = {
+        upload.path: upload.fingerprint
+        for upload in plan.uploads
+        if upload.is_unread and upload.path not in known and upload.fingerprint.size in sizes
+    }
+    # A file that could not be read is reported when it is sent.
+    known |= read_files(root, some, keep_data=False).contents
+    plan.uploads = [upload.with_content(known.get(upload.path)) for upload in plan.uploads]

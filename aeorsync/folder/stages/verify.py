@@ -1,0 +1,113 @@
+"""The second stage of a sync pass: verifies the collected changes with the server.
+
+A change is not always what it seems. Each check prevents one kind of wrong upload or deletion:
+
+    check                                   finds
+    -----                                   -----
+    `conflicts.adopt_conflict_copies`       new files that are conflict copies
+    `state_reset.adopt_outdated_files`      local files that are old versions of remote ones
+    `stale_copies.StaleCopyFinder`          new files that were deleted on the server earlier
+    `git_merge.merge_repositories`          git branches that a file-by-file sync would rewind
+    `unseen.query_version_status`           remote changes from a server that lost our versions
+    `forgeries.defer_forged_paths`          changes to a private folder made without its key
+"""
+
+from collections.abc import Callable
+
+import msgspec
+
+from aeorsync.core.reconcile import Direction
+from aeorsync.folder.conflicts import (
+    adopt_conflict_copies,
+)
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.local_checks import state_reset
+from aeorsync.folder.model import local
+from aeorsync.folder.observe.unseen import (
+    VersionStatus,
+    query_version_status,
+)
+from aeorsync.folder.pair import ScanScope, SyncPair
+from aeorsync.folder.plan import (
+    git_merge,
+    stale_copies,
+)
+from aeorsync.folder.stages.collect import Changes, LocalScan
+from aeorsync.runtime import bridge
+
+
+class VerifiedChanges(msgspec.Struct, frozen=True):
+    """The changes to plan.
+
+    Attributes:
+        local: The local changes that remain after the checks.
+        pending: The remote changes for this pass, as encoded ledger rows sorted by path.
+        status: The server's report on the synced versions that these changes would affect.
+    """
+
+    local: LocalScan
+    pending: list[tuple[str, bytes]]
+    status: VersionStatus
+
+
+async def verify_changes(
+    pair: SyncPair,
+    scan_scope: ScanScope,
+    context: PassContext,
+    changes: Changes,
+    rescan: Callable[[], LocalScan],
+) -> VerifiedChanges:
+    """Run the checks and return the corrected changes. ``rescan`` scans the folder again."""
+    options, is_rolled_back = pair.options, pair.is_rolled_back
+    # The checks remove the changes that they explain from this copy.
+    local_changes, scan = dict(changes.local.changes), changes.local.scan
+    pending = await bridge.run(_pending_in_scope, pair.ledger, scan_scope, changes)
+    await bridge.run(adopt_conflict_copies, context, local_changes, pending)
+    if is_rolled_back or options.direction is not Direction.PUSH:
+        deletions = await state_reset.adopt_outdated_files(
+            context, local_changes, pending, is_rolled_back=is_rolled_back
+        )
+        pending = sorted([*pending, *deletions.items()])
+    finder = stale_copies.StaleCopyFinder(context, options, local_changes, pending)
+    pending = await finder.find(is_full=scan_scope.paths is None)
+    if options.direction is Direction.BOTH:
+        writes = not options.dry_run
+        pending = await git_merge.merge_repositories(
+            context, local_changes, pending, is_rolled_back=is_rolled_back, writes=writes
+        )
+    if is_rolled_back:
+        pair.is_rolled_back = pair.is_generation_current = False
+    status = await query_version_status(
+        context, pending, changes.remote.unreported_edits, changes.remote.recreated
+    )
+    if status.hidden:  # these paths no longer have a synced state
+        scanned = await bridge.run(rescan)
+        local_changes, scan = dict(scanned.changes), scanned.scan
+        await bridge.run(adopt_conflict_copies, context, local_changes, pending)
+    if pair.private is not None:
+        from aeorsync.folder.observe import forgeries  # noqa: PLC0415  # loads the ciphers
+
+        sends = pair.sends and not options.dry_run
+        status = await forgeries.defer_forged_paths(
+            context, pair.private, pending, status, sends=sends
+        )
+    return VerifiedChanges(LocalScan(local_changes, scan), pending, status)
+
+
+def _pending_in_scope(
+    ledger: Ledger, scan_scope: ScanScope, changes: Changes
+) -> list[tuple[str, bytes]]:
+    """Return the pending remote changes that this pass processes. Blocking."""
+    scanned = scan_scope.paths
+    if scanned is None or scan_scope.all_pending:
+        return ledger.pending()
+    # A remote directory deletion may have been waiting for its last local entry to go.
+    paths = changes.remote.paths.union(
+        changes.local.changes, scanned, local.folders_above(scanned)
+    )
+    if ledger.has_pending():
+        # A change inside a directory may have been blocked by a file with the same name.
+        paths = paths.union(*map(ledger.pending_inside, scanned))
+    rows = ((path, ledger.pending_at(path)) for path in sorted(paths))
+    return [(path, row) for path, row in rows if row is not None]
