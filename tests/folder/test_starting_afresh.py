@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.core.auth.api_keys import KeyRule
+from aeorsync.core.private.layout import SIGN
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Noted, Planned, PlannedAction, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
@@ -287,6 +288,17 @@ def test_a_purged_file_does_not_return_without_notice(a, b, *, is_edited: bool) 
     assert (notice.path, "was purged" in notice.message) == ("secret", True)
     assert notice.message.endswith(shlex.join(["aeorsync", "purge", f"{a.remote}/secret"]))
     assert "secret" in b.names
+
+
+def test_no_purge_notice_for_files_that_a_private_folder_keeps_from_being_uploaded(a, b) -> None:
+    share(a, b, "keep", "vault/secret")
+    a.ask("POST", "/system/purges", json={"path": f"{a.remote}/vault/secret"})
+    a.ask("DELETE", f"/files{a.remote}/vault?recursive=true")
+    a.ask("PUT", f"/files{a.remote}/vault", content=SIGN)
+    forget(b)
+    outcome = b.sync()
+    assert (outcome.uploaded, told(outcome.problems)) == (0, [("vault", ProblemReason.CLASH)])
+    assert notices(b) == []
 
 
 # Git repositories

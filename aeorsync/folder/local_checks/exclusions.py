@@ -275,19 +275,24 @@ async def require_not_converted(context: PassContext) -> None:
                 raise BadRequestError(f"{root} is a private folder now: sync it with --private")
 
 
+def remote_private_folders(ledger: Ledger, candidates: Iterable[str]) -> set[str]:
+    """Return the synced markers of private folders, and those pending at ``candidates``."""
+    markers = {path for path, _ in ledger.by_content(_MARKER_HASH)}
+    for folder in candidates if ledger.has_pending() else ():
+        state = remote.decode(ledger.pending_at(folder) or b"")
+        if state is not None and state.content == _MARKER_HASH:
+            markers.add(folder)
+    return markers
+
+
 def block_uploads_to_private_folders(context: PassContext, plan: Plan) -> None:
     """Remove unencrypted uploads into remote private folders from a plan. Blocking.
 
     The server would reject most of them, but only after receiving the names and contents.
     """
-    ledger = context.ledger
-    markers = {path for path, _ in ledger.by_content(_MARKER_HASH)}
     clashes = {problem.path for problem in plan.problems if problem.why is ProblemReason.CLASH}
-    if ledger.has_pending():
-        for folder in clashes | local.folders_above(upload.path for upload in plan.uploads):
-            state = remote.decode(ledger.pending_at(folder) or b"")
-            if state is not None and state.content == _MARKER_HASH:
-                markers.add(folder)
+    folders = clashes | local.folders_above(upload.path for upload in plan.uploads)
+    markers = remote_private_folders(context.ledger, folders)
     if not markers:
         return
     blocked = markers.intersection(

@@ -36,6 +36,7 @@ from msgspec.structs import replace
 from aeorsync.core.reconcile import Direction
 from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.local_checks.exclusions import remote_private_folders
 from aeorsync.folder.local_checks.state_reset import read_contents, unversioned_state
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Noted, Planned, PlannedAction, ProblemReason
@@ -115,8 +116,9 @@ class StaleCopyFinder:
         stale = await self._confirm_stale({path: deleted[path] for path in new if path in deleted})
         if is_fresh:
             await bridge.run(self._apply, stale)
-        if self._options.direction is not Direction.PULL:
-            self._report_purged(sorted(path for path, one in deleted.items() if one.is_purged))
+        purged = sorted(path for path, one in deleted.items() if one.is_purged)
+        if purged and self._options.direction is not Direction.PULL:
+            self._report_purged(await bridge.run(self._outside_private_folders, purged))
         return sorted(self._rows.items())
 
     def _prepare(self, *, is_full: bool) -> tuple[bool, dict[str, TrashedVersion], list[str]]:
@@ -363,6 +365,11 @@ class StaleCopyFinder:
         options = self._options
         is_released = bool(self._journal.held.get(""))
         return options.max_delete.is_unlimited or files <= options.confirmed_paths or is_released
+
+    def _outside_private_folders(self, paths: list[str]) -> list[str]:
+        """Return the paths whose upload no private folder on the server blocks."""
+        private = remote_private_folders(self._context.ledger, local.folders_above(paths))
+        return [path for path in paths if private.isdisjoint(_above(path))]
 
     def _report_purged(self, paths: list[str]) -> None:
         files = [path for path in paths if _is_leaf(self._local_changes.get(path))]
