@@ -30,7 +30,7 @@ def test_a_folder_is_kept_equal_to_one_place_by_one_process_whatever_its_name(
     folder.mkdir()
     link.symlink_to(folder)
     lock = FolderLock(folder, "one /docs")
-    with pytest.raises(BusyError, match="you keep this folder"):
+    with pytest.raises(BusyError, match="you are syncing this folder"):
         FolderLock(link, "one /docs")
     other = FolderLock(link, "another /docs")
     lock.release()
@@ -49,7 +49,7 @@ def test_another_user_is_named(tmp_path: Path) -> None:
     ) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == b"held\n"
-        with pytest.raises(BusyError, match="nobody keeps this folder"):
+        with pytest.raises(BusyError, match="nobody is syncing this folder"):
             FolderLock(tmp_path, "cluster /docs")
         process.kill()
     FolderLock(tmp_path, "cluster /docs").release()
