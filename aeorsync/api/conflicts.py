@@ -288,7 +288,7 @@ async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision
     If this node lacks the data of the conflicting versions, it fetches the data from its peers.
     """
     node, access = call.node, call.caller.access
-    unknown = NotFoundError(f"{path} has no conflict that version {version_id:.40} settled")
+    unknown = NotFoundError(f"{path} has no conflict that version {version_id:.40} resolved")
     permissions.require(call, path, Op.UPDATE, unknown.message)
 
     def find() -> Settlement | None:

@@ -343,7 +343,7 @@ class _Reader:
     def reset(self) -> bytes:
         """Skip to the end of the feed and return a ``reset`` event, which no filter hides."""
         self._position = self._node.repository.head.seq
-        reason = "events were missed that can no longer be told; list everything again"
+        reason = "missed events are no longer available; list everything again"
         return self._format("reset", self._node.wall.now_ms(), {"reason": reason})
 
     def beat(self, beat: Heartbeat) -> bytes:

@@ -207,7 +207,7 @@ def _wants(body: bytes) -> tuple[dict[str, bytes], Bases]:
 
 def _check_count(count: int) -> None:
     if count > limits.MAX_CHUNK_HASHES:
-        raise BadRequestError(f"ask for at most {limits.MAX_CHUNK_HASHES} chunks at a time")
+        raise BadRequestError(f"request at most {limits.MAX_CHUNK_HASHES} chunks at a time")
 
 
 # In JSON
@@ -227,7 +227,7 @@ def _fitting(repository: Repository, pairs: Sequence[tuple[str, bytes]]) -> int:
 
 
 def _too_large_response(fitting: int) -> Response:
-    text = "the chunks do not fit into one answer; ask for fewer at a time"
+    text = "the chunks do not fit into one response; request fewer at a time"
     refusal = ChunksRefusal(text, TooLargeError.code, fitting)
     return json_response(refusal, TooLargeError.status)
 

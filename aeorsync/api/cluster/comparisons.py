@@ -86,9 +86,7 @@ async def nodes(call: Call) -> Json[NodesReply] | Response:
     body = await call.bytes(limits.MAX_JSON)
     names, sees_system = _read_ids(call, body)
     if not (call.caller.is_peer or sees_system):
-        raise DeniedError(
-            "tree nodes hold the system namespace, too; ask with include_system: true"
-        )
+        raise DeniedError("tree nodes include the system namespace; set include_system: true")
     head, found = await bridge.run(_read, call.node, names)
     if not names:
         asyncio.get_running_loop().call_later(HOLD_S + 1, call.node.files.compared.tidy)
@@ -116,7 +114,7 @@ def _read_ids(call: Call, body: bytes) -> tuple[list[bytes], bool]:
         request = call.parse(body, NodesRequest)
         names, sees_system = [parse_hash(text) for text in request.ids], request.include_system
     if len(names) > MAX_NODES:
-        raise BadRequestError(f"ask for at most {MAX_NODES} tree nodes at a time")
+        raise BadRequestError(f"request at most {MAX_NODES} tree nodes at a time")
     return list(dict.fromkeys(names)), sees_system
 
 
@@ -165,7 +163,7 @@ async def holding(call: Call) -> Json[HoldingReply]:
     request = await call.body(HoldingRequest, limits.MAX_BLOBS_JSON)
     if max(len(request.files), len(request.trees)) > MAX_PER_REQUEST:
         raise TooLargeError(
-            f"one request asks about at most {MAX_PER_REQUEST} files, and as many trees"
+            f"a request may list at most {MAX_PER_REQUEST} files, and as many trees"
         )
     holdings = call.node.member.holdings
     whole = await bridge.run(holdings.complete_trees, request.trees)

@@ -68,7 +68,7 @@ async def deleted_paths(call: Call) -> Json[TrashReply]:
     await require_not_away(call)
     request = await call.body(TrashRequest, limits.MAX_BLOBS_JSON)
     if len(request.paths) + len(request.versions) > MAX_PATHS:
-        raise TooLargeError(f"one request asks about at most {MAX_PATHS} paths")
+        raise TooLargeError(f"a request may list at most {MAX_PATHS} paths")
     repository, access = call.node.repository, call.caller.access
     found, remaining = await bridge.run(_look_up, repository, request.paths, access)
     wanted = await bridge.run(_find_versions, repository, request.versions, access)

@@ -100,5 +100,5 @@ async def _known_elsewhere(node: Node, versions: dict[TreePath, Version]) -> set
                 reply = await remote.seen(held)
         await remote.close()
     if reply is None:
-        raise UnavailableError("no other node can be asked now what it has; try again later")
+        raise UnavailableError("no other node can be reached for comparison; try again later")
     return {*reply.stands, *reply.past}

@@ -154,9 +154,7 @@ async def change_policy(call: Call) -> Json[PolicyState]:
     if request.keep_versions is not UNSET:
         settings["keep_versions"] = _keep_versions(request.keep_versions)
     if not settings:
-        text = (
-            "say what holds there: consistency, conflicts, writers, copies, zones or keep_versions"
-        )
+        text = "specify a setting: consistency, conflicts, writers, copies, zones or keep_versions"
         raise BadRequestError(text)
     policies = call.node.repository.policies
     policy = await bridge.await_result(policies.change(folder, settings, call.intent))
@@ -174,7 +172,7 @@ async def remove_policy(call: Call) -> Json[PolicyRemoved]:
     permissions.require_person(call, "cannot change policies")
     text = Query.of(call).text("path")
     if not text:
-        raise BadRequestError("say which folder: ?path=/photos")
+        raise BadRequestError("specify the folder: ?path=/photos")
     folder = parse_folder(text)
     await bridge.await_result(call.node.repository.policies.remove(folder, call.intent))
     return json_response(PolicyRemoved(removed=True, path=to_glob(folder)))

@@ -55,7 +55,7 @@ async def change_role(call: Call) -> Json[RoleState]:
     fields = ((name, getattr(request, name)) for name in RoleRequest.__struct_fields__)
     settings = {name: value for name, value in fields if value is not UNSET}
     if not settings:
-        raise BadRequestError("say what to change: replica_only or reject_local_writes")
+        raise BadRequestError("specify a setting: replica_only or reject_local_writes")
     member = call.node.member
     known = (await member.roster.members()).get(node_id)
     if node_id != member.node_id and (known is None or known.is_removed):

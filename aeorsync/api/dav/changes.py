@@ -130,7 +130,7 @@ def check_conditions(call: Call, path: TreePath, visible: Visible | None) -> Non
             raise PreconditionError("nothing is there; nothing was changed")
     elif not call.caller.access.may_know(path):
         if any(one.name.lower().encode() in headers for one in CONDITIONS):
-            raise PreconditionError("this key may not ask what is there; nothing was changed")
+            raise PreconditionError("this key may not inspect this path; nothing was changed")
     elif resources.validators(visible.winner).check_conditions(headers) is not None:
         raise PreconditionError("something is there already; nothing was changed")
 

@@ -214,4 +214,4 @@ def require_folder_above(draft: Draft, path: TreePath) -> None:
     sight = draft.live(above) if above else None
     is_folder = not above or (sight is not None and sight.winner.kind == Kind.DIRECTORY)
     if not is_folder and not draft.has_inside(to_key(above)):
-        raise ConflictError(f"{above} is no folder; make it first")
+        raise ConflictError(f"{above} is not a folder; create it first")

@@ -110,7 +110,7 @@ def _grant(call: Call, lock_info: Element, timeout_s: int, *, is_deep: bool) -> 
         or scope is None
         or lock_info.find(f"{DAV}locktype/{DAV}write") is None
     ):
-        raise BadRequestError("the body asks for no lock; see RFC 4918, 9.10")
+        raise BadRequestError("the body is not a lock request; see RFC 4918, 9.10")
     owner = lock_info.find(f"{DAV}owner")
     with call.node.tree.view() as view:
         gate = Gate(call, view)

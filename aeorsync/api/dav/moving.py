@@ -112,7 +112,7 @@ def _read_destination(call: Call) -> TreePath:
     """Return the path in the Destination header, if it is on the host that the request is for."""
     headers = call.request.headers
     if "destination" not in headers:
-        raise BadRequestError("the Destination header has to say where to")
+        raise BadRequestError("the Destination header is missing")
     text = headers["destination"].strip()
     path = parse_address(text)
     if text.startswith("/") or "host" not in headers or _is_proxied(call, text):
@@ -122,7 +122,7 @@ def _read_destination(call: Call) -> TreePath:
         # A proxy that ends TLS changes the scheme, and may drop the port.
         is_other_port = named.port and own.port and named.port != own.port
     except ValueError as error:
-        raise BadRequestError(f"the Destination header is no URL: {text[:200]}") from error
+        raise BadRequestError(f"the Destination header is not a URL: {text[:200]}") from error
     if named.hostname != own.hostname or is_other_port:
         raise OtherHostError(
             f"the destination is on {named.netloc[:200]}, but the request is for"

@@ -64,7 +64,7 @@ class PropfindRequest:
             return cls()
         root = parse_document(body)
         if sum(len(one.tag) for one in root.iter()) > _MAX_NAMES:
-            raise BadRequestError("the body asks for too many properties")
+            raise BadRequestError("the body requests too many properties")
         if root.tag == f"{DAV}propfind":
             for part in root:
                 if part.tag == f"{DAV}prop":
@@ -74,7 +74,7 @@ class PropfindRequest:
                 if part.tag == f"{DAV}allprop":
                     included = root.findall(f"{DAV}include/*")
                     return cls(tuple(dict.fromkeys(one.tag for one in included)))
-        raise BadRequestError("the body asks for no properties; see RFC 4918, 9.1")
+        raise BadRequestError("the body requests no properties; see RFC 4918, 9.1")
 
 
 class PropertySerializer:
@@ -187,7 +187,8 @@ def _row(
 ) -> str:
     address = format_href(path, is_folder=resource.is_folder)
     statuses = print_status(found, FOUND) + print_status(lacking, _MISSING)
-    return f"<D:response><D:href>{address}</D:href>{statuses or print_status(' ', FOUND)}</D:response>"
+    body = statuses or print_status(" ", FOUND)
+    return f"<D:response><D:href>{address}</D:href>{body}</D:response>"
 
 
 def _default_names(resource: Resource) -> list[str]:

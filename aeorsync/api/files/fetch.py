@@ -377,7 +377,7 @@ def _lines(
     """Return the offsets of the lines ``span.start`` to ``span.end``."""
     size = version.content.size
     if size > limits.MAX_FETCH:
-        raise TooLargeError(f"{path} is too long to count its lines; ask for bytes")
+        raise TooLargeError(f"{path} is too long to count its lines; use a byte range")
     start = 0 if span.start == 0 else size
     number, offset = 0, 0
     for piece in tree.read(version.content):
@@ -412,7 +412,7 @@ def _value(
 ) -> bytes:
     """Return the value in a JSON document that the pointer names."""
     if version.content.size > limits.MAX_PATCH:
-        raise TooLargeError(f"{path} is over {limits.MAX_PATCH} bytes; ask for bytes of it")
+        raise TooLargeError(f"{path} is over {limits.MAX_PATCH} bytes; use a byte range")
     scan_budget.take(path, version.content.size)
     document = b"".join(tree.read(version.content))
     check_json(document, str(path))

@@ -225,7 +225,7 @@ def _unanswered(peer: PeerState, reason: str, access: rules.Access) -> Unanswere
     """Describe a node that did not respond. A key with rules sees only its id."""
     if access.is_everything:
         return Unanswered(peer.node_id, peer.name or peer.label, reason)
-    return Unanswered(peer.node_id, None, "it did not answer")
+    return Unanswered(peer.node_id, None, "it did not respond")
 
 
 async def _search_peer(remote: PeerClient, body: NodeSearch) -> SearchReply | str:

@@ -169,7 +169,7 @@ class _Plan:
         self.share.take(_MEMBER_COST + 2 * len(name) + len(data or b"") + len(target or ""))
         self.members.append(_Member(name, data, target))
         if len(self.members) > limits.MAX_DOWNLOAD_ENTRIES:
-            text = f"an archive has at most {limits.MAX_DOWNLOAD_ENTRIES} entries; ask for fewer"
+            text = f"an archive has at most {limits.MAX_DOWNLOAD_ENTRIES} entries; select fewer"
             raise TooLargeError(text)
 
 

@@ -135,7 +135,7 @@ def _list(visit: Visit) -> SharedReply:
         items, last = paging.take_page(rows, lambda one: one.name)
     if not is_paged:
         if last is not None:
-            raise TooLargeError("there are too many names in this folder; ask for pages: ?after=")
+            raise TooLargeError("there are too many names in this folder; paginate with ?after=")
         items.sort(key=lambda it: (it.entry_type != Kind.DIRECTORY, it.name.casefold(), it.name))
     return msgspec.structs.replace(reply, items=items, next=last)
 

@@ -90,7 +90,7 @@ async def upload_file(call: Call) -> Json[HandedIn]:
     if not link_visit.below or call.raw_path.endswith("/"):
         raise BadRequestError("say what to call the file: curl -T FILE LINK/")
     if link_visit.path.startswith(HIDDEN):
-        raise BadRequestError("this name is for the node itself")
+        raise BadRequestError("this name is reserved for the node")
     if link_visit.path[len(link_visit.link.path) :].strip("/").count("/") > MAX_DEPTH:
         raise BadRequestError(
             f"a file may be at most {MAX_DEPTH} folders deep; nothing was stored. Use a shorter"
@@ -134,7 +134,7 @@ async def _store(call: Call, link_visit: Visit, body: UploadBody) -> Json[Handed
         )
     except (NotFoundError, ConflictError, ReadOnlyError) as error:
         # These errors contain paths that the visitor must not see.
-        raise DeniedError("this cannot be handed in now; ask whoever sent the link") from error
+        raise DeniedError("this cannot be uploaded now; ask whoever sent the link") from error
     publish_link_use(link_visit, "hand_in", adding.path)
     return reply
 

@@ -313,7 +313,7 @@ def _check_local(scope: Scope) -> None:
     hosts = [f"//{value.decode('latin-1')}" for name, value in fields if name == b"host"]
     origins = [value.decode("latin-1") for name, value in fields if name == b"origin"]
     if not hosts or not all(map(_is_loopback, (*hosts, *origins))):
-        text = "auth is disabled: ask by localhost or a loopback address, from this machine"
+        text = "auth is disabled: use localhost or a loopback address, from this machine"
         raise DeniedError(text)
 
 

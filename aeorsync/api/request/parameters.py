@@ -127,5 +127,5 @@ async def _check_no_body(call: Call, endpoint: Endpoint) -> None:
     if (await call.bytes(MAX_JSON)).strip() in _EMPTY_BODIES:
         return
     own = [f"?{one.name}=" for one in endpoint.parameters if one.location == "query"]
-    hint = f"; say it in the URL, by {' or '.join(own)}" if own else ""
+    hint = f"; use the URL instead, with {' or '.join(own)}" if own else ""
     raise InvalidFieldError(f"{endpoint.method} {endpoint.path} takes no body{hint}")

@@ -73,7 +73,7 @@ def _check_revision_supported(sees: Revisions, query: Query, root: str | None) -
     if is_fork and is_past:
         raise BadRequestError("ask for a fork or for the past, not for both")
     if root and query.text("snapshot"):
-        raise BadRequestError("ask for a snapshot or for the version of the tree, not for both")
+        raise BadRequestError("request a snapshot or a version of the tree, not both")
 
 
 def in_fork(node: Node, fork: Fork) -> Node:

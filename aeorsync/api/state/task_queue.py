@@ -108,7 +108,7 @@ class TaskQueue:
     def schedule(self) -> CronBook:
         """The schedule of automatic tasks. Modify it only through `update_schedule`."""
         if self._cron is None:
-            raise UnavailableError("this node has no timetable now; try again later")
+            raise UnavailableError("this node has no schedule now; try again later")
         return self._cron
 
     async def update_schedule(self, change: Callable[[CronBook], T]) -> T:
