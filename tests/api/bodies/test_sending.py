@@ -143,7 +143,7 @@ def test_changes_are_told_though_the_chunk_list_of_a_file_is_damaged_here(
         helper.asked.append(set(chunks))
         return bool(repository.take_in([piece]).created)
 
-    monkeypatch.setattr(helper, "bring", bring)
+    monkeypatch.setattr(helper, "fetch_chunks", bring)
     assert call.json("POST", "/sync/diff", json={}) == whole
     assert helper.asked == [{piece.id}]
 
