@@ -31,7 +31,7 @@ from aeorsync.search.search import Search
 from aeorsync.search.words import parse_question
 from aeorsync.storage.tree.private_folders import is_in_store
 from aeorsync.storage.tree.views import Child, View
-from aeorsync.wire.responses import Unanswered
+from aeorsync.wire.answers import Unanswered
 
 MAX_FOUND: Final = 100
 """Maximum number of results per page."""

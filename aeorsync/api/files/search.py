@@ -48,7 +48,7 @@ from aeorsync.search.finder import LOOKS, Looks
 from aeorsync.search.search import Search
 from aeorsync.search.words import MAX_QUESTION, parse_question
 from aeorsync.storage.tree.private_folders import private_root
-from aeorsync.wire.responses import Unanswered
+from aeorsync.wire.answers import Unanswered
 
 DEFAULT_LIMIT: Final = 20
 """The page size if the client sets no limit."""
