@@ -127,6 +127,8 @@ def test_a_time_that_cannot_be_is_not_set(tmp_path: Path, number: int) -> None:
 class Teller(HostileServer):
     """Speaks what `aeorsync get` needs beside that."""
 
+    is_private = False
+
     async def call(self, *_: object, **__: object) -> dict[str, list[object]]:
         return {"items": []}
 

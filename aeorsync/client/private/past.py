@@ -350,7 +350,9 @@ class PrivateHistoryCalls(PrivateWrites):
                 self.store.require_kdf(data)
         except (NotFoundError, OtherFolderError) as error:
             # The node would treat all current files as newer and delete them.
-            text = f"{self.root} was not there then, or had another key. Nothing was changed"
+            text = (
+                f"{self.root} did not exist at that time, or had another key. Nothing was changed"
+            )
             raise NotFoundError(text + await self._history_start_hint(at)) from error
         changes, unknown, after = [], list[str](), None
         while True:

@@ -809,7 +809,11 @@ PARSERS: Final[tuple[Parser, ...]] = (
             b'{"error":"x","code":"Y"}',
             PACK({"error": "x"}),
         ],
-        ("remote.peer:Remote._parse", "remote.framed:told_error", "remote.messages:_read_body"),
+        (
+            "remote.peer:PeerClient._parse",
+            "remote.framed:error_from_frame",
+            "remote.messages:_read_body",
+        ),
     ),
     Parser(
         "client page",
@@ -1381,7 +1385,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "whole number",
         given(lambda one: values.parse_int(one, 1, 100)),
         lines("5", "-1"),
-        ("config.values:parse_whole",),
+        ("config.values:parse_int",),
     ),
     Parser(
         "switch",
@@ -1643,7 +1647,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "pieces of a private file",
         lambda data: list(map(FOLDER_KEY.from_chunk, pieces.PieceSplitter().feed(data))),
         [FOLDER_KEY.to_chunk(b"a") + FOLDER_KEY.to_chunk(b"b")],
-        ("client.private.pieces:Splitter.feed",),
+        ("client.private.pieces:PieceSplitter.feed",),
     ),
     Parser(
         "kdf.json of a private folder",
