@@ -96,7 +96,7 @@ def _hash(root: SafeRoot, top: int, path: str) -> int:
         found = os.stat(path, dir_fd=top, follow_symlinks=False)
     except OSError:
         return 0
-    # Other file systems than those of Linux may number their inodes anew at each mount.
+    # Non-Linux file systems may renumber their inodes at each mount.
     facts = found.st_ino if root.preserves_names else None, birth_ns(top, path)
     if not stat.S_ISDIR(found.st_mode) or facts == (None, None):
         return 0

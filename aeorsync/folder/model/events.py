@@ -3,7 +3,7 @@
 A reporter is a function that takes one event, and must return at once. It is called in the order
 in which things happened, in the event loop; only `Problem` and `Noted` may come from a thread.
 Paths are relative to the folder, without a leading slash. Bytes are those of files, not those that
-travelled, unless said otherwise.
+were transferred, unless stated otherwise.
 
     PassStarted  Progress*  Uploaded* Downloaded* Deleted* Moved* ...  PassEnded
     Waiting*                    at any time, whenever more or less is left
@@ -182,9 +182,9 @@ class Outcome(msgspec.Struct, frozen=True):
     Attributes:
         uploaded: Files, symlinks and folders that were uploaded.
         downloaded: Files, symlinks and folders that were downloaded.
-        moved: Those of all these paths whose content did not travel.
+        moved: Those of these paths that were moved without a transfer.
         conflicts: Paths that have several versions now.
-        bytes_sent: Bytes of chunks that travelled to the server, compressed.
+        bytes_sent: Bytes of chunks sent to the server, compressed.
         bytes_received: Bytes of chunks that came from the server, compressed.
         is_dry: Whether nothing was changed; then the counts are what would have been done.
     """

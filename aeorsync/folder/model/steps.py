@@ -153,7 +153,7 @@ class DeleteRemote(NamedTuple):
 
 
 class EditCopy(NamedTuple):
-    """Handle a conflict copy that was edited, or deleted (``found.fingerprint`` is None)."""
+    """Handle a conflict copy that was edited, or deleted (``change.fingerprint`` is None)."""
 
     path: str
     change: LocalChange

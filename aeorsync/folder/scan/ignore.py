@@ -308,7 +308,7 @@ class Ignore(msgspec.Struct, frozen=True):
 
 
 class Selection:
-    """The ignore rules of all folders as they are on the disk now; created anew for each pass.
+    """The current ignore rules of all directories. Create one for each pass.
 
     For one thread at a time; blocking.
     """

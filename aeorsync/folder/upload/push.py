@@ -429,7 +429,7 @@ class _Push:
         # The cursor lies before this commit, so an older copy of the server, which lacks the
         # commit, accepts it, too. By `Journal.made` the next pass finds out what is missing.
         context.remaining.has_remote_changes = True
-        # Conflicts are looked at again: if an earlier run was killed before it recorded the same
+        # Conflicts are checked again: if an earlier run was killed before it recorded the same
         # version, nothing has changed on the server, and it reports nothing.
         for done in (*reply.files, *reply.links, *reply.deletes):
             if done.conflict and (path := context.scope.relative(done.path)) is not None:

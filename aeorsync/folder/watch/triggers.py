@@ -98,12 +98,12 @@ class PassTriggers:
         self._echo_at = self._echo_end = 0.0
         self._refused: set[str] = set()
         self._is_late = False
-        """Whether the server lags behind its cluster; then everything is looked at again."""
+        """Whether the server lags behind its cluster; the retry is then a full scan."""
         self._refused_s = 0.0
         self._refused_at: float | None = None
 
     def __len__(self) -> int:
-        """Return how many local paths wait to be looked at.
+        """Return how many local paths are waiting to be scanned.
 
         The whole folder counts as one, unless it only waits because a pass has failed.
         """

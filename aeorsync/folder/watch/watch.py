@@ -14,7 +14,7 @@
 A burst ends when nothing has happened for a moment; the moment is shorter while only a few paths
 have changed, as when one program saves one file. A save that is complete is reported at once: a
 file that was there was written and closed, or a new one took its name. Our own writes are reported
-as well: the scan finds them to be as agreed. What the kernel misses, the next scan of the whole
+as well: the scan finds that they are synced. What the kernel misses, the next scan of the whole
 folder finds. If not every folder can be watched (the system limits the number of watches), that is
 reported, and the whole folder is scanned much more often.
 
