@@ -232,7 +232,7 @@ def test_a_compressed_page_is_read_as_if_it_were_not() -> None:
 
 @pytest.mark.parametrize("encoding", ["gzip", "br", pytest.param("x" * 9000, id="long")])
 def test_a_compression_nobody_asked_for_is_refused(encoding: str) -> None:
-    with pytest.raises(BadRequestError, match="nobody asked for"):
+    with pytest.raises(BadRequestError, match="was not requested"):
         Peer(gzip.compress(HEADER + END), encoding=encoding).page()
 
 
