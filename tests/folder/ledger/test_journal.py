@@ -114,7 +114,7 @@ def test_notes_of_a_later_client_stay(ledger: Ledger) -> None:
     assert rows(ledger) == {"something new": "1", "new": "2"}
 
 
-def test_notes_are_read_once(ledger: Ledger) -> None:
+def test_the_journal_is_read_once_for_all_passes(ledger: Ledger) -> None:
     ledger.journal.made.update({"a": ChangeKind.NEW, "b": ChangeKind.EDITED})
     ledger.close()
     with Ledger(ledger.path) as again:
