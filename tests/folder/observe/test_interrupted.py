@@ -54,7 +54,7 @@ def test_another_folder_after_a_first_pass_that_broke_off_is_not_taken_for_it(a:
 
 
 # While it takes
-def test_what_was_placed_and_not_written_down_goes_if_it_was_deleted_meanwhile(
+def test_an_unrecorded_download_is_deleted_if_it_was_deleted_remotely(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     share(a, b, "old")
