@@ -77,7 +77,7 @@ def test_an_unrecorded_download_is_deleted_if_it_was_deleted_remotely(
 
 @pytest.mark.parametrize("was_there", [False, True])
 @pytest.mark.parametrize("kind", [Kind.FILE, Kind.SYMLINK])
-def test_what_was_placed_and_not_written_down_is_in_no_conflict_with_what_comes_later(
+def test_an_unrecorded_download_does_not_conflict_with_later_versions(
     a: Person, b: Person, kind: Kind, *, was_there: bool
 ) -> None:
     whole = _Pull._record_done
