@@ -175,7 +175,7 @@ def test_what_was_changed_back_after_a_kill_stays_changed_back(
 
 
 @pytest.mark.parametrize("came", [True, False], ids=["came", "never came"])
-def test_what_nobody_heard_the_answer_of_is_heard_before_we_stand_after_what_came_later(
+def test_a_commit_without_response_is_recovered_before_later_changes(
     a: Person, b: Person, *, came: bool
 ) -> None:
     share(a, b, "other")
