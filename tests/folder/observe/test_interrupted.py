@@ -254,7 +254,7 @@ def test_of_a_link_and_a_file_that_were_sent_for_one_path_the_folder_has_the_lin
 
 
 @pytest.mark.parametrize("error", [BadRequestError, OverloadedError], ids=["garbled", "put off"])
-def test_an_edit_after_an_answer_that_told_nothing_is_in_no_conflict_with_our_own(
+def test_an_edit_after_an_inconclusive_response_causes_no_self_conflict(
     a: Person, error: type[Exception]
 ) -> None:
     a.make("f")
