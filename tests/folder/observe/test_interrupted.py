@@ -265,7 +265,7 @@ def test_an_edit_after_an_inconclusive_response_causes_no_self_conflict(
     assert (a.sync().conflicts, a.held) == (0, ["the third"])
 
 
-def test_an_edit_after_an_answer_that_was_lost_replaces_no_version_of_others(
+def test_an_edit_after_a_lost_response_overwrites_no_version_of_others(
     a: Person, b: Person
 ) -> None:
     a.sync()
