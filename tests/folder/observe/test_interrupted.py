@@ -278,7 +278,7 @@ def test_an_edit_after_a_lost_response_overwrites_no_version_of_others(
     assert a.held == b.held == ["ours, edited", "theirs"]
 
 
-def test_commits_that_nobody_heard_of_are_asked_about_in_their_order(
+def test_commits_without_response_are_queried_in_order(
     a: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.make("thing/inside")
