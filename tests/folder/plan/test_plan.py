@@ -23,7 +23,7 @@ def test_a_version_that_was_deleted_here_as_a_copy_does_not_come_back_as_the_fil
 
 
 @pytest.mark.parametrize("was_asked_for", [True, False])
-def test_only_what_the_disk_was_asked_for_by_its_name_is_deleted(*, was_asked_for: bool) -> None:
+def test_only_paths_confirmed_missing_by_name_are_deleted(*, was_asked_for: bool) -> None:
     planner = Planner(Policy())
     gone = LocalChange("plan", None, AGREED, was_looked_up=was_asked_for)
     planner.add("plan", AGREED, gone, UNCHANGED)
