@@ -37,7 +37,7 @@ def person(hosted: Make) -> Make:
 
 # A deletion is of a version
 @pytest.mark.parametrize("text", ["tax", ""])
-def test_what_somebody_brought_back_meanwhile_is_not_deleted_again(
+def test_a_file_restored_by_another_client_is_not_deleted_again(
     a: Person, b: Person, loop: asyncio.Runner, text: str
 ) -> None:
     async def undelete() -> None:
