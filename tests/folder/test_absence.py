@@ -73,7 +73,7 @@ def put_back(snapshot: Path, who: Person) -> None:
     shutil.copytree(snapshot, who.path, dirs_exist_ok=True)  # with its attributes
 
 
-def test_a_folder_that_was_put_back_deletes_and_undoes_nothing(
+def test_a_folder_restored_from_backup_deletes_and_reverts_nothing(
     a: Person, b: Person, tmp_path: Path
 ) -> None:
     share(a, b, "old", "older", "gone", "same")
