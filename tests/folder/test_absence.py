@@ -90,7 +90,7 @@ def test_a_folder_restored_from_backup_deletes_and_reverts_nothing(
     assert a.texts == b.texts == {"old": "old 2", "older": "older 3", "new": "new", "same": "same"}
 
 
-def test_records_that_were_put_back_bring_back_and_delete_nothing(a: Person, b: Person) -> None:
+def test_a_ledger_restored_from_backup_restores_and_deletes_nothing(a: Person, b: Person) -> None:
     share(a, b, "gone", "again", "edited")
     a.delete("again")
     sync(a, b)
