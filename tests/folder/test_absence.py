@@ -133,7 +133,7 @@ def test_who_only_sends_sends_an_older_text_too(a: Person, b: Person) -> None:
 
 
 @pytest.mark.parametrize("server", ["keeps no versions", "has only its name"])
-def test_an_old_copy_stays_beside_the_newest_where_nobody_else_has_it(
+def test_an_unknown_old_copy_is_kept_as_a_conflict_copy(
     a: Person, b: Person, host: Host, server: str
 ) -> None:
     if server == "keeps no versions":
