@@ -185,7 +185,7 @@ def test_after_another_computer_has_synced_a_disk_the_next_deletion_counts(
     assert a.texts == b.texts == {}
 
 
-def test_who_goes_back_to_an_older_text_edits_it_whatever_computer_syncs_the_disk(
+def test_reverting_to_older_content_is_an_edit_on_any_computer_that_syncs_the_disk(
     a: Person, at_work: Person, b: Person
 ) -> None:
     for text in ("1", "2"):
