@@ -196,7 +196,7 @@ def test_reverting_to_older_content_is_an_edit_on_any_computer_that_syncs_the_di
     assert a.texts == b.texts == {"x": "1"}
 
 
-def test_what_others_deleted_goes_from_a_disk_whatever_computer_had_fetched_it(
+def test_remote_deletions_apply_to_a_disk_that_another_computer_synced(
     a: Person, at_work: Person, b: Person
 ) -> None:
     share(b, a, "x")
