@@ -224,7 +224,7 @@ def test_a_disk_that_one_computer_sees_as_a_share_is_known_to_both(
         assert [text for name, text in a.texts.items() if name[0] != "."] == [f"after {number}"]
 
 
-def test_a_copy_of_a_conflict_that_was_settled_elsewhere_is_no_new_file(
+def test_a_copy_of_a_conflict_resolved_elsewhere_is_not_uploaded(
     a: Person, at_work: Person, b: Person
 ) -> None:
     share(a, at_work, "x")
