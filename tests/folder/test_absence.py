@@ -248,7 +248,7 @@ def key_without(host: Host, hidden: str) -> str:
 
 
 @pytest.mark.parametrize("by", ["who does not see it", "another"])
-def test_a_hidden_folder_that_was_deleted_goes_only_if_another_did_it(
+def test_a_hidden_folder_is_deleted_only_if_another_user_deleted_it(
     a: Person, b: Person, host: Host, by: str
 ) -> None:
     share(b, a, "secret/deep/x", "open")
