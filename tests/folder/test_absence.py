@@ -265,7 +265,7 @@ def test_a_hidden_folder_is_deleted_only_if_another_user_deleted_it(
     assert a.names == b.names == (["open"] if by == "another" else before)
 
 
-def test_what_others_did_while_it_was_hidden_counts_when_it_is_seen_again(
+def test_remote_changes_to_a_hidden_path_apply_when_access_returns(
     a: Person, b: Person, host: Host
 ) -> None:
     share(b, a, *(f"secret/{name}" for name in ("edited", "deleted", "removed", "mine", "same")))
