@@ -288,7 +288,7 @@ def test_remote_changes_to_a_hidden_path_apply_when_access_returns(
         )
 
 
-def test_what_left_sight_twice_is_not_deleted_when_it_takes_part_again(
+def test_a_path_hidden_twice_is_not_deleted_when_access_returns(
     a: Person, b: Person, host: Host
 ) -> None:
     share(b, a, "secret/x", "secret/y")
