@@ -341,7 +341,7 @@ HOLDING = {
 
 @pytest.mark.parametrize("is_older", [False, True], ids=["this client", "an older client"])
 @pytest.mark.parametrize("before", HOLDING.values(), ids=HOLDING)
-def test_after_other_options_only_deletions_that_the_server_can_undo_travel(
+def test_after_an_option_change_only_restorable_deletions_are_synced(
     a: Person, b: Person, before: Options, *, is_older: bool
 ) -> None:
     b.make("x", "y")
