@@ -56,7 +56,7 @@ def test_both_versions_are_on_both_sides_and_never_multiply(a: Person, b: Person
         assert [conflict.path for conflict in who.status().conflicts] == ["f.txt"]
 
 
-def test_the_same_edit_on_both_sides_is_no_conflict_nor_is_what_only_looks_like_a_copy(
+def test_identical_edits_and_files_named_like_copies_are_not_conflicts(
     a: Person, b: Person
 ) -> None:
     name = "f (conflict 12ab 2026-11-21 10-00-00).txt"
