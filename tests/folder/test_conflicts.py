@@ -151,7 +151,7 @@ SETTLING: dict[str, tuple[Callable[[Person], None], str, str]] = {
 
 
 @pytest.mark.parametrize("how", SETTLING)
-def test_a_version_is_given_up_in_a_folder_and_comes_back_by_one_call(
+def test_a_version_discarded_in_a_folder_can_be_restored_with_one_call(
     a: Person, b: Person, how: str
 ) -> None:
     settle, kept, given_up = SETTLING[how]
