@@ -219,7 +219,7 @@ LATER: dict[str, Callable[[Person], object]] = {
 
 
 @pytest.mark.parametrize("another", LATER)
-def test_a_copy_that_somebody_kept_stays_whatever_another_does_to_it(
+def test_a_kept_conflict_copy_survives_changes_by_other_clients(
     a: Person, b: Person, another: str
 ) -> None:
     contend(a, b)
