@@ -270,7 +270,7 @@ def test_moving_a_copy_over_what_was_edited_elsewhere_meanwhile_keeps_it(
     assert all(kept in shown(who) for who in (a, b, c))
 
 
-def test_a_copy_that_was_touched_meanwhile_goes_all_the_same(a: Person, b: Person) -> None:
+def test_a_conflict_copy_that_was_only_touched_is_still_deleted(a: Person, b: Person) -> None:
     contend(a, b)
     a.delete(*a.copies)
     a.sync()
