@@ -279,7 +279,7 @@ def test_a_conflict_copy_that_was_only_touched_is_still_deleted(a: Person, b: Pe
     assert is_settled({"f.txt": "by b"}, b)
 
 
-def test_a_copy_that_was_edited_just_before_it_was_given_up_stays_as_that_edit(
+def test_a_copy_edited_just_before_its_version_is_discarded_keeps_the_edit(
     a: Person, b: Person
 ) -> None:
     contend(a, b)
