@@ -294,7 +294,7 @@ def test_a_copy_edited_just_before_its_version_is_discarded_keeps_the_edit(
 # Settled on the server
 
 
-def test_a_copy_edited_while_it_was_settled_elsewhere_is_kept_as_that_edit(
+def test_a_copy_edited_while_the_conflict_is_resolved_elsewhere_keeps_the_edit(
     a: Person, b: Person
 ) -> None:
     contend(a, b)
