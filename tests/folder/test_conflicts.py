@@ -334,7 +334,7 @@ def test_an_edit_of_the_copy_that_crosses_keeping_both_is_kept_beside_both(
     assert set(a.held) == set(b.held) == {"by a", "by b", "by a, edited by b"}
 
 
-def test_copies_go_where_the_newest_holds_and_are_back_when_somebody_has_to_decide(
+def test_conflict_copies_follow_changes_of_the_conflict_policy(
     a: Person, b: Person
 ) -> None:
     def say(conflicts: str) -> None:
