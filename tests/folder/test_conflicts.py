@@ -353,7 +353,7 @@ def test_conflict_copies_follow_changes_of_the_conflict_policy(
 
 
 # Records that lack something
-def test_copies_stay_copies_when_the_records_are_forgotten(a: Person, b: Person) -> None:
+def test_conflict_copies_are_recognized_after_the_ledger_is_lost(a: Person, b: Person) -> None:
     for who in (a, b):
         who.write("f.txt", f"by {who.path.parent.name}")
         who.write("d/f.txt", f"by {who.path.parent.name}")
