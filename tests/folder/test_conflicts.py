@@ -367,7 +367,7 @@ def test_conflict_copies_are_recognized_after_the_ledger_is_lost(a: Person, b: P
     assert [len(conflict.copies) for conflict in a.status().conflicts] == [1, 1]
 
 
-def test_a_file_of_the_server_that_looks_like_a_copy_does_not_go_with_the_conflict(
+def test_a_remote_file_named_like_a_copy_is_not_deleted_with_the_conflict(
     a: Person, b: Person, c: Person
 ) -> None:
     contend(a, b)
