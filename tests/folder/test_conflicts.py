@@ -394,7 +394,7 @@ def test_a_copy_is_no_file_for_another_server_of_the_same_folder(
 
 
 @pytest.mark.parametrize("then", ["edits", "deletes"])
-def test_killed_before_it_is_written_down_what_was_placed_is_not_taken_for_what_was_there(
+def test_an_unrecorded_download_is_not_mistaken_for_the_replaced_version(
     a: Person, b: Person, then: str
 ) -> None:
     edit_at_once(a, b)
