@@ -420,7 +420,7 @@ def test_an_upload_that_was_not_written_down_before_a_kill_is_one_of_the_version
     assert sorted(shown(b)) == ["by a", "by b"]
 
 
-def test_what_is_moved_away_as_soon_as_it_arrives_ends_no_version_that_it_replaced(
+def test_a_download_moved_away_immediately_deletes_no_replaced_version(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.write("hot", "of a")
