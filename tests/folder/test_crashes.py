@@ -127,7 +127,7 @@ def test_a_staged_file_that_may_not_be_deleted_holds_nothing_up(a: Person) -> No
         assert a.sync().uploaded == 1
 
 
-def test_a_file_whose_name_nobody_knows_gets_one_that_is_seen(world: World) -> None:
+def test_a_displaced_file_of_unknown_name_gets_a_visible_name(world: World) -> None:
     (world.path / ".aeorsync-tmp-0123abcd-d-0000000000000001").write_text("mine")
     scan = world.look()
     list(scan.all())
