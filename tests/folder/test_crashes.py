@@ -136,7 +136,7 @@ def test_a_displaced_file_of_unknown_name_gets_a_visible_name(world: World) -> N
     assert list(world.scan()) == [trouble.path]
 
 
-def test_a_part_that_nobody_waits_for_goes_with_the_next_pass(world: World) -> None:
+def test_an_obsolete_partial_download_is_deleted_by_the_next_pass(world: World) -> None:
     names = {
         path: temp_names.staged_name(world.root.tag) for path in ("needless", "awaited", "moving")
     }
