@@ -317,7 +317,7 @@ def test_the_deletions_of_a_restore_are_not_held(a: Person) -> None:
 
 
 @pytest.mark.parametrize("confirming", [Side.REMOTE, Side.LOCAL])
-def test_a_confirmation_travels_in_a_private_folder(
+def test_a_deletion_confirmation_is_synced_in_a_private_folder(
     node: NodeProcess, tmp_path: Path, confirming: Side
 ) -> None:
     diary = Diary(node, f"/{tmp_path.name}-{confirming.value}", tmp_path)
