@@ -548,7 +548,7 @@ def test_a_few_deletions_do_not_stay_held_once_the_rest_turns_out_renamed(a: Per
     assert held(a) == {}
 
 
-async def test_a_watcher_looks_at_everything_before_it_reports_a_hold(a: Person) -> None:
+async def test_a_watcher_runs_a_full_scan_before_it_reports_a_hold(a: Person) -> None:
     a.make(*PHOTOS)
     async with a.opened() as folder:
         await folder.run_once()
