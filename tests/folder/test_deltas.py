@@ -46,7 +46,7 @@ def travels(a: Person, b: Person, data: bytes) -> tuple[int, int]:
 
 
 @small_and_large
-def test_what_is_edited_here_and_there_or_grows_or_shrinks_moves_little_both_ways(
+def test_edited_files_transfer_little_data_in_both_directions(
     a: Person, b: Person, data: bytes
 ) -> None:
     data, half = edited(data, 10), len(data) // 2
