@@ -64,7 +64,7 @@ def test_swapped_halves_move_no_more_than_their_seams(a: Person, b: Person, data
 
 
 @pytest.mark.parametrize("size", [200_000, 3_000_000], ids=["small", "large"])
-def test_what_is_all_new_travels_whole(a: Person, b: Person, data: bytes) -> None:
+def test_entirely_new_content_is_transferred_whole(a: Person, b: Person, data: bytes) -> None:
     assert travels(a, b, data[::-1]) == (len(data), len(data))
 
 
