@@ -78,7 +78,7 @@ def test_a_server_that_knows_no_deltas_is_not_troubled_with_them(
 
 
 @small_and_large
-def test_a_delta_that_makes_something_else_travels_whole_both_ways(
+def test_a_corrupt_delta_falls_back_to_whole_chunks_in_both_directions(
     a: Person, b: Person, data: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     send, fetch = SyncCalls.send_recipes, SyncCalls.chunks
