@@ -101,7 +101,7 @@ def test_a_corrupt_delta_falls_back_to_whole_chunks_in_both_directions(
 
 
 @pytest.mark.parametrize("size", [1000, 200_000, 1_500_000])
-def test_what_was_renamed_is_neither_sent_nor_asked_about(
+def test_chunks_of_a_renamed_file_are_neither_uploaded_nor_queried(
     a: Person, b: Person, data: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asked = counted(monkeypatch, SyncCalls, "check")
