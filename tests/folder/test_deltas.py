@@ -113,7 +113,7 @@ def test_chunks_of_a_renamed_file_are_neither_uploaded_nor_queried(
     assert (b.path / "g").read_bytes() == data
 
 
-def test_what_was_renamed_is_sent_when_the_server_has_it_no_more(
+def test_a_renamed_file_is_uploaded_if_the_server_lost_its_chunks(
     a: Person, b: Person, data: bytes
 ) -> None:
     b.delete("f")
