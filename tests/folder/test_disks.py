@@ -79,7 +79,7 @@ def test_files_are_edited_on_a_disk_and_at_home_and_it_is_known_again_after_it_w
         assert contents(b.path) == contents(home.path)
 
 
-def test_what_a_disk_cannot_hold_is_told_and_stays_on_the_server(
+def test_entries_the_disk_cannot_store_are_reported_and_stay_on_the_server(
     a: Person, b: Person, tmp_path: Path
 ) -> None:
     a.make("a:b", "case", "Case", "plain")
