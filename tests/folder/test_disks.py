@@ -97,7 +97,7 @@ def test_entries_the_disk_cannot_store_are_reported_and_stay_on_the_server(
     assert (a.sync().changes, len(a.names)) == (0, 5)
 
 
-def test_what_has_no_room_is_a_problem_and_is_not_fetched_before_there_is_some(
+def test_a_file_is_not_downloaded_until_there_is_enough_free_space(
     home: Person, b: Person, tmp_path: Path
 ) -> None:
     with tmpfs(tmp_path / "small", "1m") as small:
