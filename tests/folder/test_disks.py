@@ -145,7 +145,7 @@ def edit_without_a_date(who: Person) -> None:
 
 
 @pytest.mark.parametrize("habit", ["late=0"])
-def test_an_edit_that_left_no_date_is_not_replaced(home: Person, there: Person) -> None:
+def test_an_edit_with_unchanged_timestamps_is_not_overwritten(home: Person, there: Person) -> None:
     edit_without_a_date(there)
     home.write("vault", "secret 3")
     sync(home, there, home)
