@@ -62,7 +62,7 @@ def test_a_new_file_is_opened_once_and_the_table_of_mounts_is_not_read_for_each(
         assert read.call_count < 50
 
 
-def test_notes_are_read_once_for_all_passes(
+def test_the_journal_is_read_once_for_all_passes(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.sync()
