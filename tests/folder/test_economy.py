@@ -100,7 +100,7 @@ def test_a_new_large_file_is_read_once(a: Person, big: bytes) -> None:
         assert a.sync().bytes_sent == sum(sizes) == len(big)
 
 
-def test_files_of_some_pieces_are_read_and_travel_once(
+def test_large_files_are_read_and_transferred_once(
     a: Person, b: Person, big: bytes, opened: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for number in range(8):
