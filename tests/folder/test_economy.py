@@ -147,7 +147,7 @@ def test_a_large_file_that_was_edited_in_place_is_not_read_while_others_wait(
     assert a.sync().changes == 0
 
 
-def test_a_large_file_that_only_looks_different_is_no_new_version(
+def test_a_large_file_with_only_a_new_fingerprint_is_not_a_new_version(
     a: Person, b: Person, big: bytes
 ) -> None:
     a.write("big", big[:1_000_000])
