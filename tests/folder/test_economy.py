@@ -176,7 +176,7 @@ def test_a_large_file_that_changes_while_it_is_sent_is_not_sent_half(
     assert (b.path / "big").read_bytes() == b"edited" + big[6:]
 
 
-def test_what_the_server_lost_before_the_commit_is_sent_again_and_kept_at_once(
+def test_chunks_lost_before_the_commit_are_resent_durably(
     a: Person, b: Person, big: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in ("MIN_REQUEST_BYTES", "INITIAL_REQUEST_BYTES"):
