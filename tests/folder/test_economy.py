@@ -311,7 +311,7 @@ def test_a_commit_is_recorded_while_the_next_is_under_way_and_whatever_becomes_o
     assert a.sync().uploaded == 4
 
 
-def test_of_what_was_sent_nothing_is_asked_unless_others_did_something(
+def test_no_diff_is_requested_after_uploads_unless_others_changed_something(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.sync()
