@@ -26,7 +26,7 @@ from tests.support.cycles import noise
 from tests.support.people import Model
 
 
-def test_files_folders_links_modes_and_times_come_to_the_other_side(a: Person, b: Person) -> None:
+def test_files_folders_links_modes_and_times_are_synced(a: Person, b: Person) -> None:
     a.make("docs/hello.txt", "run")
     (a.path / "run").chmod(0o755)
     (a.path / "empty").mkdir()
