@@ -37,7 +37,7 @@ def test_files_folders_links_modes_and_times_are_synced(a: Person, b: Person) ->
     assert a.sync().changes == b.sync().changes == 0
 
 
-def test_edits_travel_both_ways_in_one_pass_and_beat_deletions(a: Person, b: Person) -> None:
+def test_edits_sync_both_ways_in_one_pass_and_win_over_deletions(a: Person, b: Person) -> None:
     share(a, b, "one", "two", "b deletes", "a deletes")
     edits = {"one": "by a", "b deletes": "edited by a", "two": "by b", "a deletes": "edited by b"}
     for who, (name, text) in zip((a, a, b, b), edits.items(), strict=True):
