@@ -60,7 +60,7 @@ def test_a_byte_in_a_large_file_moves_a_chunk(a: Person, b: Person) -> None:
     assert (b.path / "big").read_bytes() == b"!" + data
 
 
-def test_a_copy_a_touch_and_a_mode_travel_without_bytes(a: Person, b: Person) -> None:
+def test_a_copy_a_touch_and_a_mode_change_transfer_no_content(a: Person, b: Person) -> None:
     a.write("one", noise(200_000, 11))
     share(a, b, "f")
     shutil.copy2(a.path / "one", a.path / "two")
