@@ -72,7 +72,7 @@ def test_a_copy_a_touch_and_a_mode_change_transfer_no_content(a: Person, b: Pers
     assert are_equal(a, b)
 
 
-def test_what_is_deleted_goes_and_stays_away_though_its_maker_has_not_looked_since(
+def test_a_deletion_persists_although_the_creator_has_not_synced_since(
     a: Person, b: Person
 ) -> None:
     b.make("other")
