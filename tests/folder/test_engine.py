@@ -169,7 +169,7 @@ def test_a_folder_that_only_pulls_keeps_what_was_changed_in_it(a: Person, b: Per
     assert a.sync().changes == 0
 
 
-def test_a_folder_that_only_pushes_takes_nothing(a: Person, b: Person) -> None:
+def test_a_push_only_folder_downloads_nothing(a: Person, b: Person) -> None:
     b.options = PUSH
     share(b, a, "f")
     a.write("f", "edited there")
