@@ -181,7 +181,7 @@ def test_a_push_only_folder_downloads_nothing(a: Person, b: Person) -> None:
     assert b.status().waiting == 2
 
 
-def test_deletions_may_be_kept_from_travelling(a: Person, b: Person) -> None:
+def test_syncing_of_deletions_can_be_disabled(a: Person, b: Person) -> None:
     b.options = Options(delete_local=False, delete_remote=False)
     share(a, b, "x", "y")
     a.delete("x")
