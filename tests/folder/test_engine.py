@@ -254,7 +254,7 @@ def test_the_event_loop_waits_neither_for_the_clock_of_the_disk_nor_for_the_ledg
 # Problems
 
 
-async def test_a_problem_is_over_by_whatever_look_finds_it_so_and_the_others_stay(a: Person):
+async def test_any_pass_that_finds_a_problem_fixed_clears_only_that_problem(a: Person):
     (a.path / "d").mkdir()
     for name in ("one", "d/two"):
         os.mkfifo(a.path / name)
