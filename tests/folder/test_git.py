@@ -120,7 +120,7 @@ def test_git_open_in_a_submodule_makes_no_conflict(a: Person, c: Person, person:
     assert subjects(a.path / "libs/ours") == subjects(b.path / "libs/ours") == ["two", "one"]
 
 
-def test_a_branch_of_a_submodule_is_no_record_of_git_whatever_its_name(person: Make) -> None:
+def test_a_submodule_branch_is_never_treated_as_git_bookkeeping(person: Make) -> None:
     a, b = person("a"), person("b")
     for who, tip in ((a, "1"), (b, "2")):
         who.write(".git/modules/app/logs/viewer/refs/heads/index", tip)
