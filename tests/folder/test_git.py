@@ -154,7 +154,7 @@ def test_what_was_stashed_on_two_machines_stays_listed(a: Person, b: Person) -> 
 
 
 @pytest.mark.parametrize("is_first", [True, False])
-def test_tidying_up_on_a_machine_that_is_behind_takes_no_branch_back(
+def test_git_gc_on_an_outdated_machine_rewinds_no_branch(
     a: Person, b: Person, *, is_first: bool
 ) -> None:
     git(a.path, "tag packed")
