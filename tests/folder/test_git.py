@@ -200,7 +200,7 @@ def test_the_branch_that_is_ahead_holds_whatever_the_dates(
         assert branches(who.path) == ["main"]
 
 
-def test_an_old_copy_puts_nobody_into_a_merge_that_has_ended(a: Person, copy: Person) -> None:
+def test_an_old_copy_does_not_bring_back_a_finished_git_merge(a: Person, copy: Person) -> None:
     copy.write(".git/MERGE_HEAD", git(a.path, "rev-parse HEAD"))
     commit(a, "two")
     sync(a, copy, a)
