@@ -232,7 +232,7 @@ def test_commits_that_only_an_old_copy_has_stay_on_branches(
         assert not who.copies
 
 
-def test_an_old_copy_of_a_bare_repository_takes_no_branch_back(c: Person, person: Make) -> None:
+def test_an_old_copy_of_a_bare_repository_rewinds_no_branch(c: Person, person: Make) -> None:
     a, copy = person("a"), person("copy")
     begin(c)
     git(a.path, "init -q --template= --bare -b main ours")
