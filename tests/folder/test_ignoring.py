@@ -34,7 +34,7 @@ WHOLE = Options(direction=Direction.PULL, exclude=(FILE_NAME,))
 """Of somebody whom no file of patterns holds back."""
 
 
-def test_what_is_ignored_stays_where_it_is_until_it_is_not(a: Person, b: Person) -> None:
+def test_ignored_files_are_not_synced_until_their_rule_is_removed(a: Person, b: Person) -> None:
     a.write(FILE_NAME, "*.log\n")
     share(a, b, "keep.txt", "skip.log")
     share(b, a, "own.log")
