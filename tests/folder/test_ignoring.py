@@ -52,7 +52,7 @@ def test_ignored_files_are_not_synced_until_their_rule_is_removed(a: Person, b: 
     assert "own.log" in a.names
 
 
-def test_who_joins_never_sends_what_the_patterns_there_ignore(
+def test_a_new_client_never_uploads_what_remote_ignore_files_exclude(
     a: Person, b: Person, c: Person, person: Make
 ) -> None:
     a.write(FILE_NAME, "*.key\n")
