@@ -66,7 +66,7 @@ def test_a_new_client_never_uploads_what_remote_ignore_files_exclude(
     assert b.read("d/secret/words") == "d/secret/words"
 
 
-def test_what_any_version_of_a_file_of_patterns_ignores_is_not_sent(
+def test_paths_ignored_by_any_version_of_an_ignore_file_are_not_uploaded(
     a: Person, b: Person, person: Make
 ) -> None:
     a.write(FILE_NAME, "*.log\n")
