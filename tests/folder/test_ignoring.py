@@ -103,7 +103,7 @@ async def test_rules_that_change_are_followed_at_once_while_watching(a: Person, 
     assert b.read("docs/y") == "2" or a.copies
 
 
-def test_what_rules_of_an_older_client_agreed_on_is_never_deleted(
+def test_files_synced_under_the_rules_of_an_older_client_are_never_deleted(
     a: Person, b: Person, person: Make
 ) -> None:
     for who, text in ((a, "a"), (b, "b")):
