@@ -122,7 +122,7 @@ def test_files_synced_under_the_rules_of_an_older_client_are_never_deleted(
     assert sorted(map(a.read, ("late/x", *a.copies))) == ["a", "b"]
 
 
-def test_patterns_that_are_not_certain_hold_all_back_until_they_are_mended_anywhere(
+def test_an_unreadable_ignore_file_blocks_its_directory_until_it_is_fixed(
     a: Person, b: Person
 ) -> None:
     share(a, b, "x")
