@@ -156,7 +156,7 @@ def test_an_ignore_file_that_only_changed_here_is_followed_by_a_folder_that_only
         assert set(ledger.journal.ignore_files or ()) == {""}
 
 
-def test_news_in_a_folder_that_may_not_be_read_waits_until_it_may_and_all_else_goes_on(
+def test_remote_changes_in_an_unreadable_directory_wait_while_others_sync(
     a: Person, b: Person
 ) -> None:
     share(a, b, "closed/old")
