@@ -205,7 +205,7 @@ def test_files_that_were_synced_before_they_were_ignored_do_not_go_with_their_fo
     assert (a.names, b.held) == ([], ["photos/cache/1", "photos/may/1.raw"])
 
 
-def test_what_the_patterns_of_a_folder_took_back_in_goes_with_it(a: Person, b: Person) -> None:
+def test_reincluded_files_are_deleted_with_their_directory(a: Person, b: Person) -> None:
     a.write(FILE_NAME, "*.log\n")
     a.write(f"d/{FILE_NAME}", "!*.log\n")
     share(a, b, "d/e/1.log")
