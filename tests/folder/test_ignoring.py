@@ -214,7 +214,7 @@ def test_reincluded_files_are_deleted_with_their_directory(a: Person, b: Person)
     assert a.names == [FILE_NAME]
 
 
-def test_what_the_patterns_of_a_folder_newly_ignore_does_not_go_with_it(
+def test_newly_ignored_files_are_not_deleted_with_their_directory(
     a: Person, b: Person
 ) -> None:
     share(a, b, "d/1.raw")
