@@ -38,7 +38,7 @@ def test_a_key_for_just_this_folder_is_enough(a: Person, b: Person, big: bytes) 
     assert a.copies == b.copies == []
 
 
-def test_what_a_key_may_not_write_is_listed_and_the_rest_goes(a: Person, b: Person) -> None:
+def test_paths_a_key_may_not_write_are_reported_and_the_rest_is_uploaded(a: Person, b: Person) -> None:
     limit(b, public=READING)
     share(a, b, "public/x")
     b.write("public/x", "not allowed")
