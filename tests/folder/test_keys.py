@@ -48,7 +48,7 @@ def test_paths_a_key_may_not_write_are_reported_and_the_rest_is_uploaded(a: Pers
     assert a.held == ["own", "public/x"]
 
 
-def test_what_may_not_be_moved_there_stays_where_it_was(a: Person, b: Person) -> None:
+def test_a_forbidden_move_leaves_the_remote_file_at_its_old_path(a: Person, b: Person) -> None:
     limit(b, public=READING)
     share(a, b, "public/x", "one", "two")
     b.move("one", "public/one")
