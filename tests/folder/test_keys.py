@@ -61,7 +61,7 @@ def test_a_forbidden_move_leaves_the_remote_file_at_its_old_path(a: Person, b: P
     assert are_equal(a, b)
 
 
-def test_who_may_only_read_takes_all_and_hears_of_each_own_file_whatever_its_size(
+def test_a_read_only_key_downloads_everything_and_reports_each_local_file(
     a: Person, b: Person, big: bytes
 ) -> None:
     limit(b, READING)
