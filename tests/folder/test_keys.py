@@ -88,7 +88,7 @@ def test_who_may_only_read_and_edits_a_conflict_copy_hears_of_it_and_keeps_it(
     assert b.read(copy) == "not allowed"
 
 
-def test_a_conflict_copy_that_a_key_may_not_give_up_comes_back(a: Person, b: Person) -> None:
+def test_a_conflict_copy_that_a_key_may_not_discard_is_downloaded_again(a: Person, b: Person) -> None:
     contend(a, b)
     limit(b, READING)
     b.sync()
