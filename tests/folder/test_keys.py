@@ -97,7 +97,7 @@ def test_a_conflict_copy_that_a_key_may_not_discard_is_downloaded_again(a: Perso
     assert b.held == ["by a", "by b"]
 
 
-def test_what_a_key_may_not_delete_comes_back_and_is_not_deleted_once_it_may(
+def test_a_denied_deletion_is_undone_and_not_applied_once_it_is_allowed(
     a: Person, b: Person
 ) -> None:
     limit(b, READING)
