@@ -109,7 +109,7 @@ def test_a_denied_deletion_is_undone_and_not_applied_once_it_is_allowed(
 
 
 @pytest.mark.parametrize("had_it", [False, True], ids=["never seen", "not any more"])
-def test_what_a_key_may_not_see_is_deleted_nowhere(a: Person, b: Person, *, had_it: bool) -> None:
+def test_paths_hidden_from_a_key_are_deleted_on_neither_side(a: Person, b: Person, *, had_it: bool) -> None:
     a.make("secret/x", "open/y")
     a.sync()
     if had_it:
