@@ -122,7 +122,7 @@ def test_paths_hidden_from_a_key_are_deleted_on_neither_side(a: Person, b: Perso
     assert a.sync().changes == 0
 
 
-def test_from_a_node_that_takes_no_changes_all_comes_and_what_cannot_go_is_listed(
+def test_a_read_only_node_serves_downloads_and_uploads_are_reported(
     a: Person, b: Person, big: bytes
 ) -> None:
     member = f"/sync/members/{a.node.node_id}"
