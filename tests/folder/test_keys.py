@@ -144,7 +144,7 @@ def test_a_read_only_node_serves_downloads_and_uploads_are_reported(
     assert are_equal(a, b)
 
 
-def test_while_too_few_nodes_are_there_changes_wait_and_what_others_write_comes(
+def test_uploads_wait_and_downloads_continue_while_too_few_nodes_are_up(
     a: Person, b: Person
 ) -> None:
     a.make("coming")
