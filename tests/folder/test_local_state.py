@@ -93,7 +93,7 @@ def test_two_machines_that_are_copies_of_each_other_lose_nothing(
     assert a.held == copy.held == b.held == ["by a", "by the copy", "of a", "of the copy"]
 
 
-def test_a_folder_that_is_away_empties_no_server_and_goes_on_where_it_was_moved(
+def test_a_missing_folder_deletes_nothing_and_resumes_at_its_new_path(
     a: Person, b: Person, tmp_path: Path
 ) -> None:
     share(a, b, "1")
