@@ -83,7 +83,7 @@ def test_a_folder_with_a_disk_in_it_can_be_renamed(a: Person, b: Person) -> None
     assert b.names == ["media", "media/films", "media/films/one", "video", "video/song"]
 
 
-def test_a_disk_that_an_older_client_left_out_is_known_though_it_is_away_now(
+def test_a_mount_skipped_by_an_older_client_stays_excluded_when_unmounted(
     a: Person, person: Make
 ) -> None:
     a.make("films/one")
