@@ -97,7 +97,7 @@ def test_a_mount_skipped_by_an_older_client_stays_excluded_when_unmounted(
     assert on_server(person) == {"films", "films/one"}
 
 
-def test_conflict_copies_on_a_disk_that_is_away_stay(a: Person, b: Person) -> None:
+def test_conflict_copies_on_an_unmounted_disk_are_kept(a: Person, b: Person) -> None:
     a.write("films/plan", "a")
     b.write("films/plan", "b")
     sync(a, b)
