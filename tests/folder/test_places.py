@@ -129,7 +129,7 @@ def test_a_folder_that_became_a_link_to_a_larger_disk_stays_for_others(
     assert a.names == b.names
 
 
-def test_a_link_to_outside_that_is_a_folder_for_others_is_told_once(
+def test_an_outside_link_that_replaces_a_directory_is_reported_once(
     a: Person, b: Person, tmp_path: Path
 ) -> None:
     a.make("films/one")
