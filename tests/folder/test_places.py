@@ -147,7 +147,7 @@ def test_an_outside_link_that_replaces_a_directory_is_reported_once(
     assert a.names == ["films", "films/one"]
 
 
-def test_a_folder_that_became_a_link_inside_of_the_folder_travels(a: Person, b: Person) -> None:
+def test_a_directory_replaced_by_an_internal_link_is_synced(a: Person, b: Person) -> None:
     share(a, b, "old/x")
     a.move("old", "new")
     (a.path / "old").symlink_to("new")
