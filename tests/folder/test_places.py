@@ -157,7 +157,7 @@ def test_a_directory_replaced_by_an_internal_link_is_synced(a: Person, b: Person
     assert (b.path / "old").is_symlink()
 
 
-async def test_a_folder_that_is_back_in_the_place_of_a_link_takes_part_at_once(
+async def test_a_directory_that_replaces_an_outside_link_is_synced_immediately(
     a: Person, b: Person, tmp_path: Path
 ) -> None:
     a.make("films/one")
