@@ -185,7 +185,7 @@ def data(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
         yield node.data
 
 
-def test_data_keys_and_records_of_aeorsync_itself_never_travel(
+def test_the_data_keys_and_ledgers_of_aeorsync_are_never_uploaded(
     a: Person, b: Person, data: Path
 ) -> None:
     state, profiles = ".local/state/aeorsync/folders/ab", ".config/aeorsync/profiles.json"
