@@ -204,7 +204,7 @@ def test_the_data_keys_and_ledgers_of_aeorsync_are_never_uploaded(
 
 
 @pytest.mark.parametrize("name", ["draft", "new"], ids=["saved over", "taken for a move"])
-def test_a_key_does_not_travel_that_is_as_long_as_a_file_that_did(
+def test_a_key_file_is_not_uploaded_over_a_synced_file_of_the_same_size(
     a: Person, b: Person, data: Path, name: str
 ) -> None:
     key = (data / "signing.key").read_text()
