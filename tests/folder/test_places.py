@@ -280,7 +280,7 @@ STAND_INS = {
 
 
 @pytest.mark.parametrize(("stand_in", "text"), STAND_INS.values(), ids=STAND_INS)
-def test_what_is_in_another_cloud_is_deleted_for_nobody_and_its_stand_in_stays_here(
+def test_a_cloud_placeholder_is_not_uploaded_and_deletes_nothing(
     a: Person, b: Person, stand_in: str, text: str
 ) -> None:
     share(a, b, "docs/report.txt")
