@@ -320,7 +320,7 @@ def test_a_directory_named_like_a_cloud_placeholder_syncs_and_is_deleted(
     assert a.names == b.names == ["empty.rsls", "other"]
 
 
-def test_a_name_of_one_character_can_have_a_stand_in(a: Person, b: Person) -> None:
+def test_a_name_of_one_character_can_have_a_placeholder(a: Person, b: Person) -> None:
     share(a, b, "1/report.txt")
     a.delete("1")
     a.write("1.cloudf", "")
