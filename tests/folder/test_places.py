@@ -328,7 +328,7 @@ def test_a_name_of_one_character_can_have_a_placeholder(a: Person, b: Person) ->
     assert b.names == ["1", "1/report.txt"]
 
 
-def test_a_file_that_only_has_such_a_name_travels(a: Person, b: Person) -> None:
+def test_a_real_file_named_like_a_placeholder_is_synced(a: Person, b: Person) -> None:
     share(a, b, "compose.yml", "compose.yml.nextcloud")
     assert are_equal(a, b)
     a.delete("compose.yml")
