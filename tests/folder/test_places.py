@@ -336,7 +336,7 @@ def test_a_real_file_named_like_a_placeholder_is_synced(a: Person, b: Person) ->
     assert b.names == ["compose.yml.nextcloud"]
 
 
-def test_a_stand_in_that_an_older_client_sent_is_not_deleted_here_when_it_goes_there(
+def test_a_placeholder_uploaded_by_an_older_client_survives_remote_deletion(
     a: Person, b: Person
 ) -> None:
     a.write("report.txt.nextcloud", " ")
