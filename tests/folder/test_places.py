@@ -349,7 +349,7 @@ def test_a_placeholder_uploaded_by_an_older_client_survives_remote_deletion(
 
 
 @pytest.mark.parametrize("encoding", ["latin-1", "cp850", "ascii"])
-def test_what_a_disk_names_in_another_encoding_today_is_deleted_for_nobody(
+def test_a_name_in_another_encoding_is_not_treated_as_a_deletion(
     a: Person, b: Person, encoding: str
 ) -> None:
     share(a, b, "größe.txt", "Übung/plan.txt", "Übung/grün.txt")
