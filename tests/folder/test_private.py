@@ -132,7 +132,7 @@ def test_the_side_that_stays_when_the_other_is_deleted_is_not_taken_for_deleted(
         assert new.read("plan") == "of b"
 
 
-def test_equal_files_that_two_homes_bring_at_once_are_settled_without_anybody(diary):
+def test_equal_files_from_two_devices_are_resolved_automatically(diary):
     a, b = diary.home(), diary.home()
     a.write("other", "so that both have begun")
     in_step(a, b)
