@@ -161,7 +161,7 @@ def test_a_node_that_drops_one_side_of_a_conflict_is_noticed_and_the_copy_stays(
     assert {new.read(name) for name in new.names} == {"of a", "of b"}
 
 
-def test_who_wants_what_the_node_shows_deletes_the_file_at_home(diary):
+def test_deleting_the_local_file_accepts_the_version_on_the_node(diary):
     a = diary.home()
     a.write("plan", "old")
     a.sync()
