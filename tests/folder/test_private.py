@@ -176,7 +176,7 @@ def test_deleting_the_local_file_accepts_the_version_on_the_node(diary):
     assert a.read("plan") == "old"
 
 
-def test_a_home_that_only_receives_takes_what_the_node_shows_once_it_is_released(diary):
+def test_a_pull_only_device_accepts_a_forged_path_once_it_is_released(diary):
     a, reader = diary.home(), diary.home()
     reader.options = Options(direction=Direction.PULL)
     a.write("plan", "old")
