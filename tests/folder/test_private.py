@@ -192,7 +192,7 @@ def test_a_pull_only_device_accepts_a_forged_path_once_it_is_released(diary):
     assert reader.read("plan") == "old"
 
 
-def test_a_note_that_comes_a_moment_after_its_deletion_raises_no_alarm(diary, monkeypatch):
+def test_a_slightly_late_deletion_record_raises_no_alarm(diary, monkeypatch):
     a, b = diary.home(), diary.home()
     a.write("old", "text")
     in_step(a, b)
