@@ -209,7 +209,7 @@ def test_a_slightly_late_deletion_record_raises_no_alarm(diary, monkeypatch):
     assert (b.names, len(asked) > 1) == ([], True)
 
 
-def test_notes_that_were_joined_still_vouch_for_a_home_that_was_away(diary, monkeypatch):
+def test_compacted_deletion_records_still_work_for_an_offline_device(diary, monkeypatch):
     monkeypatch.setattr(deletion_records, "_COMPACT_THRESHOLD", 3)
     a, away = diary.home(), diary.home()
     for number in range(6):
