@@ -259,7 +259,7 @@ def test_a_node_restored_from_a_backup_gets_back_what_it_lost_without_an_alarm(t
         assert tree(b.path) == before
 
 
-def test_a_plain_file_over_the_sign_is_replaced_by_it_and_purge_is_named(diary):
+def test_a_plain_file_over_the_marker_is_replaced_and_purge_is_suggested(diary):
     a = diary.home()
     a.sync()
     diary.call(lambda client: client.put(diary.root, b"my plain secret"))
