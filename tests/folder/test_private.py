@@ -272,7 +272,7 @@ def test_a_plain_file_over_the_marker_is_replaced_and_purge_is_suggested(diary):
     assert a.names == []
 
 
-def test_the_ignore_file_comes_back_with_a_sign_that_was_deleted(diary):
+def test_the_ignore_file_is_restored_with_a_deleted_marker(diary):
     a, ignore_file = diary.home(), f"{diary.store}/{layout.IGNORE_FILE}"
     a.sync()
     for path in (diary.root, ignore_file):  # as a plain home of the folder above does
