@@ -283,7 +283,7 @@ def test_the_ignore_file_is_restored_with_a_deleted_marker(diary):
 
 
 @pytest.mark.parametrize("instead", ["nothing", "another key", "a plain folder"])
-def test_a_home_stops_and_sends_nothing_where_the_node_has_not_its_folder(diary, instead):
+def test_a_device_stops_and_uploads_nothing_if_the_node_lacks_its_folder(diary, instead):
     a = diary.home()
     a.write("old", "text")
     a.sync()
