@@ -304,7 +304,7 @@ def test_a_device_stops_and_uploads_nothing_if_the_node_lacks_its_folder(diary, 
     assert not diary.call(lambda client: client.exists(diary.hidden("new")))
 
 
-def test_the_ledger_of_a_private_folder_is_none_that_a_plain_client_goes_on_with(diary):
+def test_a_plain_client_refuses_the_ledger_of_a_private_folder(diary):
     a = diary.home()
     a.sync()
     with closing(sqlite3.connect(a.ledger)) as ledger:
