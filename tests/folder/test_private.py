@@ -316,7 +316,7 @@ def test_a_plain_client_refuses_the_ledger_of_a_private_folder(diary):
 
 
 @pytest.mark.parametrize("had_the_sign", [False, True])
-def test_a_plain_home_above_sends_nothing_where_the_private_folder_is(
+def test_a_plain_sync_of_a_parent_uploads_nothing_into_the_private_folder(
     node, tmp_path, had_the_sign
 ):
     Diary(node, f"/{tmp_path.name}/diary", tmp_path)
