@@ -95,7 +95,7 @@ def test_a_deletion_that_the_server_forgot_leaves_all_equal(a: Person, b: Person
 
 
 @pytest.mark.parametrize("name", ["old", "new"])
-def test_what_was_heard_to_be_done_and_the_server_forgot_is_sent_again(
+def test_acknowledged_changes_that_the_server_lost_are_uploaded_again(
     a: Person, b: Person, host: Host, loop: asyncio.Runner, name: str
 ) -> None:
     a.make("old", "gone")
