@@ -147,7 +147,7 @@ def test_the_recommended_release_accepts_a_server_that_forgot(
 @pytest.mark.parametrize(
     "yes", [ANY, Options(confirmed_paths=frozenset("x"))], ids=["flag", "terminal"]
 )
-def test_who_only_takes_is_asked_whether_a_server_that_forgot_is_right(
+def test_a_pull_only_client_asks_before_accepting_a_rolled_back_server(
     a: Person, b: Person, host: Host, loop: asyncio.Runner, yes: Options
 ) -> None:
     a.write("x", "old")
