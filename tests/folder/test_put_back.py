@@ -164,7 +164,7 @@ def test_a_pull_only_client_asks_before_accepting_a_rolled_back_server(
     assert b.texts == {"x": "old"}
 
 
-def test_a_server_that_is_put_back_while_it_lists_is_listed_anew(
+def test_a_listing_restarts_if_the_server_is_restored_during_it(
     a: Person,
     b: Person,
     c: Person,
