@@ -203,7 +203,7 @@ def test_a_deletion_by_one_who_had_seen_the_version_is_done_here(a: Person, b: P
     assert a.texts == {}
 
 
-def test_what_somebody_made_again_after_a_deletion_is_taken(a: Person, b: Person) -> None:
+def test_a_file_recreated_after_a_deletion_is_downloaded(a: Person, b: Person) -> None:
     share(a, b, "d/x")
     a.delete("d")
     sync(a, b)
