@@ -238,7 +238,7 @@ def leave_behind(who: Hosted, late: Host) -> None:
     who.host = late
 
 
-def test_who_goes_on_at_a_node_that_lags_is_not_in_conflict_with_themselves(
+def test_edits_through_a_lagging_node_cause_no_conflict_with_own_versions(
     a: Person, b: Person, host: Host, hosts: Callable[..., Host], loop: asyncio.Runner
 ) -> None:
     leave_behind(a, late := hosts(2))
