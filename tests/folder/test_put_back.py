@@ -266,7 +266,7 @@ class Lagging(NoMember):
 
 @pytest.mark.parametrize("direction", Direction)
 @pytest.mark.parametrize("is_named", [False, True])
-def test_what_a_node_may_hear_of_yet_stays_as_it_is(
+def test_a_version_that_a_node_has_not_received_yet_is_left_unchanged(
     a: Person,
     hosts: Callable[..., Host],
     monkeypatch: pytest.MonkeyPatch,
