@@ -162,7 +162,7 @@ def test_no_save_of_an_editor_is_ever_lost(root: SafeRoot) -> None:
 
 @pytest.mark.parametrize("verb", ["place", "remove"])
 @pytest.mark.parametrize("moments", [["before"], ["after"], ["before", "after"]], ids=" and ".join)
-def test_what_is_saved_at_the_worst_moment_is_kept(
+def test_a_file_saved_during_a_replacement_race_is_kept(
     root: SafeRoot, monkeypatch: pytest.MonkeyPatch, verb: str, moments: list[str]
 ) -> None:
     """Right between our look and our rename, and right after it, somebody saves the file."""
