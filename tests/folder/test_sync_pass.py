@@ -17,7 +17,7 @@ OLD, NEW = b"old text", b"new text"
     [({}, OLD), ({"is_racy": True}, NEW), ({"chunks": b""}, NEW)],
     ids=["sure", "too young to be sure of", "chunks not known"],
 )
-def test_only_a_look_that_is_sure_stands_for_the_content(
+def test_only_a_fingerprint_that_is_not_racy_identifies_moved_content(
     root: SafeRoot, change: dict[str, object], found: bytes
 ) -> None:
     (root.path / "file").write_bytes(NEW)
