@@ -54,7 +54,7 @@ class Gated(AsyncClient):
             yield chunk
 
 
-async def test_a_film_that_is_replaced_while_it_is_fetched_has_no_byte_of_the_old_one(
+async def test_a_large_file_replaced_during_download_contains_no_old_data(
     a: Person, b: Person, big: bytes
 ) -> None:
     a.write("film", big)
