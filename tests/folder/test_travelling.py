@@ -83,7 +83,7 @@ class Damaged(AsyncClient):
             yield chunk if checked else chunk._replace(stored=wrong)
 
 
-async def test_what_came_damaged_is_fetched_again_once_the_server_has_checked_it(
+async def test_damaged_chunks_are_fetched_again_after_a_server_check(
     a: Person, b: Person, big: bytes
 ) -> None:
     a.write("small", "text " * 100)
