@@ -118,7 +118,7 @@ def test_a_large_file_that_has_no_folder_here_is_listed_and_the_rest_goes_on(
     assert ("d/film", ProblemReason.CLASH) in told(a.sync().problems)
 
 
-async def test_who_is_stopped_as_a_large_file_begins_to_come_leaves_none_open(
+async def test_cancelling_at_the_start_of_a_large_download_leaves_no_file_open(
     a: Person, b: Person, big: bytes
 ) -> None:
     a.write("film", big[:1_000_000])
