@@ -156,7 +156,7 @@ async def test_who_stops_it_does_not_wait_until_a_huge_file_is_read(a: Person) -
     assert time.process_time() - began < 5
 
 
-async def test_a_film_that_has_travelled_is_not_read_again_because_its_commit_failed(
+async def test_an_uploaded_large_file_is_not_read_again_after_a_failed_commit(
     a: Person, big: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.write("film", big)
