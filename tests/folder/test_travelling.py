@@ -176,7 +176,7 @@ async def test_an_uploaded_large_file_is_not_read_again_after_a_failed_commit(
     assert len(checked) == len(set(checked)) > 0
 
 
-async def test_nobody_hears_that_nothing_waits_while_a_pass_has_it_in_hand() -> None:
+async def test_idle_is_not_reported_while_a_pass_is_processing_paths() -> None:
     heard: list[Event] = []
     reasons = PassTriggers()
     async with ProgressMeter(
