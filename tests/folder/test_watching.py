@@ -67,7 +67,7 @@ async def test_what_changes_while_the_watcher_opens_is_not_missed(a: Person) -> 
             await is_sent(a, "late.txt")
 
 
-async def test_edits_moves_and_deletions_come_by_themselves(a: Person, b: Person) -> None:
+async def test_edits_moves_and_deletions_sync_automatically(a: Person, b: Person) -> None:
     async with watched(a, b):
         for number, (one, other) in enumerate([(a, b), (b, a)] * 2):
             one.write("f.txt", f"text {number}")
