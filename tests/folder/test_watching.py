@@ -103,7 +103,7 @@ async def test_one_saved_file_causes_one_pass_and_what_others_save_meanwhile_sti
 
 
 @pytest.mark.parametrize("name", ["caf\udce9", "new\nline"], ids=["not UTF-8", "two lines"])
-async def test_a_name_that_cannot_travel_is_a_problem_until_it_is_gone_and_all_else_goes_on(
+async def test_an_invalid_name_is_reported_until_removed_while_the_rest_syncs(
     a: Person, name: str
 ) -> None:
     a.make("d/first")
