@@ -155,7 +155,7 @@ class Recording(AsyncClient):
 
 
 @pytest.mark.parametrize("is_edited", [True, False])
-async def test_what_changes_goes_before_what_the_server_tells_of_much_that_was_sent(
+async def test_new_edits_are_uploaded_before_the_report_of_a_large_push_is_read(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, *, is_edited: bool
 ) -> None:
     monkeypatch.setattr(session, "LARGE_PASS_PATHS", MANY)
