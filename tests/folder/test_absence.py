@@ -301,7 +301,9 @@ def test_a_path_hidden_twice_is_not_deleted_when_access_returns(
     assert a.held == b.held == ["secret/x", "secret/y"]
 
 
-def test_a_hidden_file_is_not_uploaded_under_another_name(a: Person, b: Person, host: Host) -> None:
+def test_a_hidden_file_is_not_uploaded_under_another_name(
+    a: Person, b: Person, host: Host
+) -> None:
     share(b, a, "team/secret/x", "team/open")
     a.token = key_without(host, "/team/secret")
     a.move("team", "crew")

@@ -334,9 +334,7 @@ def test_an_edit_of_the_copy_that_crosses_keeping_both_is_kept_beside_both(
     assert set(a.held) == set(b.held) == {"by a", "by b", "by a, edited by b"}
 
 
-def test_conflict_copies_follow_changes_of_the_conflict_policy(
-    a: Person, b: Person
-) -> None:
+def test_conflict_copies_follow_changes_of_the_conflict_policy(a: Person, b: Person) -> None:
     def say(conflicts: str) -> None:
         a.ask("PUT", "/sync/policies", json={"path": a.remote, "conflicts": conflicts})
         assert a.sync().failures == b.sync().failures == ()

@@ -243,9 +243,7 @@ def test_a_folder_whose_name_changes_its_case_is_renamed_on_either_side(
 
 
 @pytest.mark.parametrize("habit", ["one-case"])
-def test_directories_with_colliding_names_are_not_merged(
-    home: Person, there: Person
-) -> None:
+def test_directories_with_colliding_names_are_not_merged(home: Person, there: Person) -> None:
     home.make("NOTES/é.txt", "NOTES/deep/a", "New/b", "new/deep/c")
     home.sync()
     for _ in range(2):

@@ -120,7 +120,9 @@ def test_a_folder_deleted_here_stays_for_what_is_new_in_it_there(a: Person, b: P
 
 
 @pytest.mark.parametrize("how", ["deleted", "deleted by another", "moved"])
-def test_a_file_that_was_removed_and_restored_unchanged_can_be_edited(a: Person, b: Person, how: str) -> None:
+def test_a_file_that_was_removed_and_restored_unchanged_can_be_edited(
+    a: Person, b: Person, how: str
+) -> None:
     share(a, b, "f")
     if how == "moved":
         a.move("f", "g")

@@ -214,9 +214,7 @@ def test_reincluded_files_are_deleted_with_their_directory(a: Person, b: Person)
     assert a.names == [FILE_NAME]
 
 
-def test_newly_ignored_files_are_not_deleted_with_their_directory(
-    a: Person, b: Person
-) -> None:
+def test_newly_ignored_files_are_not_deleted_with_their_directory(a: Person, b: Person) -> None:
     share(a, b, "d/1.raw")
     a.write(f"d/{FILE_NAME}", "*.raw\n")
     a.sync()

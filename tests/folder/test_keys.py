@@ -38,7 +38,9 @@ def test_a_key_for_just_this_folder_is_enough(a: Person, b: Person, big: bytes) 
     assert a.copies == b.copies == []
 
 
-def test_paths_a_key_may_not_write_are_reported_and_the_rest_is_uploaded(a: Person, b: Person) -> None:
+def test_paths_a_key_may_not_write_are_reported_and_the_rest_is_uploaded(
+    a: Person, b: Person
+) -> None:
     limit(b, public=READING)
     share(a, b, "public/x")
     b.write("public/x", "not allowed")
@@ -88,7 +90,9 @@ def test_who_may_only_read_and_edits_a_conflict_copy_hears_of_it_and_keeps_it(
     assert b.read(copy) == "not allowed"
 
 
-def test_a_conflict_copy_that_a_key_may_not_discard_is_downloaded_again(a: Person, b: Person) -> None:
+def test_a_conflict_copy_that_a_key_may_not_discard_is_downloaded_again(
+    a: Person, b: Person
+) -> None:
     contend(a, b)
     limit(b, READING)
     b.sync()
@@ -109,7 +113,9 @@ def test_a_denied_deletion_is_undone_and_not_applied_once_it_is_allowed(
 
 
 @pytest.mark.parametrize("had_it", [False, True], ids=["never seen", "not any more"])
-def test_paths_hidden_from_a_key_are_deleted_on_neither_side(a: Person, b: Person, *, had_it: bool) -> None:
+def test_paths_hidden_from_a_key_are_deleted_on_neither_side(
+    a: Person, b: Person, *, had_it: bool
+) -> None:
     a.make("secret/x", "open/y")
     a.sync()
     if had_it:

@@ -298,9 +298,7 @@ def test_a_cloud_placeholder_is_not_uploaded_and_deletes_nothing(
     assert a.texts == b.texts
 
 
-def test_a_renamed_or_deleted_placeholder_deletes_nothing_remotely(
-    a: Person, b: Person
-) -> None:
+def test_a_renamed_or_deleted_placeholder_deletes_nothing_remotely(a: Person, b: Person) -> None:
     share(a, b, "report.txt")
     a.delete("report.txt")
     a.write("report.txt.nextcloud", " ")

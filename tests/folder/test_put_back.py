@@ -68,7 +68,9 @@ def commit_and_lose(who: Hosted, change: Callable[[], object]) -> None:
 
 
 @pytest.mark.parametrize("name", ["x", "new"])
-def test_changes_that_the_server_silently_lost_are_uploaded_again(a: Person, b: Person, name: str) -> None:
+def test_changes_that_the_server_silently_lost_are_uploaded_again(
+    a: Person, b: Person, name: str
+) -> None:
     commit_and_lose(a, lambda: a.write(name, "after"))
     sync(a, b)
     assert a.sync().changes == 0

@@ -184,7 +184,7 @@ async def test_all_is_compared_from_time_to_time(a: Person) -> None:
         await until(lambda: PassStarted("interval", is_full=True) in a.events[1:])
 
 
-async def test_a_server_that_is_away_is_waited_for(a: Person, b: Person, tmp_path: Path) -> None:
+async def test_an_unreachable_server_is_retried(a: Person, b: Person, tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "node") as node:
         a.node = b.node = node
         async with watched(a, b):
