@@ -367,7 +367,7 @@ class Filter(msgspec.Struct, frozen=True):
     included: Globs | None = None  # only paths that match one of these pass; None for all paths
     # Paths that match one of these globs are rejected. None excludes nothing.
     excluded: Globs | None = None
-    start_ms: int | None = None  # start time of the link, see `core.start_times`; None without one
+    start_ms: int | None = None  # start time, if any; see `core.start_times`
     excluded_in_nfc: Globs | None = None  # `excluded` in composed form, without negated globs
 
     @classmethod

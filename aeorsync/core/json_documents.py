@@ -31,7 +31,7 @@ from aeorsync.errors import UNREADABLE, BadRequestError, NotFoundError
 ALL = -1
 """A depth for `merge_patch` that merges objects on all levels."""
 MAX_LEVELS = 32
-"""Nested objects of a patch that are merged, at most; values that replace others may be deeper."""
+"""Maximum nesting of merged objects in a patch. Replacement values may be nested deeper."""
 
 _STEP = 1 << 17
 """Bytes that are parsed at a time, and members that are written at a time."""
@@ -60,14 +60,14 @@ def merge_patch(document: bytes | None, patch: bytes, depth: int = ALL) -> bytes
 def check_json(text: bytes, what: str) -> None:
     """Check that ``text`` is JSON; ``what`` names it in the error."""
     try:
-        # No values are made: that would hold up all other threads for ten times as long.
+        # Build no Python values, which would block all other threads for ten times as long.
         msgspec.json.decode(text.decode(), type=msgspec.Raw)
     except UNREADABLE as error:
         raise BadRequestError(f"{what} is not JSON: {error}") from error
 
 
 def _merge(document: bytes | None, patch: bytes, depth: int, levels: int) -> bytes:
-    """Merge a patch that has no blanks around it, and copy as little of both as possible."""
+    """Merge a patch without surrounding whitespace, copying as little data as possible."""
     if depth == 0 or not _is_object(patch):
         return patch
     if not levels:
@@ -100,10 +100,11 @@ def _object(members: _Object) -> bytes:
 
 
 def _pieces(text: bytes) -> Iterator[bytes]:
-    """Cut an object or array, without blanks around it, into some that have its members.
+    """Split an object or array, without surrounding whitespace, into smaller ones.
 
-    A comma stands between two members if what is before it can be closed. Where a few commas in a
-    row do not, the members are long and so there are few of them: the piece may be longer.
+    A comma separates two members if the text before it is valid JSON once closed. If several
+    consecutive commas fail this test, the members are long and therefore few, so the piece may be
+    longer.
     """
     opening, closing = text[:1], text[-1:]
     start, reach = 1, _STEP
@@ -136,7 +137,7 @@ def _is_object(text: bytes) -> bool:
 _decode_array = msgspec.json.Decoder(list[msgspec.Raw]).decode
 _MAX_INDEX_DIGITS = 9
 MAX_NAMES = 32
-"""Names in one pointer, at most."""
+"""Maximum number of names in a pointer."""
 
 
 def resolve_pointer(document: bytes, pointer: str) -> bytes:

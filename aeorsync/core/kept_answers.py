@@ -1,9 +1,9 @@
-"""Encrypts answers to writes, which the node keeps for clients that repeat a request.
+"""Encrypts the responses to writes that a node stores for clients that retry a request.
 
-A client may give a write an *id*, and repeat the request with the same id when no answer came. The
-node then returns the answer it has kept. The name of the record and the key that encrypts it are
-derived from the id and its sender. So nobody can find or read an answer without the id, not even
-in the database. That matters because an answer may contain a new API key.
+A client may assign an *id* to a write and retry with the same id if it received no response. The
+node then returns the stored response. The name of the record and its encryption key are derived
+from the id and the sender. Without the id, nobody can find or read a response, even with access to
+the database. This matters because a response may contain a new API key.
 """
 
 from dataclasses import dataclass
@@ -21,20 +21,20 @@ from nacl.exceptions import CryptoError
 from aeorsync.errors import UNREADABLE
 
 LIFE_MS: Final = 86_400_000
-"""How long an answer is kept, unless too many newer ones replace it."""
+"""How long a response is stored, unless newer responses evict it."""
 NONCE_SIZE: Final = 12  # bytes
 _CONTEXT: Final = "aeorsync 2026 remembered answer v1"
 _NAME_SIZE: Final = 16
 _LONG: Final = 4096
-"""Records of at least this many bytes are compressed; answers to large batches repeat a lot."""
+"""Records of at least this size are compressed. Responses to large batches are repetitive."""
 _PLAIN: Final = b"\0"
 _PACKED: Final = b"\1"
 
 
 class Answer(msgspec.Struct, frozen=True, array_like=True):
-    """The answer to a write."""
+    """The stored response to a write."""
 
-    at_ms: int  # when the node answered, in milliseconds since the Unix epoch
+    at_ms: int  # time of the response, in milliseconds since the Unix epoch
     said: bytes  # digest of the request; another request with the same id is refused
     status: int
     fields: dict[str, str]  # header fields, without the length
@@ -54,12 +54,15 @@ class AnswerKey:
 
     @classmethod
     def of(cls, owner: bytes, text: str) -> "AnswerKey":
-        """Derive name and key from an id; ``owner`` is 16 bytes that name its sender."""
+        """Derive the name and key from an id.
+
+        ``owner`` is the 16-byte identifier of the sender.
+        """
         both = blake3(owner + text.encode(), derive_key_context=_CONTEXT).digest(_NAME_SIZE + 32)
         return cls(both[:_NAME_SIZE], both[_NAME_SIZE:])
 
     def seal(self, answer: Answer, nonce: bytes) -> bytes:
-        """Return the encrypted record of an answer; ``nonce`` is `NONCE_SIZE` random bytes."""
+        """Encrypt a response into a record. ``nonce`` is `NONCE_SIZE` random bytes."""
         plain = _encode(answer)
         if len(plain) < _LONG:
             data = _PLAIN + plain
@@ -68,7 +71,7 @@ class AnswerKey:
         return nonce + crypto_aead_chacha20poly1305_ietf_encrypt(data, None, nonce, self.key)
 
     def open(self, record: bytes, now_ms: int) -> Answer | None:
-        """Return the answer that a record holds; None when it is damaged, or too old."""
+        """Decrypt the response in a record. Return None if it is damaged or expired."""
         try:
             nonce, sealed = record[:NONCE_SIZE], record[NONCE_SIZE:]
             data = crypto_aead_chacha20poly1305_ietf_decrypt(sealed, None, nonce, self.key)

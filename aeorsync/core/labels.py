@@ -1,25 +1,25 @@
-"""Checks the names that people give to nodes and links, and tells nodes of one name apart."""
+"""Validates the names of nodes and peer connections, and disambiguates duplicate names."""
 
 from collections.abc import Iterable
 from typing import Final
 
 MAX_LABEL: Final = 255
-"""Most characters."""
+"""Maximum length in characters."""
 _DIGITS: Final = 4
 
 
 def is_label(text: str) -> bool:
-    """Whether a text can be shown as a name on one line; the empty text can."""
+    """Whether a text can be displayed as a single-line name. The empty text is valid."""
     return len(text) <= MAX_LABEL and text.isprintable()
 
 
 def told_apart(names: Iterable[tuple[int, str]]) -> dict[int, str]:
-    """Return a different name for each node.
+    """Return a unique display name for each node.
 
-    The first node of a name has it as it is. The others have the last digits of their ids behind
-    it, so that they keep what they are called when nodes join.
+    The first node with a given name keeps it unchanged. Later nodes get the last digits of their
+    id as a suffix, so display names stay stable when nodes join.
 
-    ``names`` are ids and names of nodes, in the order in which they joined.
+    ``names`` holds the id and name of each node, in join order.
     """
     shown: dict[int, str] = {}
     taken: set[str] = set()

@@ -1,31 +1,32 @@
-"""Decides what may be concluded about stored bytes: that they are lost, or garbage.
+"""Decides whether stored data may be treated as lost or as garbage.
 
-Absence is not an act. A proxy answers for a bucket, a disk is not mounted, a copy of the database
-runs elsewhere: bytes are not seen then, and nobody has removed them. It depends on whose the place
-is in which they have to be:
+Missing data does not prove that it was removed. A proxy may respond in place of a bucket, a disk
+may be unmounted, or a copy of the database may run elsewhere. The decision depends on who owns the
+storage location:
 
-    the place is             bytes that nobody needs    bytes that it says it lacks, or has damaged
-    ------------             -----------------------    -------------------------------------------
-    ours alone               are garbage                are lost: they leave the index, and may
-                                                        come again
-    that of a copy as well   stay                       are lost
-    another one's, or it     stay                       are not seen: nothing is changed
-    does not answer
+    storage is             unreferenced data    data reported as missing or damaged
+    ----------             -----------------    -----------------------------------
+    ours alone             is garbage           is lost: it is removed from the index and may be
+                                                received again
+    shared with a copy     is retained          is lost
+    foreign, or does       is retained          is unseen: nothing is changed
+    not respond
 
-What a place that is not ours takes is not kept: a server of buckets that was started without its
-disk takes everything, and shows none of it once the disk is back (`is_kept`).
+Data written to foreign storage does not count as stored. A bucket server that was started without
+its disk accepts every write, and shows none of them once the disk is back (`is_kept`).
 
-Only the place itself can say that; silence, and the word of somebody in between, are errors before
-anybody asks here (`storage.shared.bucket`, `storage.store.packs`).
+Only the storage itself can report data as missing. A missing response, or a response from an
+intermediary, raises an error before this module is consulted (`storage.shared.bucket`,
+`storage.store.packs`).
 
-`is_garbage` is asked by each collection (`Store.objection`) and before a pack is removed from a
-bucket; `is_lost` whenever a read, an upload, a check or a rewritten pack meets bytes that are not
-as the index says (``_lose`` of each store). One thing needs neither, since it can be taken back:
-at the start, a node leaves out what its packs do not hold (`storage.store.origin`).
+`is_garbage` is called by each garbage collection (`Store.objection`) and before a pack is removed
+from a bucket. `is_lost` is called whenever a read, an upload, a check or a pack rewrite finds data
+that does not match the index (``_lose`` of each store). One step needs neither, because it is
+reversible: at startup, a node omits data that its packs do not contain (`storage.store.origin`).
 
-A place is known by its marks: names that only one history of one database has written there
-(`whose`). A copy of a database has all marks that were written before it was made, and none of
-those that came later.
+A storage location is identified by its marks: names that only one history of one database has
+written there (`determine_ownership`). A copy of a database has all marks that were written before
+the copy was made, and none of the later marks.
 """
 
 from collections.abc import Collection
@@ -33,36 +34,36 @@ from enum import Enum, auto
 
 
 class Place(Enum):
-    """Whose a place with stored bytes is."""
+    """The ownership of a storage location."""
 
     OURS = auto()
     COPIED = auto()
     """Another copy of this database uses it as well."""
     FOREIGN = auto()
     UNKNOWN = auto()
-    """It does not answer."""
+    """The storage does not respond."""
 
 
 def is_garbage(place: Place) -> bool:
-    """Whether bytes that nobody needs, as far as this database knows, may be removed."""
+    """Whether data that this database does not reference may be removed."""
     return place is Place.OURS
 
 
 def is_lost(place: Place) -> bool:
-    """Whether bytes are lost of which their place says that they are missing or damaged."""
+    """Whether data that the storage reports as missing or damaged counts as lost."""
     return place in {Place.OURS, Place.COPIED}
 
 
 def is_kept(place: Place) -> bool:
-    """Whether bytes that a place has just taken will be found there."""
+    """Whether data that the storage has just accepted will be found there later."""
     return place in {Place.OURS, Place.COPIED}
 
 
 def whose(marks: Collection[str], known: Collection[str], *, is_named: bool) -> Place:
-    """Return whose a place is.
+    """Return the ownership of a storage location.
 
-    Of the ``marks`` that are there, this database has written the ``known`` ones. ``is_named``
-    says whether the place names this node.
+    ``marks`` are the marks found in the storage. ``known`` are the marks that this database has
+    written. ``is_named`` is true if the storage names this node.
     """
     if not is_named:
         return Place.FOREIGN

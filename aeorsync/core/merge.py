@@ -1,22 +1,22 @@
-"""Joining two states of a path, and what readers see of the result.
+"""Joins two states of a path, and computes which versions are visible to readers.
 
-*Joining* decides by causality alone: the join of two entries is the set of maximal versions of
-both. It is commutative, associative and idempotent, so nodes converge whatever the order,
+*Joining* depends on causality alone: the join of two entries is the set of maximal versions of
+both. It is commutative, associative and idempotent, so nodes converge regardless of the order,
 duplication or route of messages.
 
-*What readers see* is computed from the joined set and changes nothing in it, so it cannot make
-nodes disagree:
+*Visibility* is computed from the joined set and does not modify it, so it cannot make nodes
+diverge:
 
     concurrent versions            readers see           conflict?
     -------------------            -----------           ---------
     equal state                    the higher rank       no   (the same change, made twice)
-    x, and later y edited from x   y                     no   (a history was lost; y knew x)
-    a deletion, later a new file   the new file          no   (it knows nothing of the old one)
-    a new empty file, and content  the content           no   (the empty one holds nothing)
-    live and deleted               the live one          yes
+    x, and later y edited from x   y                     no   (history was lost; y is based on x)
+    a deletion, later a new file   the new file          no   (it is unrelated to the old file)
+    a new empty file, and content  the content           no   (the empty file has no data)
+    live and deleted               the live version      yes
     anything else                  the higher rank       yes
 
-Rank is: live beats deleted, then the higher stamp, then the higher node id.
+A live version outranks a deletion. Ties go to the higher stamp, then to the higher node id.
 """
 
 from collections.abc import Mapping, Sequence
@@ -56,10 +56,10 @@ def maximal(versions: Mapping[Dot, Version]) -> tuple[Version, ...]:
 
 
 class Visible(msgspec.Struct, frozen=True, gc=False):
-    """The version of an entry that readers see, and those in conflict with it."""
+    """The version of an entry that readers see, and the versions that conflict with it."""
 
     winner: Version  # the version served at the path; it may be a deletion
-    # Other versions that a person has to decide about, best first. Empty means that there is no
+    # Conflicting versions that a user has to resolve, highest rank first. Empty if there is no
     # conflict.
     losers: tuple[Version, ...] = ()
 
@@ -70,14 +70,14 @@ class Visible(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def conflict_type(self) -> str | None:
-        """The word for the conflict on the wire, or None when there is none."""
+        """The protocol's name for the type of conflict, or None if there is no conflict."""
         if not self.losers:
             return None
         if any(loser.deleted for loser in self.losers):
             return "ModifyDelete"
         everyone = (self.winner, *self.losers)
         knew_something = all(version.base or version.vector for version in everyone)
-        # A conflict that is back after it was resolved has equal vectors, and its old bases.
+        # A conflict that reappears after it was resolved has equal vectors and its old bases.
         is_edited = any(v.base for v in everyone) or len({v.vector for v in everyone}) > 1
         return "ConcurrentModify" if knew_something and is_edited else "ConcurrentCreate"
 
@@ -87,9 +87,9 @@ def visible_versions(entry: Entry) -> Visible:
     if len(entry.versions) == 1:
         return Visible(entry.versions[0])
     ranked = sorted(entry.versions, key=_rank, reverse=True)
-    # Overruled versions go first, equal states after: of two versions that leave the same state,
-    # perhaps only one is overruled. Only a strictly higher stamp overrules, so there are no cycles
-    # and at least one version stands.
+    # Drop overruled versions before duplicates, because only one of two versions with the same
+    # state may be overruled. Only a strictly higher stamp overrules, so there are no cycles and at
+    # least one version remains.
     standing: list[Version] = []
     for version in ranked:
         for other in ranked:
@@ -98,7 +98,7 @@ def visible_versions(entry: Entry) -> Visible:
         else:
             if not any(is_same_state(version, better) for better in standing):
                 standing.append(version)
-    # This rule ignores stamps, so it comes last and yields only to a version that stands.
+    # This rule ignores stamps, so it runs last and considers only the remaining versions.
     if any(map(_has_content, standing)):
         standing = [version for version in standing if not _is_new_and_empty(version)]
     return Visible(standing[0], tuple(standing[1:]))
@@ -116,14 +116,16 @@ def _is_new_and_empty(version: Version) -> bool:
 
 
 def given_up(before: Entry, after: Entry) -> list[Version]:
-    """Return the versions that were in conflict before a change, and that the change gave up.
+    """Return the conflicting versions that a change discarded.
 
-    An edit of one side only continues that side and gives nothing up. A change decides the
-    conflict when it deletes a side, covers several sides, or equals another side. A version whose
-    state the entry still holds is not given up; where the path is deleted now, the deletion holds
-    the state it deleted. Folders are never returned: they have nothing to keep but their name.
+    An edit of a single side continues that side and discards nothing. A change resolves the
+    conflict if it deletes a side, covers several sides, or equals another side. A version is not
+    discarded if the entry still holds its state. If the path is now deleted, the deletion holds
+    the state that it deleted. Directories are never returned, because they have no content to
+    preserve.
 
-    Without a conflict, a version is given up only if it was deleted where it had not arrived.
+    Without a conflict, a version is discarded only if it was deleted on a node that had not yet
+    received it.
     """
     sight = visible_versions(before)
     if not sight.losers:
@@ -142,11 +144,11 @@ def given_up(before: Entry, after: Entry) -> list[Version]:
 
 
 def replaced(before: Entry, after: Entry) -> list[Version]:
-    """Return the versions that readers saw before a change, and that it replaced by an edit.
+    """Return the previously visible versions that a change replaced with an edit.
 
-    One of them may be a deletion: it holds what was deleted, until something is written there. So
-    does one that nobody saw, as somebody who did not know of it had written something else. What
-    the change gave up is left out, and so is a state that the entry still holds.
+    The result may include a deletion, which holds the deleted content until the path is written
+    again. It may also include a hidden deletion, which was never visible because of a concurrent
+    write. Discarded versions and states that the entry still holds are omitted.
     """
     sight = visible_versions(before)
     seen = (sight.winner, *sight.losers)
@@ -165,15 +167,15 @@ def replaced(before: Entry, after: Entry) -> list[Version]:
 
 
 def is_purged(before: Entry, after: Entry) -> bool:
-    """Whether a change purges a path: then nothing of what was there may be kept."""
+    """Whether a change purges a path, so that none of its earlier content may be retained."""
     return any(version.is_purge and version not in before.versions for version in after.versions)
 
 
 def settled(before: Entry, after: Entry) -> list[tuple[Version, list[Version]]]:
-    """Return the new versions that replaced several sides of a conflict, each with those sides.
+    """Return each new version that replaced several sides of a conflict, with those sides.
 
-    Left out are versions whose writer had seen more of the path than ``before`` tells: what they
-    replaced is not known here.
+    A version is omitted if its writer had seen more of the path than ``before`` contains, because
+    the versions that it replaced are unknown here.
     """
     if len(before.versions) == 1:
         return []
@@ -188,14 +190,15 @@ def settled(before: Entry, after: Entry) -> list[tuple[Version, list[Version]]]:
 
 
 def _was_deleted_unread(version: Version, after: Entry) -> bool:
-    """Whether only deletions replaced a file or symlink, and they hold another state of the path.
+    """Whether a file or symlink was replaced only by deletions of a different state.
 
-    A client had seen the version on one node, and deleted it on another where it had not arrived.
+    This happens when a client sees the version on one node and deletes it on another node that has
+    not yet received it.
     """
     if version.deleted or version.kind == Kind.DIRECTORY:
         return False
     is_heir = False
-    # This is asked about every write, and most end here, at a live heir.
+    # This check runs for every write. Most calls return here, at a live successor.
     for heir in after.versions:
         if covers(heir.vector, version.dot):
             if not heir.deleted or heir.base or _left_the_same(version, heir):
@@ -215,9 +218,9 @@ def _goes_on(version: Version, others: Sequence[Version], after: Entry) -> bool:
 
 
 def is_same_state(a: Version, b: Version) -> bool:
-    """Whether readers could not tell apart the states in which both versions leave the path.
+    """Whether both versions leave the path in states that are identical for readers.
 
-    Times are not compared: two people who make the same edit do not disagree.
+    Times are not compared, so two users who make the same edit do not conflict.
     """
     if a.deleted or b.deleted:
         return a.deleted and b.deleted
@@ -279,8 +282,8 @@ def _edited_from(newer: Version, older: Version) -> bool:
 def fresh_versions(ours: Entry | None, theirs: Entry) -> Sequence[Version]:
     """Return the versions of ``theirs`` that are neither in ``ours`` nor ancestors of ours.
 
-    A version that has the dot of one of ours but differs from it counts as fresh: a database was
-    copied, and joining will part the two.
+    A version that shares its dot with one of ours but differs from it counts as fresh. This
+    happens after a database was copied, and joining will separate the two.
     """
     if ours is None:
         return theirs.versions

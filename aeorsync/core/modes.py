@@ -1,15 +1,17 @@
-"""Keeps read permissions of files and folders, so that copies are as private as the original.
+"""Preserves read permissions, so that copies of files are as private as the original.
 
-*Closed* is a number of permission bits: those of the group (0o040) and of all others (0o004) that
-may not read the file. It is 0 for most files. A closed file stays closed when a client writes to
-it, because most clients do not send this, unless the client says that its mode is *exact*. A file
-that was deleted and created again is open.
+The *closed* bits of a file are the read bits of the group (0o040) and of others (0o004) that the
+file lacks. The value is 0 for most files. Most clients do not send permissions, so a closed file
+stays closed when it is written, unless the client declares its mode *exact*. A file that was
+deleted and created again is open.
 
-Versions store it at the end of the media type, as in ``text/plain;mode=600``, or ``;mode=600`` for
-a folder. Nodes that are older than this feature store and replicate the media type as it is.
+Versions store the mode at the end of the media type, as in ``text/plain;mode=600``, or
+``;mode=600`` for a directory. Nodes that predate this feature store and replicate the media type
+unchanged.
 
-A file that was *reopened* by an exact mode is marked ``;mode=644``. Only a mark makes clients open
-their copies. A version may lack one merely because its writer knew nothing of modes.
+A file that was *reopened* by an exact mode is marked ``;mode=644``. Clients widen the permissions
+of their copies only if the mark is present, because a version may lack it merely because its
+writer did not support modes.
 """
 
 import re
@@ -34,12 +36,12 @@ def closed_by(mode: int) -> int:
 
 
 def narrow(mode: int, closed: int) -> int:
-    """Return ``mode`` without any bits of the group, or of others, if these may not read."""
+    """Return ``mode`` with all bits cleared for the group or others if they may not read."""
     return mode & ~((closed & 0o040 and 0o070) | (closed & 0o004 and 0o007))
 
 
 def widen(mode: int, opened: int) -> int:
-    """Return ``mode`` with some read bits; those users may also run what the owner may run."""
+    """Add read bits to ``mode``, and matching execute bits if the owner may execute."""
     return mode | opened | (opened >> 2 if mode & stat.S_IXUSR else 0)
 
 
@@ -54,9 +56,9 @@ def closed(kept: str) -> int:
     return closed_by(int(kept[-3:], 8)) if has_mark(kept) else 0
 
 
-@lru_cache  # asked for each row of a listing, and nearly all are equal
+@lru_cache  # called for each row of a listing, mostly with equal arguments
 def told(kept: str, is_run: bool) -> int:  # noqa: FBT001 - keywords are slow to look up
-    """Return the permission bits for a copy of a file, or of a folder, which is run."""
+    """Return the permission bits for a local copy. A directory counts as executable."""
     return narrow(RUN if is_run else PLAIN, closed(kept))
 
 

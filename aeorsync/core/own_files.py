@@ -1,13 +1,13 @@
-"""Knows what belongs to aeorsync itself, wherever it lies, so that it never travels. Pure.
+"""Recognizes aeorsync's own files in any location, so that they are never synced.
 
-    a whole folder      of_folder    data folder of a node, ledger of a synced folder
-    one file            of_file      signing key, root key, login, search index
-    any small file      of_content   what a file with another name holds
+    a whole directory   classify_folder    data folder of a node, ledger of a synced folder
+    a single file       classify_file      signing key, root key, login, search index
+    any small file      classify_content   the same content under another name
     a log               has_printed_root_key
 
-Names are looked at first. Only where they say too little is the beginning of a file asked for, so
-nearly every folder costs one comparison of sets. What the user wrote (``aeorsync.toml``, an
-ignore file) is the user's.
+Names are checked first. The start of a file is read only if the names are inconclusive, so nearly
+every directory costs one set comparison. Files that the user wrote (``aeorsync.toml``, an ignore
+file) belong to the user. All functions are pure.
 """
 
 import re
@@ -16,35 +16,35 @@ from enum import StrEnum
 from typing import Final
 
 HEAD: Final = 512
-"""Bytes of a file that are enough to know it."""
+"""Number of leading bytes that suffice to recognize a file."""
 MAX_OUTPUT: Final = 1 << 20
-"""Bytes at the start of a file in which a printed root key is looked for."""
+"""Number of leading bytes that are searched for a printed root key."""
 Head = Callable[[str], bytes]
-"""Returns the first `HEAD` bytes of the file with a name; none if it cannot be read."""
+"""Returns the first `HEAD` bytes of the named file, or no bytes if it is unreadable."""
 
 SQLITE: Final = b"SQLite format 3\0"
-"""How a database begins."""
+"""The header of an SQLite database."""
 _DATABASES: Final = frozenset(
     {"meta.sqlite3", "meta.sqlite3.moved", "foreign.sqlite3", "ledger.sqlite3"}
 )
 _NODE: Final = _DATABASES | {"packs", "signing.key", "lock"}
-"""A data folder has two of these at least, however much of it was lost, or is not there yet."""
+"""A data folder has at least two of these names, even if it is damaged or incomplete."""
 _LEDGER: Final = frozenset({"ledger.sqlite3", "ledger.sqlite3.lock"})
 _NOTE: Final = "note.json"
 _RECORD: Final = frozenset(
     {_NOTE, "running", *(f"ledger.sqlite3{x}" for x in ("", "-wal", "-shm"))}
 )
-"""What is noted of a folder that never had a pass, so that its ledger has no lock."""
+"""The state files of a folder that never had a sync pass, so its ledger has no lock."""
 _NOTED: Final = re.compile(rb'\{"local":"/.*","url":"http')
 MEMBERS: Final = _NODE | _LEDGER
-"""The names in a folder that `of_folder` looks at."""
+"""The names in a directory that `classify_folder` examines."""
 _KEYS: Final = frozenset({"signing.key", "root.key", "join.json", "profiles.json", "service.env"})
 NAMES: Final = (MEMBERS | _KEYS | {"search.sqlite3", _NOTE}) - {"packs", "lock"}
-"""Where a folder has none of these names, neither `of_folder` nor `of_file` finds anything."""
+"""Without one of these names, neither `classify_folder` nor `classify_file` finds anything."""
 _SEED: Final = rb"[A-Za-z0-9+/]{43}="
 _SIGNING_KEY: Final = re.compile(_SEED + rb"\s+check [0-9a-f]{16}\s*\Z")
 _OLD_SIGNING_KEY: Final = re.compile(_SEED + rb"\s*\Z")
-"""Other programs write such keys, too, so the name has to say whose it is."""
+"""Other programs write keys in this format too, so the file name must also match."""
 _IDENTITY: Final = re.compile(rb'\{.{0,400}"signing_key"\s*:\s*"' + _SEED + rb'"', re.DOTALL)
 _API_KEY: Final = rb"aeor_k_[0-9a-f]{16}_"
 _ROOT_KEY: Final = re.compile(_API_KEY + rb"[0-9a-f]{64}\s*\Z")
@@ -57,7 +57,7 @@ _SERVICE_ENVIRONMENT: Final = b"# Environment of the aeorsync service.\n"
 
 
 class Own(StrEnum):
-    """What a folder or a file is to aeorsync; the value is the word for people."""
+    """The kind of an aeorsync file or directory. The value is displayed to users."""
 
     DATA_FOLDER = "data folder"
     IDENTITY = "identity"
@@ -67,9 +67,9 @@ class Own(StrEnum):
 
 
 def of_folder(names: Collection[str], head: Head) -> Own | None:
-    """Return what of ours a whole folder is, by the names in it; None if it is the user's.
+    """Classify a directory by the names in it. Return None if it belongs to the user.
 
-    ``head`` reads the beginning of one of these files.
+    ``head`` reads the start of a file in the directory.
     """
     if _LEDGER.issubset(names):
         return Own.LEDGER
@@ -85,23 +85,24 @@ def of_folder(names: Collection[str], head: Head) -> Own | None:
 
 
 def of_file(name: str, head: Head) -> Own | None:
-    """Return what of ours a single file is; None if it is the user's.
+    """Classify a single file. Return None if it belongs to the user.
 
-    Only a few names lead to a look at the beginning of the file (``head``).
+    The start of the file is read (``head``) only for a few names.
     """
     if name == "signing.key" and _OLD_SIGNING_KEY.match(head(name)):
         return Own.IDENTITY
     if name in _KEYS:
         return of_content(head(name))
-    if name == "search.sqlite3":  # it has the text of all files of a node
+    if name == "search.sqlite3":  # contains the text of all files of a node
         return Own.CACHE if head(name).startswith(SQLITE) else None
     return None
 
 
 def of_content(head: bytes) -> Own | None:
-    """Return what of ours a file is by its first `HEAD` bytes alone, whatever it is called.
+    """Classify a file by its first `HEAD` bytes, regardless of its name.
 
-    For who has read a small file anyway: an identity file has the name that its owner chose.
+    This is for callers that have already read a small file. An identity file can have any name
+    that its owner chose.
     """
     if _SIGNING_KEY.match(head) or _IDENTITY.match(head) or _ROOT_KEY.match(head):
         return Own.IDENTITY

@@ -39,8 +39,8 @@ MAX_DECODINGS = 3  # how often a later reader might decode again by mistake
 ROOT = TreePath("/")
 SYSTEM = TreePath("/.aeordb-system")
 
-# Ordinary names, already in normal form. What may need care (`%`, non-ASCII, a first name that
-# may be the system's) does not match and takes the slow way.
+# Fast path for ordinary names that are already in normal form. Paths with `%`, non-ASCII
+# characters or a first name that may be the system namespace take the slow path.
 _ORDINARY = re.compile(r"(?!/\\*\.[aA])(?:/(?!\.{1,2}(?:/|\Z))[ -$&-.0-~]{1,255}+)+\Z")
 _FORBIDDEN = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 _SYSTEM_FOLDED = re.compile(r"[/\\]*\.aeordb-system[. ]*(?:[:/\\].*)?\Z", re.DOTALL)
@@ -57,21 +57,21 @@ def parse(text: str, *, allow_system: bool = False) -> TreePath:
     forbidden, and `NotFoundError` for the system namespace, whose one exact spelling
     ``allow_system`` accepts.
     """
-    # As a URL has it after the prefix of its route, without the slash in front.
+    # A path from a URL has no leading slash once the route prefix is removed.
     usual = text if text[:1] == "/" else "/" + text
     if len(usual) <= MAX_PATH and _ORDINARY.match(usual):
         return TreePath(usual)
     inner = text.strip("/")
     if not inner:
         return ROOT
-    # Control characters and surrogates go first: everything below may encode and print names.
+    # Reject control characters and surrogates first, because later code encodes and prints names.
     if _FORBIDDEN.search(inner):
         raise BadRequestError("The path contains a control character or is not Unicode text.")
     if len(inner.encode()) >= MAX_PATH:
         raise BadRequestError(f"The path is longer than {MAX_PATH} bytes.")
     names = inner.split("/")
     path = TreePath("/" + inner)
-    # First, so that an error about the rest of the path tells nothing about the system namespace.
+    # Check this first, so that other errors reveal nothing about the system namespace.
     _check_system(path, names[0], allow_system=allow_system)
     for component in names:
         _check_name(component)
@@ -100,7 +100,7 @@ def _check_system(path: TreePath, first: str, *, allow_system: bool) -> None:
 
 
 def _decodings(component: str) -> Iterable[str]:
-    """Yield what ``component`` becomes when it is wrongly decoded again, and again."""
+    """Yield the results of erroneously percent-decoding ``component`` repeatedly."""
     for _ in range(MAX_DECODINGS):
         decoded = unquote(component)
         if decoded == component:
@@ -126,7 +126,7 @@ def decode(raw: bytes) -> str:
 
 def is_system(path: str) -> bool:
     """Whether ``path`` lies in the system namespace, in any spelling."""
-    # Ordinary paths are told apart without folding: reads ask this for every entry.
+    # Skip folding for ordinary paths, because reads call this function for every entry.
     if path.isascii() and not path.startswith(("/.a", "/.A", "/\\")):
         return False
     return _is_system_name(path.removeprefix("/").partition("/")[0])
@@ -164,7 +164,7 @@ def parse_key(key: bytes, *, allow_system: bool) -> TreePath:
         raise BadRequestError("The key contains a slash.")
     normal = "/" + text.replace("\0", "/")
     path = parse(normal, allow_system=allow_system)
-    # `parse` forgives slashes at the ends; a key with such ends would be a second name.
+    # `parse` accepts outer slashes. Accepting them in a key would give a path two keys.
     if path != normal:
         raise BadRequestError("The key contains an empty name.")
     return path
@@ -176,7 +176,7 @@ def name(path: TreePath) -> str:
 
 
 def fold(text: str) -> str:
-    """Return a name as systems compare it that ignore case and how letters are composed."""
+    """Return a name as case-insensitive, Unicode-normalizing file systems compare it."""
     if text.isascii():
         return text.lower()
     return unicodedata.normalize("NFC", unicodedata.normalize("NFC", text).casefold())

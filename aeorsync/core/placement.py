@@ -1,20 +1,21 @@
-"""Decides which nodes hold which files, where not every node keeps the content of all.
+"""Decides which nodes store which files when content is not replicated to every node.
 
-A path is in one *partition*, by its hash, so every node knows it without asking. The hash is
-FNV-1a of 32 bits over the UTF-16 code units of the path as people see it, each as a whole number;
-for ASCII that is plain FNV-1a.
+Each path belongs to one *partition*, chosen by its hash, so every node can compute it locally. The
+hash is 32-bit FNV-1a over the UTF-16 code units of the displayed path, each taken as one integer.
+For ASCII this equals plain FNV-1a.
 
-The *map* says which nodes hold which partition, and follows from the history of the members.
-Every node computes the same map from the same records, so nobody has to vote. The history is
-played from its beginning, and each event moves as little as it can:
+The *map* assigns partitions to nodes and is derived from the membership history. Every node
+computes the same map from the same records, so no vote is needed. The history is replayed from the
+start, and each event moves as little data as possible:
 
-    joined     the node takes copies from the fullest ones until it has its share
-    removed    the next holder owns what the node owned, and the emptiest nodes get its copies;
-               then copies move from the fullest nodes to the emptiest ones
-    failed     as removed, at the end of the history, and nothing else moves
+    joined     the node takes copies from the fullest nodes until it has its share
+    removed    the next holder becomes the owner, and the emptiest nodes receive the copies;
+               then copies move from the fullest nodes to the emptiest nodes
+    failed     like removed, but applied at the end of the history, and nothing else moves
 
-After each of the first two, roles are swapped inside partitions until all nodes own as many, which
-moves nothing. Copies of a partition lie in as many zones as they can; balance comes second.
+After a join or removal, roles are swapped within partitions until all nodes own equally many. This
+moves no data. Copies of a partition are spread over as many zones as possible, which takes
+priority over balance.
 """
 
 from collections import deque
@@ -32,7 +33,7 @@ from aeorsync.core.hashing import content_hash, hasher
 from aeorsync.core.paths import TreePath
 
 PARTITIONS: Final = 271
-"""How many there are. All nodes must agree, so this never changes."""
+"""The number of partitions. All nodes must agree on it, so it never changes."""
 _START: Final = 2_166_136_261
 _PRIME: Final = 16_777_619
 _MASK: Final = 0xFFFF_FFFF
@@ -49,7 +50,7 @@ def partition_of(path: TreePath) -> int:
 
 
 def fnv1a(text: str, before: int = _START) -> int:
-    """Return the hash of a text. ``before`` is the hash of what stands before it."""
+    """Return the hash of a text. ``before`` is the hash of the preceding text."""
     # Python marks the byte order of UTF-16 by a first unit, which is no part of the text.
     is_plain = text.isascii()
     units = text.encode() if is_plain else memoryview(text.encode("utf-16")).cast("H")[1:]
@@ -65,12 +66,12 @@ def _folder_hash(folder: str) -> int:
 
 
 class Site(msgspec.Struct, frozen=True):
-    """A node that keeps content, or did so once. Times are milliseconds since the Unix epoch."""
+    """A current or former content node. Times are milliseconds since the Unix epoch."""
 
     node_id: int
     joined_at: int
     removed_at: int | None = None  # when it was removed; None if it was not
-    zone: str | None = None  # where it stands; None if nobody said
+    zone: str | None = None  # None if no zone is configured
 
 
 class PlacementMap(msgspec.Struct, frozen=True):
@@ -85,7 +86,7 @@ class PlacementMap(msgspec.Struct, frozen=True):
 
     @property
     def digest(self) -> str:
-        """A short text that only equal maps have in common."""
+        """A short hash that identifies the map."""
         return content_hash(msgspec.msgpack.encode(self.partitions)).hex()[:_DIGITS]
 
     def copies_of(self, node_id: int) -> int:
@@ -104,11 +105,11 @@ def make_map(
     zones: Collection[str] = (),
     failed: AbstractSet[int] = frozenset(),
 ) -> PlacementMap:
-    """Return the map for one rule, whatever the order in which the nodes are given.
+    """Return the map for one placement rule. The order of the nodes does not matter.
 
-    ``sites`` are all nodes that ever kept content, removed ones included; the ``failed`` ones are
-    not there now. Each partition gets ``copies`` holders, if there are as many; None for all. Only
-    nodes in ``zones`` hold anything, unless none of them is there.
+    ``sites`` are all nodes that ever stored content, including removed nodes. The ``failed`` nodes
+    are currently unavailable. Each partition gets up to ``copies`` holders, or all nodes if
+    ``copies`` is None. Only nodes in ``zones`` hold partitions, unless none of them is available.
     """
     chosen = [site for site in sites if site.zone in zones]
     if not any(site.removed_at is None and site.node_id not in failed for site in chosen):
@@ -124,7 +125,7 @@ def make_map(
 
 @lru_cache(32)
 def _played(sites: tuple[Site, ...], copies: int) -> "_Layout":
-    """Return what the history of some nodes leads to; nobody may change it."""
+    """Replay the membership history. The result is cached and must not be modified."""
     layout = _Layout(copies, {site.node_id: site.zone for site in sites})
     events = []
     for site in sites:
@@ -139,10 +140,9 @@ def _played(sites: tuple[Site, ...], copies: int) -> "_Layout":
 
 
 class _Layout:
-    """Where the copies lie at one moment of the history.
+    """The assignment of copies to nodes at one point in the history.
 
-    Whatever is chosen here must not depend on the order of a set, which other versions of Python
-    may have in another way.
+    No choice may depend on the iteration order of a set, which can differ between Python versions.
     """
 
     def __init__(self, copies: int, zones: Mapping[int, str | None]) -> None:
@@ -168,7 +168,7 @@ class _Layout:
         self._share_ownership()
 
     def leave(self, node_id: int) -> None:
-        """Take a node out for ever, and balance the others."""
+        """Remove a node permanently and rebalance the others."""
         self.take_out(node_id)
         for zone in dict.fromkeys(self._zones[one] for one in self.held):
             inside = [one for one in self.held if self._zones[one] == zone]
@@ -177,7 +177,7 @@ class _Layout:
         self._share_ownership()
 
     def take_out(self, node_id: int) -> None:
-        """Take a node out, and copy to others what it held. Nothing else moves."""
+        """Remove a node and reassign its partitions. Nothing else moves."""
         for partition in sorted(self.held.pop(node_id)):
             self.holders[partition].remove(node_id)
             zones = {self._zones[one] for one in self.holders[partition]}
@@ -218,17 +218,17 @@ class _Layout:
         self.held[taker].add(partition)
 
     def _may_move(self, partition: int, giver: int, taker: int) -> bool:
-        """Whether the copies of a partition would lie in no fewer zones then."""
+        """Whether the move would keep the copies of a partition in at least as many zones."""
         others = {self._zones[one] for one in self.holders[partition] if one != giver}
         return self._zones[taker] not in others or self._zones[giver] in others
 
     def _twins(self, holders: Sequence[int]) -> list[int]:
-        """Return those holders in whose zone there is another one."""
+        """Return the holders that share their zone with another holder."""
         zones = [self._zones[one] for one in holders]
         return [one for one in holders if zones.count(self._zones[one]) > 1]
 
     def _share_ownership(self) -> None:
-        """Swap roles inside partitions until no node owns more than another by two."""
+        """Swap roles within partitions until ownership counts differ by at most one."""
         while self.held:
             owned: dict[int, list[int]] = {one: [] for one in self.held}
             for partition, holders in enumerate(self.holders):
@@ -245,9 +245,10 @@ class _Layout:
 def _swaps(
     owned: Mapping[int, Sequence[int]], holders: Sequence[Sequence[int]]
 ) -> list[tuple[int, int]]:
-    """Return partitions with new owners, by which a busiest node gives one to a node with fewer.
+    """Return a chain of owner changes that moves a partition from a busiest node.
 
-    Each node between them gives one and gets one. The list is empty if there is no such way.
+    The chain ends at a node that owns fewer partitions. Each intermediate node gives up one
+    partition and receives one. The list is empty if no such chain exists.
     """
     counts = [len(mine) for mine in owned.values()]
     most = max(counts)
@@ -270,7 +271,7 @@ def _swaps(
 
 
 def _drawn(node_id: int, partition: int) -> bytes:
-    """Return by how little a node is drawn to a partition: a rendezvous score."""
+    """Return the rendezvous score of a node for a partition. Lower scores are preferred."""
     start = _DRAWN * partition
     return _draws(node_id)[start : start + _DRAWN]
 

@@ -1,19 +1,20 @@
-"""Decides what holds at a path, given what people have said of the folders above it.
+"""Computes the effective policy of a path from the policies of the folders above it.
 
-A *policy* belongs to a folder and says some of these things:
+A *policy* belongs to a folder and sets any of these fields:
 
-    consistency    how many nodes must have a write before its writer is answered
-    conflicts      `keep`: somebody has to decide; `newest`: what readers see is enough
-    writers        the nodes that may change files there
-    copies         how many nodes keep the content of files; all nodes know the files themselves
-    zones          where these nodes stand
-    keep_versions  how long versions that newer ones replace can be had again
+    consistency    how many nodes must have a write before the writer gets a response
+    conflicts      `keep`: a user must resolve conflicts; `newest`: the visible version wins
+    writers        the nodes that may change files in the folder
+    copies         how many nodes store file content; all nodes have the metadata
+    zones          the zones of the nodes that store content
+    keep_versions  how long replaced versions can be restored
 
-Of each, the nearest folder above a path that says anything decides. So `/photos` may be closed to
-all nodes but one while `/photos/inbox` is open to all, and neither says anything of conflicts.
+Each field is inherited from the nearest ancestor folder that sets it. For example, `/photos` may
+be writable by one node only while `/photos/inbox` is writable by all, and neither sets
+`conflicts`.
 
-A policy applies to both Unicode forms of its folder's name. That of a private folder also applies
-to its store (`core.protection`).
+A policy applies to both Unicode forms of its folder's name. The policy of a private folder also
+applies to its store (`core.protection`).
 """
 
 import re
@@ -44,7 +45,7 @@ _MARK_DIGITS: Final = 16
 
 
 class Policy(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What one folder says; None where it says nothing."""
+    """The policy set on one folder. Unset fields are None."""
 
     folder: TreePath
     consistency: str | None = None  # a level, as in the header `X-Consistency`
@@ -57,7 +58,7 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class PathPolicy(msgspec.Struct, frozen=True):
-    """What holds at a path."""
+    """The effective policy of a path."""
 
     consistency: str | None = None  # the level of writes; None where the node's settings decide
     conflicts: Conflicts = "keep"
@@ -75,11 +76,11 @@ class PathPolicy(msgspec.Struct, frozen=True):
 
     @property
     def asks(self) -> bool:
-        """Whether somebody has to decide about concurrent versions."""
+        """Whether a user has to resolve concurrent versions."""
         return self.conflicts == "keep"
 
     def shown(self, sight: Visible) -> Visible:
-        """Return the visible versions without those about which nobody has to decide."""
+        """Return the visible versions, without conflicts that need no manual resolution."""
         return sight if self.asks or not sight.losers else Visible(sight.winner)
 
 
@@ -89,11 +90,11 @@ def has_writer(writers: Iterable[int], gone: AbstractSet[int]) -> bool:
 
 
 OPEN: Final = PathPolicy()
-"""What holds where no folder says anything."""
+"""The effective policy if no folder sets any field."""
 
 
 class PolicyTable:
-    """The policies of all folders. Never changes, and so is safe from any thread."""
+    """The policies of all folders. The table is immutable and therefore thread-safe."""
 
     def __init__(
         self, policies: Iterable[Policy] = (), private_roots: Iterable[TreePath] = ()
@@ -110,7 +111,7 @@ class PolicyTable:
         for root in sorted(self.private_roots):
             store = _composed(store_of(root))
             applied[store] = _for_store(applied[_composed(root)], applied.get(store))
-        # The same and those that stores inherit, by the composed form of the folder.
+        # The same policies plus those that stores inherit, by the NFC form of the folder.
         self.all: Final = dict(sorted(applied.items()))
         self._at: dict[TreePath, PathPolicy] = {}
         for folder, policy in self.all.items():  # sorted, so those above come first
@@ -128,7 +129,7 @@ class PolicyTable:
         self.has_copies: Final = any(here.is_placed for here in self._at.values())
 
     def at(self, path: TreePath) -> PathPolicy:
-        """Return what holds at a path."""
+        """Return the effective policy of a path."""
         if not self._at:
             return OPEN
         path = _composed(path)
@@ -150,13 +151,13 @@ class PolicyTable:
 
     @property
     def has_newest(self) -> bool:
-        """Whether there is a folder in which nobody has to decide."""
+        """Whether any folder has the conflict policy `newest`."""
         return any(policy.conflicts == "newest" for policy in self.all.values())
 
     def mark(self, may_know: Callable[[TreePath], bool]) -> str:
-        """Return a text that changes whenever it changes where somebody has to decide.
+        """Return a fingerprint that changes whenever the conflict policies change.
 
-        ``may_know`` says whether the reader may know of a folder.
+        ``may_know`` returns whether the reader is allowed to know about a folder.
         """
         said = [(one.folder, one.conflicts) for one in self.all.values() if one.conflicts]
         known = [one for one in said if may_know(one[0])]
@@ -199,7 +200,7 @@ def parse_folder(text: str) -> TreePath:
 
 
 def parse_copies(text: str) -> Copies:
-    """Return how many nodes a person means by ``2`` or ``all``."""
+    """Parse a number of copies, such as ``2`` or ``all``."""
     if text == "all":
         return "all"
     if _COPIES.fullmatch(text) and int(text) <= MAX_COPIES:
@@ -210,7 +211,7 @@ def parse_copies(text: str) -> Copies:
 
 
 def parse_zones(names: Collection[str]) -> tuple[str, ...]:
-    """Return the zones that a person means, each once."""
+    """Validate zone names and return them sorted, without duplicates."""
     if len(names) <= MAX_ZONES and all(name and is_label(name) for name in names):
         return tuple(sorted(set(names)))
     raise BadRequestError(

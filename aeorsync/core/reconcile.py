@@ -1,42 +1,43 @@
-"""The folder client's decision about one path: last agreed, disk, server -> what to do.
+"""Decides the action for one path from its synced, local and remote states.
 
-*Agreed* is the state that both sides last had in common. Each side is compared with it; clocks
-decide nothing. *Touched* means that it is another version of the same content: only the times or
-the executable bit changed, or somebody wrote it anew. *Edited* means that the content, the target
-of a symlink or the kind changed. *Gone* means that the agreed state was deleted.
+The *synced state* (``agreed``) is the state that both sides last had in common. Each side is
+compared with it, and clocks play no part. *Touched* means another version of the same content:
+only the times or the executable bit changed, or the file was rewritten. *Edited* means that the
+content, the symlink target or the kind changed. *Gone* means that the synced version was deleted.
 
-    disk         server:  unchanged       touched         edited               gone
-    ----                  ---------       -------         ------               ----
-    unchanged             nothing         download        download             delete here
+    local        remote:  unchanged       touched         edited               gone
+    -----                 ---------       -------         ------               ----
+    unchanged             nothing         download        download             delete local
     touched               upload          upload *        download             upload, no base
     edited                upload          upload *        upload, older base   upload, no base
-    gone                  delete there    download        download             forget
+    gone                  delete remote   download        download             forget
 
-    *              with the server's version as the base: it has been seen
-    never agreed   what is on one side goes to the other; on both: as edited, with no base,
-                   except that an empty file on the disk gives way to one with content
+    *              with the remote version as the base, because the client has seen it
+    never synced   a file on one side is copied to the other; a file on both sides counts as
+                   edited, with no base, except that content replaces an empty local file
 
-A deletion is of a version: whoever deleted the agreed one had not seen what was written since, be
-it the same bytes. Only who asks can tell that a path is gone, and the versions of the server:
-`core.deletions` decides whether a deletion stands, and `taken_back` what is done if it does not.
+A deletion applies to one version. Whoever deleted the synced version had not seen later writes,
+even writes of the same bytes. Only the caller can determine that a path is gone and which versions
+the server has. `core.deletions` decides whether a deletion is valid, and `reconcile_unseen`
+decides what to do if it is not.
 
-Sides of equal content are never in conflict, whatever the table says. Where only their times or
-executable bits differ, the side that changed wins, or the server's where that cannot be told.
-*Upload with an older base* is a conflict: the server keeps both versions. A folder and something
-else cannot both be kept under one name: that is a *clash*, which is listed and left alone.
+Sides with equal content never conflict, regardless of the table. If only their times or executable
+bits differ, the side that changed wins, or the server if that is unknown. An *upload with an older
+base* is a conflict, and the server keeps both versions. A directory and a non-directory cannot
+share a name. Such a *clash* is reported and left unchanged.
 
-The table holds where the server has seen the agreed state. Where it has not, for example after it
-was restored from an older backup, `restate` decides.
+The table applies if the server has seen the synced state. Otherwise, for example after the server
+was restored from an older backup, `reconcile_after_rollback` decides.
 
-The direction of the folder forbids some verbs. What is not done for that reason is *kept* as it
-is, and listed:
+The folder's direction forbids some actions. A path with a forbidden action is *kept* unchanged and
+reported:
 
-    verb                          pull     push     and only if
-    ----                          ----     ----     -----------
+    action                        pull     push     and only if
+    ------                        ----     ----     -----------
     download                      yes      -
-    delete here                   yes      -        ``delete_local``
+    delete local                  yes      -        ``delete_local``
     upload                        -        yes
-    delete there                  -        yes      ``delete_remote``
+    delete remote                 -        yes      ``delete_remote``
     record, forget                yes      yes
 """
 
@@ -47,7 +48,7 @@ from aeorsync.core.versions import NO_BYTES, Kind
 
 
 class Direction(Enum):
-    """The way in which changes travel; the value is what users write and see."""
+    """The sync direction. The value is the word that users type and see."""
 
     BOTH = "both"
     PULL = "pull"
@@ -89,7 +90,7 @@ class Base(Enum):
 
 
 class Reason(Enum):
-    """Why both sides stay as they are."""
+    """The reason why both sides are left unchanged."""
 
     NOT_SEEN = "not seen here, and nobody is known to have deleted it"
     LOCAL_CHANGE = "changed here, and changes here do not travel"
@@ -126,18 +127,18 @@ _REMOTE_CHANGE = Decision(Verb.KEEP, reason=Reason.REMOTE_CHANGE)
 def reconcile(
     agreed: State | None, local: State | None, remote: State | None, policy: Policy
 ) -> Decision:
-    """Decide about one path; every combination has an answer.
+    """Decide the action for one path. Every combination of states has a result.
 
-    ``agreed`` is what both sides last had.
+    ``agreed`` is the synced state.
     """
     return _allowed(_decide(agreed, local, remote, policy.direction), policy)
 
 
 def restate(local: State | None, remote: State | None, policy: Policy) -> Decision:
-    """Decide about a path where the server has never seen the agreed state.
+    """Decide the action for a path whose synced state the server has never seen.
 
-    The local state was made from the agreed one, so the client sends it again: it replaces the
-    versions that the client has seen, and stands beside those it has not.
+    The local state derives from the synced state, so the client uploads it again. It replaces the
+    versions that the client has seen and is kept alongside the others.
     """
     if local == remote:
         return _equal(local)
@@ -147,9 +148,9 @@ def restate(local: State | None, remote: State | None, policy: Policy) -> Decisi
 
 
 def taken_back(remote: State | None, policy: Policy) -> Decision:
-    """Decide about a path that is missing here, though nobody has deleted what the server shows.
+    """Decide the action for a path that is missing locally but was not deleted.
 
-    ``remote`` is what the server shows, if it tells; None if it only has what was agreed.
+    ``remote`` is the state that the server reports, or None if it only has the synced state.
     """
     if remote is None:
         return Decision(Verb.KEEP, reason=Reason.NOT_SEEN)
@@ -188,12 +189,12 @@ def _given(local: State | None) -> Decision:
 
 
 def _half_gone(local: State | None) -> Decision:
-    """One side deleted the path, and the other has a version that was not seen there."""
+    """Handle a path that one side deleted while the other side has a newer version."""
     return _DOWNLOAD if local is None else Decision(Verb.UPLOAD, Base.NOTHING)
 
 
 def _touched(agreed: State | None, local: State, remote: State, direction: Direction) -> Decision:
-    """The content is equal; times or the executable bit are not."""
+    """Handle equal content with different times or executable bits."""
     if agreed is None:
         ours = direction is Direction.PUSH
     elif local.executable != remote.executable:
@@ -204,7 +205,7 @@ def _touched(agreed: State | None, local: State, remote: State, direction: Direc
 
 
 def _edited(agreed: State | None, local: State, remote: State) -> Decision:
-    """The content differs, and neither side is exactly as agreed."""
+    """Handle different content when neither side equals the synced state."""
     if Kind.DIRECTORY in {local.kind, remote.kind}:
         return _CLASH
     is_new_file = agreed is None and local.kind is remote.kind is Kind.FILE
@@ -219,7 +220,7 @@ def _edited(agreed: State | None, local: State, remote: State) -> Decision:
 
 
 def _oldest(agreed: State | None) -> Base:
-    # A folder has no version that could be named.
+    # A directory has no version that could serve as a base.
     if agreed is None or agreed.kind is Kind.DIRECTORY:
         return Base.NOTHING
     return Base.AGREED

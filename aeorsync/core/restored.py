@@ -13,6 +13,6 @@ RESTORED: Final = b"restored".ljust(HASH_SIZE, b"\0")
 
 
 def modified_s(version: Version) -> int:
-    """Return the modification time in seconds; that of a restored file is its restore."""
+    """Return the modification time in seconds, or the restore time for a restored file."""
     seconds = version.mtime // 1_000_000_000
     return max(seconds, version.updated // 1000) if version.base == RESTORED else seconds

@@ -54,7 +54,7 @@ def is_temporary_for(path: str, document: str) -> bool:
 
 
 def is_set_aside(source: str, target: str) -> bool:
-    """Whether a move of a file only clears its name for the text that is being saved."""
+    """Whether a move only frees the file's name for the content that is being saved."""
     return is_temporary(target) and not is_temporary(source)
 
 

@@ -1,12 +1,13 @@
-"""The start time of a link: files that were written last before it do not come over the link.
+"""The start time of a peer connection. Files last written before it are not replicated.
 
-A file comes once it is written again, and so does every file that the node has at its path. Since
-a new version always has a later stamp than those it replaces, a node never keeps an older version
-than the one that was left out. Deletions and the records of the cluster always come.
+A file is replicated once it is written again, and so is every file whose path the node already
+has. A new version always has a later stamp than the versions it replaces, so a node never keeps a
+version older than one that was skipped. Deletions and cluster records are always replicated.
 
-A start time travels and is stored among the globs of what a link leaves out, as one that no path
-matches. So whatever holds for links that leave something out holds for it, on nodes of all
-versions: cursors end when it changes, and nobody takes a missing file for deleted or known.
+The start time is transmitted and stored among the connection's exclude globs, as a glob that
+matches no path. All rules for filtered connections therefore apply to it, on nodes of every
+release: cursors become invalid when it changes, and a missing file is never treated as deleted or
+known.
 """
 
 from collections.abc import Iterable
@@ -46,13 +47,13 @@ def start_of(excludes: Iterable[str]) -> int | None:
 
 
 def is_older(entry: Entry, start_ms: int) -> bool:
-    """Return whether an entry is a file that was written last at a start time, or before it."""
+    """Whether an entry is a file that was last written at or before a start time."""
     last = max(wall_ms(version.stamp) for version in entry.versions)
     return last <= start_ms and not is_tombstone(entry)
 
 
 def _read(text: str) -> int | None:
-    """Return a time in milliseconds since the Unix epoch; None if it is none or has no zone."""
+    """Parse a time to milliseconds since the Unix epoch. None if invalid or without a zone."""
     try:
         at = datetime.fromisoformat(text)
         return None if at.tzinfo is None else round(at.timestamp() * 1000)

@@ -1,13 +1,12 @@
-"""Words the error for an unknown name of a field, a parameter or a setting."""
+"""Builds the error message for an unknown field, parameter or setting name."""
 
 from collections.abc import Iterable
 
 
 def no_such(thing: str, name: str, known: Iterable[str]) -> str:
-    """Return the text that a name is unknown, with the known name that was probably meant.
+    """Return a message that a name is unknown, suggesting the closest known name.
 
-    ``thing`` is what it stands for, such as ``field``. Nested names are dotted, the known ones
-    too.
+    ``thing`` is the kind of name, such as ``field``. Nested names use dots, in ``known`` too.
     """
     names = list(known)
     close = closest(name, names)
@@ -20,7 +19,7 @@ def no_such(thing: str, name: str, known: Iterable[str]) -> str:
 
 def closest(name: str, names: Iterable[str]) -> str | None:
     """Return the known name closest to ``name``: by the whole name, else by its last part."""
-    import difflib  # noqa: PLC0415  # takes a while, and most names are right
+    import difflib  # noqa: PLC0415  # slow import, and rarely needed
 
     given = name.lower()
     for whole, part in ((given, str), (given.rpartition(".")[2], _last)):

@@ -1,30 +1,31 @@
-"""Decides which replaced versions of a path stay, the fewer the longer ago they were replaced.
+"""Decides which replaced versions of a path to retain. Older history is kept more sparsely.
 
-    replaced           stays
-    --------           -----
-    in the last hour   each
-    in the last day    the last one written in each 10 minutes
-    in the last week   the last one written in each hour
-    before that        the last one written on each day (UTC)
+    replaced           retained
+    --------           --------
+    in the last hour   every version
+    in the last day    the last version written in each 10 minutes
+    in the last week   the last version written in each hour
+    before that        the last version written on each day (UTC)
 
-The last one that was deleted in an interval stays, too: else a path where something was written
-again would seem to be new. So there are at most some 300 beside those of the last hour, however
-often a file is saved. What somebody remembers of a file gets coarser in the same way: minutes
-today, days a week ago. Each interval is made of whole ones of the line above, so a version that
-stays today was not removed yesterday, and nodes that thin at different times keep the same ones.
+The last deleted version in each interval is retained too. Otherwise a path that was written again
+would appear to be new. At most about 300 versions remain in addition to those of the last hour,
+however often a file is saved. This matches how users remember a file: by the minute today, and by
+the day after a week. Each interval consists of whole intervals of the row above. A version that is
+retained today was therefore not removed yesterday, and nodes that thin at different times retain
+the same versions.
 """
 
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 KEEP_VERSIONS_S: Final = 30 * 24 * 3600
-"""How long replaced versions stay where nobody says anything else."""
+"""The default retention time of replaced versions."""
 MAX_KEEP_S: Final = 3650 * 24 * 3600
 _MINUTE_MS: Final = 60_000
 HOUR_MS: Final = 60 * _MINUTE_MS
 DAY_MS: Final = 24 * HOUR_MS
 _INTERVALS: Final = ((DAY_MS, 10 * _MINUTE_MS), (7 * DAY_MS, HOUR_MS))
-"""Up to which age one version stays of each interval of which length."""
+"""Pairs of a maximum age and the interval length for which one version is retained."""
 
 
 class Span(NamedTuple):
@@ -36,9 +37,10 @@ class Span(NamedTuple):
 
 
 def surplus(spans: Iterable[Span], now_ms: int, keep_ms: int) -> set[Span]:
-    """Return those of a path's replaced versions that need not stay.
+    """Return the replaced versions of a path that can be removed.
 
-    ``spans`` are all of them. The last one goes, too, ``keep_ms`` after its replacement.
+    ``spans`` holds all its replaced versions. Even the last version expires ``keep_ms`` after it
+    was replaced.
     """
     gone: set[Span] = set()
     last: dict[tuple[int, int, bool], Span] = {}

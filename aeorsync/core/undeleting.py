@@ -8,11 +8,11 @@ from collections.abc import Iterable
 from typing import Final
 
 PAUSE_MS: Final = 60_000
-"""Deletions without so long a pause between them count as one."""
+"""Deletions that are at most this far apart belong to the same series."""
 
 
 def series_start(last: int, times: Iterable[int]) -> int:
-    """Return when the series of deletions began that ended at ``last``; all in milliseconds."""
+    """Return the start of the series of deletions that ended at ``last``, in milliseconds."""
     first = last
     for when in sorted(times, reverse=True):
         if first - when > PAUSE_MS:
