@@ -44,19 +44,19 @@ class Place(Enum):
     """The storage does not respond."""
 
 
-def is_garbage(place: Place) -> bool:
+def is_garbage(ownership: Place) -> bool:
     """Whether data that this database does not reference may be removed."""
-    return place is Place.OURS
+    return ownership is Place.OURS
 
 
-def is_lost(place: Place) -> bool:
+def is_lost(ownership: Place) -> bool:
     """Whether data that the storage reports as missing or damaged counts as lost."""
-    return place in {Place.OURS, Place.COPIED}
+    return ownership in {Place.OURS, Place.COPIED}
 
 
-def is_kept(place: Place) -> bool:
+def is_kept(ownership: Place) -> bool:
     """Whether data that the storage has just accepted will be found there later."""
-    return place in {Place.OURS, Place.COPIED}
+    return ownership in {Place.OURS, Place.COPIED}
 
 
 def whose(marks: Collection[str], known: Collection[str], *, is_named: bool) -> Place:
