@@ -47,11 +47,11 @@ def join(ours: Entry | None, theirs: Entry) -> Entry:
 
 def maximal(versions: Mapping[Dot, Version]) -> tuple[Version, ...]:
     """Return the versions that are ancestors of none of the others, sorted by dot."""
-    everyone = list(versions.values())
+    all_versions = list(versions.values())
     return tuple(
         versions[dot]
         for dot in sorted(versions)
-        if not any(covers(other.vector, dot) for other in everyone)
+        if not any(covers(other.vector, dot) for other in all_versions)
     )
 
 
@@ -75,10 +75,10 @@ class Visible(msgspec.Struct, frozen=True, gc=False):
             return None
         if any(loser.deleted for loser in self.losers):
             return "ModifyDelete"
-        everyone = (self.winner, *self.losers)
-        knew_something = all(version.base or version.vector for version in everyone)
+        all_versions = (self.winner, *self.losers)
+        knew_something = all(version.base or version.vector for version in all_versions)
         # A conflict that reappears after it was resolved has equal vectors and its old bases.
-        is_edited = any(v.base for v in everyone) or len({v.vector for v in everyone}) > 1
+        is_edited = any(v.base for v in all_versions) or len({v.vector for v in all_versions}) > 1
         return "ConcurrentModify" if knew_something and is_edited else "ConcurrentCreate"
 
 
@@ -127,19 +127,19 @@ def given_up(before: Entry, after: Entry) -> list[Version]:
     Without a conflict, a version is discarded only if it was deleted on a node that had not yet
     received it.
     """
-    sight = visible_versions(before)
-    if not sight.losers:
-        return [sight.winner] if _was_deleted_unread(sight.winner, after) else []
-    stood = (sight.winner, *sight.losers)
+    visible = visible_versions(before)
+    if not visible.losers:
+        return [visible.winner] if _was_deleted_unread(visible.winner, after) else []
+    candidates = (visible.winner, *visible.losers)
     is_live = visible_versions(after).is_live
     held = [version for version in after.versions if not (is_live and version.deleted)]
     return [
         version
-        for version in stood
+        for version in candidates
         if not version.deleted
         and version.kind != Kind.DIRECTORY
         and not any(_left_the_same(version, other) for other in held)
-        and not _goes_on(version, [other for other in stood if other is not version], after)
+        and not _goes_on(version, [other for other in candidates if other is not version], after)
     ]
 
 
@@ -150,10 +150,10 @@ def replaced(before: Entry, after: Entry) -> list[Version]:
     again. It may also include a hidden deletion, which was never visible because of a concurrent
     write. Discarded versions and states that the entry still holds are omitted.
     """
-    sight = visible_versions(before)
-    seen = (sight.winner, *sight.losers)
+    visible = visible_versions(before)
+    seen = (visible.winner, *visible.losers)
     hidden = [one for one in before.versions if one.deleted and one not in seen]
-    stood = [
+    candidates = [
         version
         for version in (*seen, *hidden)
         if version.kind != Kind.DIRECTORY
@@ -162,8 +162,8 @@ def replaced(before: Entry, after: Entry) -> list[Version]:
             for other in after.versions
         )
     ]
-    gone = given_up(before, after) if stood else ()
-    return [version for version in stood if version not in gone]
+    gone = given_up(before, after) if candidates else ()
+    return [version for version in candidates if version not in gone]
 
 
 def is_purged(before: Entry, after: Entry) -> bool:
@@ -179,13 +179,13 @@ def settled(before: Entry, after: Entry) -> list[tuple[Version, list[Version]]]:
     """
     if len(before.versions) == 1:
         return []
-    sight = visible_versions(before)
+    visible = visible_versions(before)
     found = []
-    for heir in after.versions:
-        seen = tuple(version for version in before.versions if covers(heir.vector, version.dot))
-        sides = [side for side in (sight.winner, *sight.losers) if side in seen]
-        if len(sides) > 1 and heir.vector == Entry(seen).context:
-            found.append((heir, sides))
+    for successor in after.versions:
+        seen = tuple(version for version in before.versions if covers(successor.vector, version.dot))
+        sides = [side for side in (visible.winner, *visible.losers) if side in seen]
+        if len(sides) > 1 and successor.vector == Entry(seen).context:
+            found.append((successor, sides))
     return found
 
 
@@ -199,9 +199,9 @@ def _was_deleted_unread(version: Version, after: Entry) -> bool:
         return False
     is_heir = False
     # This check runs for every write. Most calls return here, at a live successor.
-    for heir in after.versions:
-        if covers(heir.vector, version.dot):
-            if not heir.deleted or heir.base or _left_the_same(version, heir):
+    for successor in after.versions:
+        if covers(successor.vector, version.dot):
+            if not successor.deleted or successor.base or _left_the_same(version, successor):
                 return False
             is_heir = True
     return is_heir
@@ -210,10 +210,10 @@ def _was_deleted_unread(version: Version, after: Entry) -> bool:
 def _goes_on(version: Version, others: Sequence[Version], after: Entry) -> bool:
     """Whether a live successor continues this version, and neither covers nor equals another."""
     return any(
-        covers(heir.vector, version.dot)
-        and not heir.deleted
-        and not any(covers(heir.vector, x.dot) or is_same_state(heir, x) for x in others)
-        for heir in after.versions
+        covers(successor.vector, version.dot)
+        and not successor.deleted
+        and not any(covers(successor.vector, x.dot) or is_same_state(successor, x) for x in others)
+        for successor in after.versions
     )
 
 
