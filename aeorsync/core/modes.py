@@ -45,42 +45,42 @@ def widen(mode: int, opened: int) -> int:
     return mode | opened | (opened >> 2 if mode & stat.S_IXUSR else 0)
 
 
-def has_mark(kept: str) -> bool:
+def has_mark(stored_type: str) -> bool:
     """Whether the stored media type of a version states who may read it."""
-    _, mark, mode = kept.rpartition(_MARK)
+    _, mark, mode = stored_type.rpartition(_MARK)
     return bool(mark and _FORM.match(mode))
 
 
-def closed(kept: str) -> int:
+def closed(stored_type: str) -> int:
     """Return the closed bits in the stored media type of a version."""
-    return closed_by(int(kept[-3:], 8)) if has_mark(kept) else 0
+    return closed_by(int(stored_type[-3:], 8)) if has_mark(stored_type) else 0
 
 
 @lru_cache  # called for each row of a listing, mostly with equal arguments
-def told(kept: str, is_run: bool) -> int:  # noqa: FBT001 - keywords are slow to look up
+def told(stored_type: str, is_run: bool) -> int:  # noqa: FBT001 - keywords are slow to look up
     """Return the permission bits for a local copy. A directory counts as executable."""
-    return narrow(RUN if is_run else PLAIN, closed(kept))
+    return narrow(RUN if is_run else PLAIN, closed(stored_type))
 
 
 @lru_cache
-def media_type(kept: str) -> str:
+def media_type(stored_type: str) -> str:
     """Return the media type without the closed bits; empty for none."""
-    return kept[:-_SIZE] if has_mark(kept) else kept
+    return stored_type[:-_SIZE] if has_mark(stored_type) else stored_type
 
 
-def close(kept: str, closed_to: int) -> str:
+def close(stored_type: str, closed_to: int) -> str:
     """Return the stored media type with further bits closed."""
-    everybody = closed(kept) | closed_to
-    return _marked(kept, everybody) if everybody else kept
+    everybody = closed(stored_type) | closed_to
+    return _marked(stored_type, everybody) if everybody else stored_type
 
 
-def inherit(kept: str, previous: str, *, is_exact: bool = False) -> str:
+def inherit(stored_type: str, previous: str, *, is_exact: bool = False) -> str:
     """Return the stored media type of a version that replaces one of the type ``previous``."""
     if not has_mark(previous):
-        return kept
-    return _marked(kept, closed(kept) | (0 if is_exact else closed(previous)))
+        return stored_type
+    return _marked(stored_type, closed(stored_type) | (0 if is_exact else closed(previous)))
 
 
-def _marked(kept: str, closed_to: int) -> str:
-    kind = media_type(kept)
+def _marked(stored_type: str, closed_to: int) -> str:
+    kind = media_type(stored_type)
     return f"{kind if len(kind) <= _MAX_TYPE else ''}{_MARK}{PLAIN & ~closed_to:o}"
