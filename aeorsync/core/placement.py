@@ -254,18 +254,18 @@ def _swaps(
     most = max(counts)
     if most - min(counts) <= 1:
         return []
-    ways: dict[int, list[tuple[int, int]]] = {
+    chains: dict[int, list[tuple[int, int]]] = {
         one: [] for one, mine in owned.items() if len(mine) == most
     }
-    ahead = deque(ways)
+    ahead = deque(chains)
     while ahead:
         node_id = ahead.popleft()
         if len(owned[node_id]) < most - 1:
-            return ways[node_id]
+            return chains[node_id]
         for partition in owned[node_id]:
             for other in holders[partition]:
-                if other not in ways:
-                    ways[other] = [*ways[node_id], (partition, other)]
+                if other not in chains:
+                    chains[other] = [*chains[node_id], (partition, other)]
                     ahead.append(other)
     return []
 
