@@ -79,9 +79,9 @@ class PathPolicy(msgspec.Struct, frozen=True):
         """Whether a user has to resolve concurrent versions."""
         return self.conflicts == "keep"
 
-    def shown(self, sight: Visible) -> Visible:
+    def shown(self, visible: Visible) -> Visible:
         """Return the visible versions, without conflicts that need no manual resolution."""
-        return sight if self.asks or not sight.losers else Visible(sight.winner)
+        return visible if self.asks or not visible.losers else Visible(visible.winner)
 
 
 def has_writer(writers: Iterable[int], gone: AbstractSet[int]) -> bool:
