@@ -161,7 +161,7 @@ class _Layout:
             if len(holders) < self._copies:
                 holders.append(node_id)
                 self.held[node_id].add(partition)
-            elif opens_zone and (twins := self._twins(holders)):
+            elif opens_zone and (twins := self._holders_sharing_zone(holders)):
                 fullest = max(twins, key=lambda one: (len(self.held[one]), one))
                 self._move(partition, fullest, node_id)
         self._fill(node_id)
@@ -222,7 +222,7 @@ class _Layout:
         others = {self._zones[one] for one in self.holders[partition] if one != giver}
         return self._zones[taker] not in others or self._zones[giver] in others
 
-    def _twins(self, holders: Sequence[int]) -> list[int]:
+    def _holders_sharing_zone(self, holders: Sequence[int]) -> list[int]:
         """Return the holders that share their zone with another holder."""
         zones = [self._zones[one] for one in holders]
         return [one for one in holders if zones.count(self._zones[one]) > 1]
