@@ -86,7 +86,7 @@ def _merge(document: bytes | None, patch: bytes, depth: int, levels: int) -> byt
 
 def _members(text: bytes) -> _Object:
     members: _Object = {}
-    for piece in _pieces(text.strip()):
+    for piece in _split_container(text.strip()):
         members.update(_decode_object(piece))
     return members
 
@@ -99,7 +99,7 @@ def _object(members: _Object) -> bytes:
     return b"{%s}" % b",".join(pieces)
 
 
-def _pieces(text: bytes) -> Iterator[bytes]:
+def _split_container(text: bytes) -> Iterator[bytes]:
     """Split an object or array, without surrounding whitespace, into smaller ones.
 
     A comma separates two members if the text before it is valid JSON once closed. If several
@@ -168,10 +168,10 @@ def _unescape(name: str) -> str:
 def _step(value: bytes, name: str) -> bytes | None:
     found = None
     if value[:1] == b"{":
-        for piece in _pieces(value):  # of two members with one name the last one counts
+        for piece in _split_container(value):  # of two members with one name the last one counts
             found = _decode_object(piece).get(name, found)
     elif value[:1] == b"[" and _is_index(name):
-        items = (item for piece in _pieces(value) for item in _decode_array(piece))
+        items = (item for piece in _split_container(value) for item in _decode_array(piece))
         found = next(islice(items, int(name), None), None)
     return None if found is None else bytes(found).strip()
 
