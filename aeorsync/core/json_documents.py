@@ -109,7 +109,7 @@ def _split_container(text: bytes) -> Iterator[bytes]:
     opening, closing = text[:1], text[-1:]
     start, reach = 1, _STEP
     while start + reach < len(text):
-        cut = _comma(text, start, start + reach)
+        cut = _find_separator(text, start, start + reach)
         if cut is None:
             reach *= 4
         else:
@@ -118,7 +118,7 @@ def _split_container(text: bytes) -> Iterator[bytes]:
     yield text if start == 1 else opening + text[start:]
 
 
-def _comma(text: bytes, start: int, near: int) -> int | None:
+def _find_separator(text: bytes, start: int, near: int) -> int | None:
     """Return where a member ends soon after ``near``, given that one begins at ``start``."""
     for _ in range(_TRIES):
         near = text.find(b",", near + 1)
