@@ -152,7 +152,7 @@ def resolve_pointer(document: bytes, pointer: str) -> bytes:
         raise BadRequestError(f"a JSON pointer has at most {MAX_NAMES} names")
     value = document.strip()
     for name in names:
-        found = _step(value, _unescape(name))
+        found = _get_child(value, _unescape(name))
         if found is None:
             raise NotFoundError(f"the document has nothing at {pointer}")
         value = found
@@ -165,7 +165,7 @@ def _unescape(name: str) -> str:
     return name.replace("~1", "/").replace("~0", "~")
 
 
-def _step(value: bytes, name: str) -> bytes | None:
+def _get_child(value: bytes, name: str) -> bytes | None:
     found = None
     if value[:1] == b"{":
         for piece in _split_container(value):  # of two members with one name the last one counts
