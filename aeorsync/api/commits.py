@@ -44,7 +44,7 @@ from aeorsync.cluster.write_responses import query_peers_for_response
 from aeorsync.core import modes, paths
 from aeorsync.core.auth.access import Op, missing
 from aeorsync.core.hashing import HASH_SIZE, content_hash, parse_hash, parse_ids
-from aeorsync.core.kept_answers import Answer, AnswerKey
+from aeorsync.core.kept_answers import Answer, ResponseKey
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, from_key, to_key
 from aeorsync.core.versions import Content, Kind, Vector, nearest_time
@@ -173,7 +173,7 @@ async def committed_here(call: Call) -> Json[CommitReply] | Response:
 
 async def _find(node: Node, owner: bytes, name: str) -> Answer | None:
     """Return the stored response to a caller's write, waiting for it if it is running."""
-    key = AnswerKey.of(owner, name)
+    key = ResponseKey.of(owner, name)
     await node.underway.wait_until_finished(key.name)
     return await bridge.run(find_stored_response, node, key)
 

@@ -46,14 +46,14 @@ _decode: Final = msgspec.msgpack.Decoder(Answer).decode
 
 
 @dataclass(frozen=True, slots=True)
-class AnswerKey:
+class ResponseKey:
     """The name and key of the record for one id of one sender."""
 
     name: bytes
     key: bytes
 
     @classmethod
-    def of(cls, owner: bytes, text: str) -> "AnswerKey":
+    def of(cls, owner: bytes, text: str) -> "ResponseKey":
         """Derive the name and key from an id.
 
         ``owner`` is the 16-byte identifier of the sender.

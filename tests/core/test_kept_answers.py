@@ -2,10 +2,10 @@
 
 import pytest
 
-from aeorsync.core.kept_answers import LIFE_MS, NONCE_SIZE, Answer, AnswerKey
+from aeorsync.core.kept_answers import LIFE_MS, NONCE_SIZE, Answer, ResponseKey
 
 NOW = 1_700_000_000
-PLACE = AnswerKey.of(bytes(16), "id")
+PLACE = ResponseKey.of(bytes(16), "id")
 ANSWER = Answer(NOW, b"said", 201, {"etag": '"x"'}, b"body")
 LONG = Answer(NOW, b"said", 201, {"etag": '"x"'}, b"body" * 2000)
 RECORD = bytes(NONCE_SIZE) + bytes.fromhex(
@@ -26,8 +26,8 @@ def test_a_long_answer_is_kept_compressed() -> None:
 
 
 def test_nobody_else_opens_it_and_nobody_too_late() -> None:
-    assert AnswerKey.of(bytes(16), "other").open(RECORD, NOW) is None
-    assert AnswerKey.of(b"x" * 16, "id").open(RECORD, NOW) is None
+    assert ResponseKey.of(bytes(16), "other").open(RECORD, NOW) is None
+    assert ResponseKey.of(b"x" * 16, "id").open(RECORD, NOW) is None
     assert PLACE.open(RECORD, NOW + LIFE_MS + 1) is None
 
 

@@ -25,7 +25,7 @@ from starlette.types import Scope
 
 from aeorsync.api.state.node import Node
 from aeorsync.cluster.write_responses import query_peers_for_response
-from aeorsync.core.kept_answers import NONCE_SIZE, Answer, AnswerKey
+from aeorsync.core.kept_answers import NONCE_SIZE, Answer, ResponseKey
 from aeorsync.errors import AeorError, BadRequestError, ReusedIdError
 from aeorsync.runtime import bridge, randomness
 from aeorsync.storage.commit.intent import Intent, KeptAnswer
@@ -61,7 +61,7 @@ class IdempotentRequest:
         self._node = node
         self._owner = owner
         self._id = ""
-        self._key = AnswerKey(b"", b"")
+        self._key = ResponseKey(b"", b"")
         self._digest = b""
         self._is_kept = False
         self._is_repeat = REPEAT_HEADER.lower().encode() in fields
@@ -82,7 +82,7 @@ class IdempotentRequest:
     def name(self, text: str) -> None:
         """Set an idempotency key that was not sent in the header. Empty means no key."""
         if text and not self._id:
-            self._id, self._key = text, AnswerKey.of(self._owner, text)
+            self._id, self._key = text, ResponseKey.of(self._owner, text)
 
     def add_to_digest(self, data: bytes | bytearray) -> None:
         """Add part of the request to the digest that distinguishes retries from other requests."""
@@ -158,11 +158,11 @@ class IdempotentRequest:
             with suppress(AeorError):
                 await bridge.await_result(keeping)
 
-    def step_key(self, label: str) -> AnswerKey | None:
+    def step_key(self, label: str) -> ResponseKey | None:
         """Return the storage key for a step's result, or None if there is no idempotency key."""
         if not self._digest:
             return None
-        return AnswerKey.of(self._owner, f"{self._id}\0{self._digest.hex()}\0{label}")
+        return ResponseKey.of(self._owner, f"{self._id}\0{self._digest.hex()}\0{label}")
 
     def _holds(self, record: bytes) -> bool:
         return self._key.open(record, self._node.wall.now_ms()) is not None
@@ -179,7 +179,7 @@ class IdempotentRequest:
         return self._key.seal(answer, randomness.token_bytes(NONCE_SIZE))
 
 
-def find_stored_response(node: Node, key: AnswerKey) -> Answer | None:
+def find_stored_response(node: Node, key: ResponseKey) -> Answer | None:
     """Return the response that this node stored under a key, or None. Blocking."""
     record = node.repository.store.answers([key.name]).get(key.name)
     return None if record is None else key.open(record, node.wall.now_ms())

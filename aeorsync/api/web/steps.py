@@ -11,7 +11,7 @@ from typing import Generic, TypeVar
 import msgspec
 
 from aeorsync.api.web.endpoint import Call
-from aeorsync.core.kept_answers import NONCE_SIZE, Answer, AnswerKey
+from aeorsync.core.kept_answers import NONCE_SIZE, Answer, ResponseKey
 from aeorsync.runtime import bridge, randomness
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import KeptAnswer
@@ -26,7 +26,7 @@ class Steps(Generic[T]):
         """Create the steps. The request body must already have been read."""
         self._call = call
         self._kind = kind
-        self._keys: dict[str, AnswerKey] = {}
+        self._keys: dict[str, ResponseKey] = {}
         # Results of the steps that an earlier attempt of the request committed.
         self.done: dict[str, T] = {}
 
@@ -56,7 +56,7 @@ class Steps(Generic[T]):
         return self._call.node.tree.commit(lambda _: self.done[label], self._call.intent)
 
     def _load_results(
-        self, key_of: Callable[[str], AnswerKey | None], labels: Iterable[str]
+        self, key_of: Callable[[str], ResponseKey | None], labels: Iterable[str]
     ) -> None:
         node = self._call.node
         keys = self._keys = {label: key for label in labels if (key := key_of(label))}
