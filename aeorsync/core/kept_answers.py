@@ -25,7 +25,7 @@ LIFE_MS: Final = 86_400_000
 NONCE_SIZE: Final = 12  # bytes
 _CONTEXT: Final = "aeorsync 2026 remembered answer v1"
 _NAME_SIZE: Final = 16
-_LONG: Final = 4096
+_COMPRESSION_THRESHOLD: Final = 4096
 """Records of at least this size are compressed. Responses to large batches are repetitive."""
 _PLAIN: Final = b"\0"
 _PACKED: Final = b"\1"
@@ -64,7 +64,7 @@ class ResponseKey:
     def seal(self, answer: Answer, nonce: bytes) -> bytes:
         """Encrypt a response into a record. ``nonce`` is `NONCE_SIZE` random bytes."""
         plain = _encode(answer)
-        if len(plain) < _LONG:
+        if len(plain) < _COMPRESSION_THRESHOLD:
             data = _PLAIN + plain
         else:
             data = _PACKED + zstandard.ZstdCompressor(1).compress(plain)
