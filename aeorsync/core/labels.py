@@ -13,7 +13,7 @@ def is_label(text: str) -> bool:
     return len(text) <= MAX_LABEL and text.isprintable()
 
 
-def told_apart(names: Iterable[tuple[int, str]]) -> dict[int, str]:
+def unique_names(names: Iterable[tuple[int, str]]) -> dict[int, str]:
     """Return a unique display name for each node.
 
     The first node with a given name keeps it unchanged. Later nodes get the last digits of their

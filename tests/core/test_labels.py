@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.core.labels import MAX_LABEL, is_label, told_apart
+from aeorsync.core.labels import MAX_LABEL, is_label, unique_names
 
 
 @pytest.mark.parametrize(
@@ -20,11 +20,11 @@ def test_a_name_is_one_short_line(text: str, *, is_good: bool) -> None:
 
 
 def test_nodes_of_one_name_are_told_apart_and_the_first_keeps_it() -> None:
-    assert told_apart([(11111, "a"), (21111, "a"), (5, "b")]) == {
+    assert unique_names([(11111, "a"), (21111, "a"), (5, "b")]) == {
         11111: "a",
         21111: "a-1111",
         5: "b",
     }
     # However somebody calls a node, no two are shown alike.
-    shown = told_apart([(1, "a"), (2, "a-2"), (72, "a"), (92, "a-72"), (992, "a")])
+    shown = unique_names([(1, "a"), (2, "a-2"), (72, "a"), (92, "a-72"), (992, "a")])
     assert len(set(shown.values())) == len(shown)

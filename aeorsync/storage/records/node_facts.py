@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from aeorsync.core.addresses import parse_address
-from aeorsync.core.labels import is_label, told_apart
+from aeorsync.core.labels import is_label, unique_names
 from aeorsync.core.paths import SYSTEM, TreePath, join, name
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import UNREADABLE, AeorError, BadRequestError
@@ -155,7 +155,7 @@ class NodeFactsBook:
         return self._now().facts
 
     def names(self) -> Mapping[int, str]:
-        """Return the names by node id, no two of members alike: see `core.labels.told_apart`."""
+        """Return the names by node id, no two of members alike: see `core.labels.unique_names`."""
         return self._now().names
 
     def tell(self) -> None:
@@ -204,7 +204,7 @@ def _names(facts: Mapping[int, NodeFacts], here: AbstractSet[int]) -> Mapping[in
     """Return the names of all nodes; those of the members ``here`` are told apart."""
     # Who is gone keeps its name, and leaves it to others as well.
     gone = {one: fact.name for one, fact in facts.items() if one not in here}
-    return gone | told_apart((one, fact.name) for one, fact in facts.items() if one in here)
+    return gone | unique_names((one, fact.name) for one, fact in facts.items() if one in here)
 
 
 def _addresses(texts: Iterable[str]) -> tuple[str, ...]:
