@@ -33,7 +33,7 @@ from collections.abc import Collection
 from enum import Enum, auto
 
 
-class Place(Enum):
+class StorageOwnership(Enum):
     """The ownership of a storage location."""
 
     OURS = auto()
@@ -44,27 +44,27 @@ class Place(Enum):
     """The storage does not respond."""
 
 
-def is_garbage(ownership: Place) -> bool:
+def is_garbage(ownership: StorageOwnership) -> bool:
     """Whether data that this database does not reference may be removed."""
-    return ownership is Place.OURS
+    return ownership is StorageOwnership.OURS
 
 
-def is_lost(ownership: Place) -> bool:
+def is_lost(ownership: StorageOwnership) -> bool:
     """Whether data that the storage reports as missing or damaged counts as lost."""
-    return ownership in {Place.OURS, Place.COPIED}
+    return ownership in {StorageOwnership.OURS, StorageOwnership.COPIED}
 
 
-def is_kept(ownership: Place) -> bool:
+def is_kept(ownership: StorageOwnership) -> bool:
     """Whether data that the storage has just accepted will be found there later."""
-    return ownership in {Place.OURS, Place.COPIED}
+    return ownership in {StorageOwnership.OURS, StorageOwnership.COPIED}
 
 
-def whose(marks: Collection[str], known: Collection[str], *, is_named: bool) -> Place:
+def whose(marks: Collection[str], known: Collection[str], *, is_named: bool) -> StorageOwnership:
     """Return the ownership of a storage location.
 
     ``marks`` are the marks found in the storage. ``known`` are the marks that this database has
     written. ``is_named`` is true if the storage names this node.
     """
     if not is_named:
-        return Place.FOREIGN
-    return Place.OURS if set(marks) <= set(known) else Place.COPIED
+        return StorageOwnership.FOREIGN
+    return StorageOwnership.OURS if set(marks) <= set(known) else StorageOwnership.COPIED

@@ -2,26 +2,26 @@
 
 import pytest
 
-from aeorsync.core.lost_bytes import Place, is_garbage, is_lost, whose
+from aeorsync.core.lost_bytes import StorageOwnership, is_garbage, is_lost, whose
 
 
 @pytest.mark.parametrize(
     ("place", "garbage", "lost"),
     [
-        (Place.OURS, True, True),
-        (Place.COPIED, False, True),
-        (Place.FOREIGN, False, False),
-        (Place.UNKNOWN, False, False),
+        (StorageOwnership.OURS, True, True),
+        (StorageOwnership.COPIED, False, True),
+        (StorageOwnership.FOREIGN, False, False),
+        (StorageOwnership.UNKNOWN, False, False),
     ],
 )
 def test_bytes_go_only_where_they_are_ours_and_are_lost_only_where_they_were(
-    place: Place, *, garbage: bool, lost: bool
+    place: StorageOwnership, *, garbage: bool, lost: bool
 ) -> None:
     assert (is_garbage(place), is_lost(place)) == (garbage, lost)
 
 
 def test_a_mark_that_is_unknown_is_that_of_a_copy() -> None:
-    assert whose(["a", "b"], ["a", "b"], is_named=True) is Place.OURS
-    assert whose([], [], is_named=True) is Place.OURS
-    assert whose(["a", "b"], ["a"], is_named=True) is Place.COPIED
-    assert whose(["a"], ["a"], is_named=False) is Place.FOREIGN
+    assert whose(["a", "b"], ["a", "b"], is_named=True) is StorageOwnership.OURS
+    assert whose([], [], is_named=True) is StorageOwnership.OURS
+    assert whose(["a", "b"], ["a"], is_named=True) is StorageOwnership.COPIED
+    assert whose(["a"], ["a"], is_named=False) is StorageOwnership.FOREIGN

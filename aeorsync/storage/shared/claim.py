@@ -31,7 +31,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.core.lost_bytes import Place, is_garbage, is_kept, whose
+from aeorsync.core.lost_bytes import StorageOwnership, is_garbage, is_kept, whose
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import WallClock
@@ -91,15 +91,15 @@ class Claim:
     def _node(self) -> int:
         return self._store.head().node
 
-    def look(self) -> Place:
+    def look(self) -> StorageOwnership:
         """Return whose the folder of the bucket is now."""
         try:
             names = self._names()
         except UnavailableError:
-            return Place.UNKNOWN
+            return StorageOwnership.UNKNOWN
         return self._whose(names)
 
-    def _whose(self, names: Collection[str]) -> Place:
+    def _whose(self, names: Collection[str]) -> StorageOwnership:
         marks = self._marks(names)
         return whose(marks, self._known(marks), is_named=bool(marks) or str(self._node) in names)
 
@@ -113,7 +113,7 @@ class Claim:
         if is_garbage(place):
             self.held_back = None
             return None
-        if place is Place.FOREIGN:
+        if place is StorageOwnership.FOREIGN:
             return "the bucket is not that of this node: look at --s3"
         marks = self._marks(names)
         others = sorted(marks - self._known(marks))
@@ -157,18 +157,18 @@ class Claim:
 
     def mark(self) -> None:
         """Write a new mark, and tell people if another copy of the database has one there."""
-        if self.renew() is Place.COPIED:
+        if self.renew() is StorageOwnership.COPIED:
             log.warning("nothing is removed", reason=self.objection())
         else:
             self.held_back = None
 
-    def renew(self) -> Place:
+    def renew(self) -> StorageOwnership:
         """Write a new mark, unless this database is a copy; return whose the folder is."""
         marks = self._marks(self._names())
         known = self._known(marks)
         is_copy = not self._is_at_home() or self._was_replaced(marks)
         if marks - known and self._own is None and is_copy:
-            return Place.COPIED
+            return StorageOwnership.COPIED
         fresh, before = f"{self._node}-{randomness.nonzero(63):016x}", self._own
         self._write("INSERT INTO marks (name) VALUES (%s)", fresh)
         self._bucket.put(f"{_FOLDER}/{fresh}", b"")
@@ -184,7 +184,7 @@ class Claim:
             self._postgres.write(
                 lambda db: db.execute("DELETE FROM marks WHERE name = ANY(%s)", (list(old),))
             )
-        return Place.OURS if marks <= known else Place.COPIED
+        return StorageOwnership.OURS if marks <= known else StorageOwnership.COPIED
 
     def begin(self, packs: ObjectPacks, known_packs: Collection[int]) -> None:
         """Check that the folder of the bucket is that of the node, and claim it.

@@ -26,7 +26,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.core.lost_bytes import Place
+from aeorsync.core.lost_bytes import StorageOwnership
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.disk.durable import start_writing, sync_file, sync_folder
@@ -244,12 +244,12 @@ class Packs:
         packs = (pack for pack in self._folder.glob("*.pack") if pack.stem.isdecimal())
         return {int(pack.stem): pack.stat().st_size for pack in packs}
 
-    def place(self) -> Place:
+    def place(self) -> StorageOwnership:
         """Return whose the folder is: another one is there if its disk is not mounted any more."""
         try:
-            return Place.OURS if _identity(self._folder) == self._place else Place.FOREIGN
+            return StorageOwnership.OURS if _identity(self._folder) == self._place else StorageOwnership.FOREIGN
         except OSError:
-            return Place.UNKNOWN
+            return StorageOwnership.UNKNOWN
 
     def gone(self, numbers: Collection[int]) -> set[int]:
         """Return those packs that are not in the folder."""
@@ -320,7 +320,7 @@ class Packs:
         self._handles.clear()
 
     def _start_pack(self) -> None:
-        if self.place() is not Place.OURS:
+        if self.place() is not StorageOwnership.OURS:
             raise OSError(errno.ENOENT, "the folder of the packs is not there any more")
         number = self.newest + 1
         handle = _Open(self._path(number), os.O_CREAT | os.O_EXCL)
