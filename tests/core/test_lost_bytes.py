@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.core.lost_bytes import StorageOwnership, is_garbage, is_lost, whose
+from aeorsync.core.lost_bytes import StorageOwnership, is_garbage, is_lost, determine_ownership
 
 
 @pytest.mark.parametrize(
@@ -21,7 +21,7 @@ def test_bytes_go_only_where_they_are_ours_and_are_lost_only_where_they_were(
 
 
 def test_a_mark_that_is_unknown_is_that_of_a_copy() -> None:
-    assert whose(["a", "b"], ["a", "b"], is_named=True) is StorageOwnership.OURS
-    assert whose([], [], is_named=True) is StorageOwnership.OURS
-    assert whose(["a", "b"], ["a"], is_named=True) is StorageOwnership.COPIED
-    assert whose(["a"], ["a"], is_named=False) is StorageOwnership.FOREIGN
+    assert determine_ownership(["a", "b"], ["a", "b"], is_named=True) is StorageOwnership.OURS
+    assert determine_ownership([], [], is_named=True) is StorageOwnership.OURS
+    assert determine_ownership(["a", "b"], ["a"], is_named=True) is StorageOwnership.COPIED
+    assert determine_ownership(["a"], ["a"], is_named=False) is StorageOwnership.FOREIGN
