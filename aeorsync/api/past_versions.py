@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from aeorsync.api.state.node import Node
 from aeorsync.core.auth.access import Access, Op
-from aeorsync.core.merge import given_up
+from aeorsync.core.merge import discarded_versions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Content, Kind, Version
 from aeorsync.errors import UnavailableError
@@ -36,7 +36,7 @@ def with_discarded_versions(
     after = draft.entry(key)
     if before is None or after is None or not access.may(path, Op.READ):
         return done, []
-    return done, retained_versions(draft, path, given_up(before, after))
+    return done, retained_versions(draft, path, discarded_versions(before, after))
 
 
 def retained_versions(draft: Draft, path: TreePath, gone: Iterable[Version]) -> list[Kept]:

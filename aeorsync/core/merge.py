@@ -115,7 +115,7 @@ def _is_new_and_empty(version: Version) -> bool:
     return is_empty and not (version.vector or version.base)
 
 
-def given_up(before: Entry, after: Entry) -> list[Version]:
+def discarded_versions(before: Entry, after: Entry) -> list[Version]:
     """Return the conflicting versions that a change discarded.
 
     An edit of a single side continues that side and discards nothing. A change resolves the
@@ -162,7 +162,7 @@ def replaced(before: Entry, after: Entry) -> list[Version]:
             for other in after.versions
         )
     ]
-    gone = given_up(before, after) if candidates else ()
+    gone = discarded_versions(before, after) if candidates else ()
     return [version for version in candidates if version not in gone]
 
 

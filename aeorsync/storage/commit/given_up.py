@@ -30,7 +30,7 @@ from typing import Final, Literal, TypeAlias
 import msgspec
 
 from aeorsync.core.hashing import content_hash
-from aeorsync.core.merge import given_up, is_purged, settled, visible_versions
+from aeorsync.core.merge import discarded_versions, is_purged, settled, visible_versions
 from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry
 from aeorsync.storage.commit.arrivals import Arrival, Arrivals, default_arrival
@@ -100,7 +100,7 @@ def tombstones_of(key: bytes, before: Entry, after: Entry) -> Iterator[Tombstone
     """Yield what to keep of a path when a change resolves its conflict, or a part of it."""
     if is_purged(before, after):
         return
-    for version in given_up(before, after):
+    for version in discarded_versions(before, after):
         yield tombstone_of(key, version)
     for heir, sides in settled(before, after):
         yield from tombstones_of_sides(key, heir, sides)
