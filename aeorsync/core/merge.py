@@ -143,7 +143,7 @@ def discarded_versions(before: Entry, after: Entry) -> list[Version]:
     ]
 
 
-def replaced(before: Entry, after: Entry) -> list[Version]:
+def replaced_versions(before: Entry, after: Entry) -> list[Version]:
     """Return the previously visible versions that a change replaced with an edit.
 
     The result may include a deletion, which holds the deleted content until the path is written

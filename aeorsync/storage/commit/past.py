@@ -31,7 +31,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.core.hlc import make_stamp
-from aeorsync.core.merge import is_purged, replaced, visible_versions
+from aeorsync.core.merge import is_purged, replaced_versions, visible_versions
 from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.tree import merkle
@@ -94,7 +94,7 @@ def _to_keep(draft: Draft, key: bytes, before: Entry, after: Entry) -> list[Vers
     """Return the versions that a change of a path ends, and that this node has to keep."""
     hidden = overruled_now(before, after)
     if key in draft.told:
-        lost = [old for old in replaced(before, after) if _is_lost(draft, key, old, after)]
+        lost = [old for old in replaced_versions(before, after) if _is_lost(draft, key, old, after)]
         return lost + [old for old in hidden if draft.entry(place_of(key, old) or b"") is None]
     return [
         old

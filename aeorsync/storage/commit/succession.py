@@ -8,7 +8,7 @@ arrived (`storage.commit.arrivals`).
 
 from collections.abc import Callable, Iterator
 
-from aeorsync.core.merge import discarded_versions, is_same_state, replaced, settled, visible_versions
+from aeorsync.core.merge import discarded_versions, is_same_state, replaced_versions, settled, visible_versions
 from aeorsync.core.versions import Entry, Version, covers
 from aeorsync.storage.commit.arrivals import (
     Arrival,
@@ -29,7 +29,7 @@ def ended(before: Entry, after: Entry) -> list[Version]:
         if _holds_same(old, new):
             return [old] if old.deleted and not new.deleted and not old.is_purge else []
         return [] if old.is_purge or discarded_versions(before, after) else [old]
-    found = replaced(before, after)
+    found = replaced_versions(before, after)
     sight = visible_versions(before)
     sides = [side for _, some in settled(before, after) for side in some]
     heirs = [one for one in after.versions if one not in before.versions]
