@@ -171,7 +171,7 @@ def is_purged(before: Entry, after: Entry) -> bool:
     return any(version.is_purge and version not in before.versions for version in after.versions)
 
 
-def settled(before: Entry, after: Entry) -> list[tuple[Version, list[Version]]]:
+def conflict_resolutions(before: Entry, after: Entry) -> list[tuple[Version, list[Version]]]:
     """Return each new version that replaced several sides of a conflict, with those sides.
 
     A version is omitted if its writer had seen more of the path than ``before`` contains, because

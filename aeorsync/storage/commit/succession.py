@@ -8,7 +8,7 @@ arrived (`storage.commit.arrivals`).
 
 from collections.abc import Callable, Iterator
 
-from aeorsync.core.merge import discarded_versions, is_same_state, replaced_versions, settled, visible_versions
+from aeorsync.core.merge import discarded_versions, is_same_state, replaced_versions, conflict_resolutions, visible_versions
 from aeorsync.core.versions import Entry, Version, covers
 from aeorsync.storage.commit.arrivals import (
     Arrival,
@@ -31,7 +31,7 @@ def ended(before: Entry, after: Entry) -> list[Version]:
         return [] if old.is_purge or discarded_versions(before, after) else [old]
     found = replaced_versions(before, after)
     sight = visible_versions(before)
-    sides = [side for _, some in settled(before, after) for side in some]
+    sides = [side for _, some in conflict_resolutions(before, after) for side in some]
     heirs = [one for one in after.versions if one not in before.versions]
     for old in before.versions:
         if old in found or old in after.versions or old.is_purge:
