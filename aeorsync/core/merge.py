@@ -139,7 +139,7 @@ def discarded_versions(before: Entry, after: Entry) -> list[Version]:
         if not version.deleted
         and version.kind != Kind.DIRECTORY
         and not any(_left_the_same(version, other) for other in held)
-        and not _goes_on(version, [other for other in candidates if other is not version], after)
+        and not _is_continued(version, [other for other in candidates if other is not version], after)
     ]
 
 
@@ -207,7 +207,7 @@ def _was_deleted_unread(version: Version, after: Entry) -> bool:
     return is_heir
 
 
-def _goes_on(version: Version, others: Sequence[Version], after: Entry) -> bool:
+def _is_continued(version: Version, others: Sequence[Version], after: Entry) -> bool:
     """Whether a live successor continues this version, and neither covers nor equals another."""
     return any(
         covers(successor.vector, version.dot)
