@@ -138,7 +138,7 @@ def discarded_versions(before: Entry, after: Entry) -> list[Version]:
         for version in candidates
         if not version.deleted
         and version.kind != Kind.DIRECTORY
-        and not any(_left_the_same(version, other) for other in held)
+        and not any(_has_same_content_and_metadata(version, other) for other in held)
         and not _is_continued(version, [other for other in candidates if other is not version], after)
     ]
 
@@ -158,7 +158,7 @@ def replaced_versions(before: Entry, after: Entry) -> list[Version]:
         for version in (*seen, *hidden)
         if version.kind != Kind.DIRECTORY
         and not any(
-            _left_the_same(version, other) and other.deleted >= version.deleted
+            _has_same_content_and_metadata(version, other) and other.deleted >= version.deleted
             for other in after.versions
         )
     ]
@@ -201,7 +201,7 @@ def _was_deleted_unread(version: Version, after: Entry) -> bool:
     # This check runs for every write. Most calls return here, at a live successor.
     for successor in after.versions:
         if covers(successor.vector, version.dot):
-            if not successor.deleted or successor.base or _left_the_same(version, successor):
+            if not successor.deleted or successor.base or _has_same_content_and_metadata(version, successor):
                 return False
             is_heir = True
     return is_heir
@@ -224,10 +224,10 @@ def is_same_state(a: Version, b: Version) -> bool:
     """
     if a.deleted or b.deleted:
         return a.deleted and b.deleted
-    return _left_the_same(a, b)
+    return _has_same_content_and_metadata(a, b)
 
 
-def _left_the_same(a: Version, b: Version) -> bool:
+def _has_same_content_and_metadata(a: Version, b: Version) -> bool:
     return (
         a.kind == b.kind
         and a.content.hash == b.content.hash
@@ -274,7 +274,7 @@ def _edited_from(newer: Version, older: Version) -> bool:
     For a deletion the whole state is compared, not only the content, because a deletion records
     all of it: a change of the mode made meanwhile is not overruled.
     """
-    if newer.deleted and not _left_the_same(newer, older):
+    if newer.deleted and not _has_same_content_and_metadata(newer, older):
         return False
     return not older.deleted and newer.base != b"" and newer.base == older.content.hash
 
