@@ -253,11 +253,11 @@ def _began_after(newer: Version, older: Version) -> bool:
         older.deleted
         and not newer.deleted
         and (newer.base != older.content.hash or older.kind == Kind.DIRECTORY)
-        and _share_nothing(newer.vector, older.vector)
+        and _are_disjoint(newer.vector, older.vector)
     )
 
 
-def _share_nothing(one: Vector, other: Vector) -> bool:
+def _are_disjoint(one: Vector, other: Vector) -> bool:
     """Whether there is no version that both writers had seen.
 
     Each number in a vector is that of a version of this path and covers all lower ones. So two
