@@ -57,7 +57,7 @@ def closed(stored_type: str) -> int:
 
 
 @lru_cache  # called for each row of a listing, mostly with equal arguments
-def told(stored_type: str, is_run: bool) -> int:  # noqa: FBT001 - keywords are slow to look up
+def permission_bits(stored_type: str, is_run: bool) -> int:  # noqa: FBT001 - keywords are slow to look up
     """Return the permission bits for a local copy. A directory counts as executable."""
     return narrow(RUN if is_run else PLAIN, closed(stored_type))
 
