@@ -56,7 +56,7 @@ _SERVICE_ENVIRONMENT: Final = b"# Environment of the aeorsync service.\n"
 """The first line of a file that may hold the password of a proxy."""
 
 
-class Own(StrEnum):
+class OwnFileKind(StrEnum):
     """The kind of an aeorsync file or directory. The value is displayed to users."""
 
     DATA_FOLDER = "data folder"
@@ -66,47 +66,47 @@ class Own(StrEnum):
     CACHE = "cache"
 
 
-def of_folder(names: Collection[str], head: Head) -> Own | None:
+def of_folder(names: Collection[str], head: Head) -> OwnFileKind | None:
     """Classify a directory by the names in it. Return None if it belongs to the user.
 
     ``head`` reads the start of a file in the directory.
     """
     if _LEDGER.issubset(names):
-        return Own.LEDGER
+        return OwnFileKind.LEDGER
     if _NOTE in names and _RECORD.issuperset(names) and _NOTED.match(head(_NOTE)):
-        return Own.LEDGER
+        return OwnFileKind.LEDGER
     found = _NODE.intersection(names)
     if len(found) > 1 and (
         any(head(name).startswith(SQLITE) for name in sorted(found & _DATABASES))
         or ("signing.key" in found and of_file("signing.key", head) is not None)
     ):
-        return Own.DATA_FOLDER
+        return OwnFileKind.DATA_FOLDER
     return None
 
 
-def of_file(name: str, head: Head) -> Own | None:
+def of_file(name: str, head: Head) -> OwnFileKind | None:
     """Classify a single file. Return None if it belongs to the user.
 
     The start of the file is read (``head``) only for a few names.
     """
     if name == "signing.key" and _OLD_SIGNING_KEY.match(head(name)):
-        return Own.IDENTITY
+        return OwnFileKind.IDENTITY
     if name in _KEYS:
         return of_content(head(name))
     if name == "search.sqlite3":  # contains the text of all files of a node
-        return Own.CACHE if head(name).startswith(SQLITE) else None
+        return OwnFileKind.CACHE if head(name).startswith(SQLITE) else None
     return None
 
 
-def of_content(head: bytes) -> Own | None:
+def of_content(head: bytes) -> OwnFileKind | None:
     """Classify a file by its first `HEAD` bytes, regardless of its name.
 
     This is for callers that have already read a small file. An identity file can have any name
     that its owner chose.
     """
     if _SIGNING_KEY.match(head) or _IDENTITY.match(head) or _ROOT_KEY.match(head):
-        return Own.IDENTITY
-    return Own.LOGIN if _LOGIN.match(head) or head.startswith(_SERVICE_ENVIRONMENT) else None
+        return OwnFileKind.IDENTITY
+    return OwnFileKind.LOGIN if _LOGIN.match(head) or head.startswith(_SERVICE_ENVIRONMENT) else None
 
 
 def has_printed_root_key(data: bytes) -> bool:

@@ -23,7 +23,7 @@ from typing import Final
 from aeorsync.client.calls.changes import diff_pages
 from aeorsync.core import own_files
 from aeorsync.core.hashing import content_hash
-from aeorsync.core.own_files import Own
+from aeorsync.core.own_files import OwnFileKind
 from aeorsync.core.paths import TreePath, ancestors, literal
 from aeorsync.core.private.layout import KDF, SIGN, SUFFIX
 from aeorsync.core.versions import Kind
@@ -43,8 +43,8 @@ from aeorsync.runtime import bridge, private_marker
 from aeorsync.runtime.command_lines import forget_command
 
 LINK: Final = "link"
-"""The exclusion kind of a link that leaves the folder. See also `DISK`, `PRIVATE` and `Own`."""
-_KEY_FILES: Final = frozenset({Own.IDENTITY.value, Own.LOGIN.value, Own.CACHE.value})
+"""The exclusion kind of a link that leaves the folder. See also `DISK`, `PRIVATE` and `OwnFileKind`."""
+_KEY_FILES: Final = frozenset({OwnFileKind.IDENTITY.value, OwnFileKind.LOGIN.value, OwnFileKind.CACHE.value})
 RECHECKED: Final = _KEY_FILES | {LINK, PRIVATE}
 """The kinds of exclusions that each pass checks again."""
 _PRIVATE: Final = "is a private folder, so this sync skips it. To sync it here too: {}"
@@ -122,10 +122,10 @@ def _holds_no_key(root: SafeRoot, path: str) -> bool:
     return not (own_files.of_file(name, lambda _: data[: own_files.HEAD]) or _key_in(data))
 
 
-def _key_in(data: bytes) -> Own | None:
+def _key_in(data: bytes) -> OwnFileKind | None:
     """Return the kind of key that a file with this content holds, whatever its name."""
     if own_files.has_printed_root_key(data):
-        return Own.IDENTITY
+        return OwnFileKind.IDENTITY
     return own_files.of_content(data[: own_files.HEAD])
 
 
