@@ -66,7 +66,7 @@ class OwnFileKind(StrEnum):
     CACHE = "cache"
 
 
-def of_folder(names: Collection[str], head: Head) -> OwnFileKind | None:
+def classify_folder(names: Collection[str], head: Head) -> OwnFileKind | None:
     """Classify a directory by the names in it. Return None if it belongs to the user.
 
     ``head`` reads the start of a file in the directory.

@@ -23,7 +23,7 @@ def unread(name):
 
 
 def folder(files):
-    return own_files.of_folder(files, files.__getitem__)
+    return own_files.classify_folder(files, files.__getitem__)
 
 
 DATA_FOLDERS = {
@@ -44,7 +44,7 @@ def test_a_data_folder_is_known_in_every_state(files):
 
 def test_a_ledger_is_known_by_names_alone():
     names = ["ledger.sqlite3", "ledger.sqlite3.lock", "note.json", "running"]
-    assert own_files.of_folder(names, unread) is OwnFileKind.LEDGER
+    assert own_files.classify_folder(names, unread) is OwnFileKind.LEDGER
 
 
 def test_records_of_a_folder_that_was_refused_before_its_first_pass_are_known():
@@ -56,8 +56,8 @@ def test_records_of_a_folder_that_was_refused_before_its_first_pass_are_known():
 
 
 def test_folders_of_others_are_not_read():
-    assert own_files.of_folder({"notes.txt", "lock", "packs", ".git"}, unread) is None
-    assert own_files.of_folder(set(), unread) is None
+    assert own_files.classify_folder({"notes.txt", "lock", "packs", ".git"}, unread) is None
+    assert own_files.classify_folder(set(), unread) is None
     assert own_files.of_file("notes.txt", unread) is None
 
 

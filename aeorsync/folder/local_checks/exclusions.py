@@ -192,7 +192,7 @@ def find_remote_own_data(
         paths = {name: local.join(folder, name) for name in own_files.MEMBERS}
         change_of = pending.get if is_all else ledger.pending_at
         rows = {name: row for name, path in paths.items() if (row := change_of(path))}
-        own = own_files.of_folder(rows, partial(_presumed_header, rows)) if len(rows) > 1 else None
+        own = own_files.classify_folder(rows, partial(_presumed_header, rows)) if len(rows) > 1 else None
         if own is not None:
             found[folder] = own.value
             within.add(folder)

@@ -318,7 +318,7 @@ class Scan:
         def head(name: str) -> bytes:
             return folder.head(name, own_files.HEAD)
 
-        whole = own_files.of_folder(names, head)
+        whole = own_files.classify_folder(names, head)
         if whole is not None:
             included = {name for name in names if not frame.rules.ignores(name, is_folder=False)}
             paths = [folder.path] if folder.path else included  # the top cannot be left out itself
