@@ -78,13 +78,13 @@ def classify_folder(names: Collection[str], head: Head) -> OwnFileKind | None:
     found = _NODE.intersection(names)
     if len(found) > 1 and (
         any(head(name).startswith(SQLITE) for name in sorted(found & _DATABASES))
-        or ("signing.key" in found and of_file("signing.key", head) is not None)
+        or ("signing.key" in found and classify_file("signing.key", head) is not None)
     ):
         return OwnFileKind.DATA_FOLDER
     return None
 
 
-def of_file(name: str, head: Head) -> OwnFileKind | None:
+def classify_file(name: str, head: Head) -> OwnFileKind | None:
     """Classify a single file. Return None if it belongs to the user.
 
     The start of the file is read (``head``) only for a few names.

@@ -58,7 +58,7 @@ def test_records_of_a_folder_that_was_refused_before_its_first_pass_are_known():
 def test_folders_of_others_are_not_read():
     assert own_files.classify_folder({"notes.txt", "lock", "packs", ".git"}, unread) is None
     assert own_files.classify_folder(set(), unread) is None
-    assert own_files.of_file("notes.txt", unread) is None
+    assert own_files.classify_file("notes.txt", unread) is None
 
 
 def test_a_folder_that_only_has_such_names_is_its_owners():
@@ -90,7 +90,7 @@ def test_a_folder_that_only_has_such_names_is_its_owners():
     ],
 )
 def test_a_single_file_is_known_by_name_and_content(name, content, what):
-    assert own_files.of_file(name, lambda _: content) == what
+    assert own_files.classify_file(name, lambda _: content) == what
 
 
 def test_an_identity_file_is_known_under_every_name_and_another_programs_key_is_not_ours():

@@ -119,7 +119,7 @@ def _holds_no_key(root: SafeRoot, path: str) -> bool:
         data = folder.head(name, own_files.MAX_OUTPUT)
     if size and not data:  # it cannot be read
         return False
-    return not (own_files.of_file(name, lambda _: data[: own_files.HEAD]) or _key_in(data))
+    return not (own_files.classify_file(name, lambda _: data[: own_files.HEAD]) or _key_in(data))
 
 
 def _key_in(data: bytes) -> OwnFileKind | None:

@@ -325,7 +325,7 @@ class Scan:
             self.exclusions.update(dict.fromkeys(paths, whole.value))
             return True
         for name in own_files.NAMES.intersection(found.others):
-            own = own_files.of_file(name, head)
+            own = own_files.classify_file(name, head)
             if own is not None and not frame.rules.ignores(name, is_folder=False):
                 self.exclusions[local.join(folder.path, name)] = own.value
         return False

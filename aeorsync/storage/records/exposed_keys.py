@@ -169,7 +169,7 @@ def _is_named(key: bytes) -> bool:
 
 
 def _is_key(path: TreePath, text: bytes) -> bool:
-    return own_files.of_file(paths.name(path), lambda _: text) is not None
+    return own_files.classify_file(paths.name(path), lambda _: text) is not None
 
 
 def _data_folder(view: View, path: TreePath) -> TreePath | None:
