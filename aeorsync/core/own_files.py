@@ -92,13 +92,13 @@ def classify_file(name: str, head: Head) -> OwnFileKind | None:
     if name == "signing.key" and _OLD_SIGNING_KEY.match(head(name)):
         return OwnFileKind.IDENTITY
     if name in _KEYS:
-        return of_content(head(name))
+        return classify_content(head(name))
     if name == "search.sqlite3":  # contains the text of all files of a node
         return OwnFileKind.CACHE if head(name).startswith(SQLITE) else None
     return None
 
 
-def of_content(head: bytes) -> OwnFileKind | None:
+def classify_content(head: bytes) -> OwnFileKind | None:
     """Classify a file by its first `HEAD` bytes, regardless of its name.
 
     This is for callers that have already read a small file. An identity file can have any name

@@ -95,6 +95,6 @@ def test_a_single_file_is_known_by_name_and_content(name, content, what):
 
 def test_an_identity_file_is_known_under_every_name_and_another_programs_key_is_not_ours():
     identity = b'{\n  "signing_key": "%s",\n  "root_key": {' % KEY.to_text().encode()
-    assert own_files.of_content(identity) is OwnFileKind.IDENTITY
-    assert own_files.of_content(KEY.to_file().encode()) is OwnFileKind.IDENTITY
-    assert own_files.of_content(KEY.to_text().encode() + b"\n") is None
+    assert own_files.classify_content(identity) is OwnFileKind.IDENTITY
+    assert own_files.classify_content(KEY.to_file().encode()) is OwnFileKind.IDENTITY
+    assert own_files.classify_content(KEY.to_text().encode() + b"\n") is None

@@ -249,7 +249,7 @@ def test_a_data_folder_that_an_older_client_sent_stays_here_when_it_is_deleted_t
     shutil.copytree(data, a.path / "data.aeorsync")
     with monkeypatch.context() as older:
         older.setattr(Scan, "_is_own", lambda *_: False)
-        older.setattr(own_files, "of_content", lambda _: None)
+        older.setattr(own_files, "classify_content", lambda _: None)
         older.setattr(exclusions, "find_remote_own_data", lambda *_, **__: {})
         sync(a, b)
     a.make("data/other")

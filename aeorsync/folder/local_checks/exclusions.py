@@ -126,7 +126,7 @@ def _key_in(data: bytes) -> OwnFileKind | None:
     """Return the kind of key that a file with this content holds, whatever its name."""
     if own_files.has_printed_root_key(data):
         return OwnFileKind.IDENTITY
-    return own_files.of_content(data[: own_files.HEAD])
+    return own_files.classify_content(data[: own_files.HEAD])
 
 
 def record(ledger: Ledger, found: Mapping[str, str]) -> None:
