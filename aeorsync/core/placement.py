@@ -115,7 +115,7 @@ def make_map(
     if not any(site.removed_at is None and site.node_id not in failed for site in chosen):
         chosen = [*sites]
     known = tuple(sorted(chosen, key=lambda site: site.node_id))
-    layout = _played(known, copies or len(known))
+    layout = _replay_history(known, copies or len(known))
     if gone := sorted(layout.held.keys() & failed):
         layout = deepcopy(layout)
         for node_id in gone:
@@ -124,7 +124,7 @@ def make_map(
 
 
 @lru_cache(32)
-def _played(sites: tuple[Site, ...], copies: int) -> "_Layout":
+def _replay_history(sites: tuple[Site, ...], copies: int) -> "_Layout":
     """Replay the membership history. The result is cached and must not be modified."""
     layout = _Layout(copies, {site.node_id: site.zone for site in sites})
     events = []
