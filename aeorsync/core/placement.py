@@ -182,7 +182,7 @@ class _Layout:
             self.holders[partition].remove(node_id)
             zones = {self._zones[one] for one in self.holders[partition]}
             ranks = [
-                (self._zones[one] in zones, len(held), _drawn(one, partition), one)
+                (self._zones[one] in zones, len(held), _rendezvous_score(one, partition), one)
                 for one, held in self.held.items()
                 if partition not in held
             ]
@@ -205,7 +205,7 @@ class _Layout:
             if self._zones[giver] != self._zones[node_id]:
                 fits = {one for one in fits if self._may_move(one, giver, node_id)}
             if fits:
-                self._move(min(fits, key=lambda one: _drawn(node_id, one)), giver, node_id)
+                self._move(min(fits, key=lambda one: _rendezvous_score(node_id, one)), giver, node_id)
                 heapreplace(givers, (load + 1, giver))
             else:
                 heappop(givers)
@@ -270,7 +270,7 @@ def _swaps(
     return []
 
 
-def _drawn(node_id: int, partition: int) -> bytes:
+def _rendezvous_score(node_id: int, partition: int) -> bytes:
     """Return the rendezvous score of a node for a partition. Lower scores are preferred."""
     start = _DRAWN * partition
     return _draws(node_id)[start : start + _DRAWN]
