@@ -19,7 +19,7 @@ from aeorsync.core.reconcile import (
     Verb,
     is_same,
     reconcile,
-    restate,
+    reconcile_after_rollback,
     taken_back,
 )
 from aeorsync.core.versions import Kind
@@ -123,7 +123,7 @@ class Planner:
         known = None if isinstance(reported, _Unchanged) else reported
         remote_state = known.state if known else before if reported is UNCHANGED else None
         if is_unseen:
-            decision = restate(local_state, remote_state, self._policy)
+            decision = reconcile_after_rollback(local_state, remote_state, self._policy)
         else:
             decision = reconcile(before, local_state, remote_state, self._policy)
         if decision.verb in {Verb.NOTHING, Verb.RECORD} and local_state is not None:
