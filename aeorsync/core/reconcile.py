@@ -147,7 +147,7 @@ def reconcile_after_rollback(local: State | None, remote: State | None, policy: 
     return _allowed(_given(local), policy)
 
 
-def taken_back(remote: State | None, policy: Policy) -> Decision:
+def reconcile_unseen(remote: State | None, policy: Policy) -> Decision:
     """Decide the action for a path that is missing locally but was not deleted.
 
     ``remote`` is the state that the server reports, or None if it only has the synced state.

@@ -20,7 +20,7 @@ from aeorsync.core.reconcile import (
     is_same,
     reconcile,
     reconcile_after_rollback,
-    taken_back,
+    reconcile_unseen,
 )
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.events import Problem, ProblemReason
@@ -129,7 +129,7 @@ class Planner:
         if decision.verb in {Verb.NOTHING, Verb.RECORD} and local_state is not None:
             decision = decide_mode(synced, change, known, self._policy.direction) or decision
         if decision.verb is Verb.DELETE_REMOTE and not _was_deleted(synced, change, known):
-            decision = taken_back(remote_state if known else None, self._policy)
+            decision = reconcile_unseen(remote_state if known else None, self._policy)
         is_deleted = decision.verb is Verb.DOWNLOAD and self._is_deleted(path, known)
         if is_deleted:
             # The copy of this version was deleted locally, and the other version remotely.
