@@ -144,7 +144,7 @@ def reconcile_after_rollback(local: State | None, remote: State | None, policy: 
         return _equal(local)
     if local is not None and remote is not None and Kind.DIRECTORY in {local.kind, remote.kind}:
         return _CLASH
-    return _allowed(_given(local), policy)
+    return _allowed(_push_local_state(local), policy)
 
 
 def reconcile_unseen(remote: State | None, policy: Policy) -> Decision:
@@ -172,7 +172,7 @@ def _decide(
     if local == agreed:
         return Decision(Verb.DELETE_LOCAL) if remote is None else _DOWNLOAD
     if remote == agreed:
-        return _given(local)
+        return _push_local_state(local)
     if local is None or remote is None:
         return _half_gone(local)
     if is_same(local, remote):
@@ -184,7 +184,7 @@ def _equal(both: State | None) -> Decision:
     return Decision(Verb.FORGET if both is None else Verb.RECORD)
 
 
-def _given(local: State | None) -> Decision:
+def _push_local_state(local: State | None) -> Decision:
     return Decision(Verb.DELETE_REMOTE) if local is None else _UPLOAD
 
 
