@@ -174,7 +174,7 @@ def _decide(
     if remote == agreed:
         return _push_local_state(local)
     if local is None or remote is None:
-        return _half_gone(local)
+        return _decide_one_side_deleted(local)
     if is_same(local, remote):
         return _touched(agreed, local, remote, direction)
     return _edited(agreed, local, remote)
@@ -188,7 +188,7 @@ def _push_local_state(local: State | None) -> Decision:
     return Decision(Verb.DELETE_REMOTE) if local is None else _UPLOAD
 
 
-def _half_gone(local: State | None) -> Decision:
+def _decide_one_side_deleted(local: State | None) -> Decision:
     """Handle a path that one side deleted while the other side has a newer version."""
     return _DOWNLOAD if local is None else Decision(Verb.UPLOAD, Base.NOTHING)
 
