@@ -131,7 +131,7 @@ def reconcile(
 
     ``agreed`` is the synced state.
     """
-    return _allowed(_decide(agreed, local, remote, policy.direction), policy)
+    return _apply_policy(_decide(agreed, local, remote, policy.direction), policy)
 
 
 def reconcile_after_rollback(local: State | None, remote: State | None, policy: Policy) -> Decision:
@@ -144,7 +144,7 @@ def reconcile_after_rollback(local: State | None, remote: State | None, policy: 
         return _equal(local)
     if local is not None and remote is not None and Kind.DIRECTORY in {local.kind, remote.kind}:
         return _CLASH
-    return _allowed(_push_local_state(local), policy)
+    return _apply_policy(_push_local_state(local), policy)
 
 
 def reconcile_unseen(remote: State | None, policy: Policy) -> Decision:
@@ -154,7 +154,7 @@ def reconcile_unseen(remote: State | None, policy: Policy) -> Decision:
     """
     if remote is None:
         return Decision(Verb.KEEP, reason=Reason.NOT_SEEN)
-    return _allowed(_DOWNLOAD, policy)
+    return _apply_policy(_DOWNLOAD, policy)
 
 
 def is_same(one: State | None, other: State | None) -> bool:
@@ -226,7 +226,7 @@ def _oldest(agreed: State | None) -> Base:
     return Base.AGREED
 
 
-def _allowed(decision: Decision, policy: Policy) -> Decision:
+def _apply_policy(decision: Decision, policy: Policy) -> Decision:
     pulls = policy.direction is not Direction.PUSH
     pushes = policy.direction is not Direction.PULL
     match decision.verb:
