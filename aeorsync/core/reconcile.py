@@ -216,10 +216,10 @@ def _edited(agreed: State | None, local: State, remote: State) -> Decision:
         return Decision(Verb.UPLOAD, Base.NOTHING)
     if is_same(remote, agreed):
         return Decision(Verb.UPLOAD, Base.REMOTE)
-    return Decision(Verb.UPLOAD, _oldest(agreed), is_conflict=True)
+    return Decision(Verb.UPLOAD, _conflict_base(agreed), is_conflict=True)
 
 
-def _oldest(agreed: State | None) -> Base:
+def _conflict_base(agreed: State | None) -> Base:
     # A directory has no version that could serve as a base.
     if agreed is None or agreed.kind is Kind.DIRECTORY:
         return Base.NOTHING
