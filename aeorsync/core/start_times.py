@@ -20,7 +20,7 @@ from aeorsync.core.versions import Entry
 from aeorsync.errors import BadRequestError
 
 _GLOB: Final = "/.aeordb-system/written before "
-_MEANT: Final = (
+_INVALID_START_MESSAGE: Final = (
     "start_time must be a time of the past with its zone, such as 2026-12-20T09:30:00Z, or"
     " milliseconds since 1970; nothing was changed"
 )
@@ -30,7 +30,7 @@ def parse_start(stated: str | int, now_ms: int) -> int:
     """Return a start time in milliseconds since the Unix epoch."""
     at_ms = stated if isinstance(stated, int) else _read(stated)
     if at_ms is None or not 0 <= at_ms <= now_ms:
-        raise BadRequestError(_MEANT)
+        raise BadRequestError(_INVALID_START_MESSAGE)
     return at_ms
 
 
