@@ -43,7 +43,7 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import ROOT, TreePath, parse
 from aeorsync.core.reconcile import Direction
 from aeorsync.core.replication.consistency import Level
-from aeorsync.core.suggestions import no_such
+from aeorsync.core.suggestions import unknown_name_message
 from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError, StartupError
 from aeorsync.folder.model.options import DeleteLimit, Options
@@ -134,7 +134,7 @@ def load(file: Path) -> tuple[SyncFolder, ...]:
     known = {"sync"} | {setting.toml.split(".")[0] for setting in SETTINGS if setting.toml}
     for key in document:
         if key not in known:
-            raise config_error(f"{file}: {no_such('setting', key, sorted(known))}")
+            raise config_error(f"{file}: {unknown_name_message('setting', key, sorted(known))}")
     tables = document.get("sync", [])
     if not isinstance(tables, list) or not all(isinstance(table, dict) for table in tables):
         raise config_error(f"{file}: sync must be written as tables: [[sync]]")
@@ -349,7 +349,7 @@ def _parse_folder(table: Mapping[str, object], origin: str) -> SyncFolder:
 def _check(key: str, value: object, origin: str) -> None:
     """Reject an unknown key or a value of the wrong type."""
     if key not in KEYS:
-        raise config_error(f"{origin}: {no_such('setting', key, KEYS)}")
+        raise config_error(f"{origin}: {unknown_name_message('setting', key, KEYS)}")
     wanted = KEYS[key]
     # In Python True is an int, but here a boolean is a mistake.
     is_right = type(value) in ({int, str} if wanted is object else {wanted})

@@ -48,7 +48,7 @@ from aeorsync.core.addresses import Service
 from aeorsync.core.replication.consistency import Level
 from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.core.replication.topology import Topology
-from aeorsync.core.suggestions import closest, no_such
+from aeorsync.core.suggestions import closest, unknown_name_message
 from aeorsync.core.thinning import KEEP_VERSIONS_S, MAX_KEEP_S
 from aeorsync.runtime.shared_place import SharedPlace
 from aeorsync.wire.compression import Encoding
@@ -272,7 +272,7 @@ def _from_file(path: Path) -> dict[str, RawValue]:
         if key == "sync":
             continue
         if key not in known:
-            raise config_error(f"{path}: {no_such('setting', key, known)}")
+            raise config_error(f"{path}: {unknown_name_message('setting', key, known)}")
         given[known[key].name] = _as_text(known[key], value, f"{path}: {key}")
     return given
 

@@ -26,7 +26,7 @@ from aeorsync.core.labels import MAX_LABEL, is_label
 from aeorsync.core.replication.consistency import Level, parse_level
 from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.core.replication.topology import Topology
-from aeorsync.core.suggestions import no_such
+from aeorsync.core.suggestions import unknown_name_message
 from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError, StartupError
 from aeorsync.wire.compression import Encoding
@@ -128,7 +128,7 @@ def parse_detector(given: RawValue) -> DetectorSettings:
     for part in filter(None, map(str.strip, given.text.split(","))):
         name, _, number = map(str.strip, part.partition("="))
         if name not in _DETECTOR_RANGES:
-            raise config_error(f"{given.origin}: {no_such('number', name, _DETECTOR_RANGES)}")
+            raise config_error(f"{given.origin}: {unknown_name_message('number', name, _DETECTOR_RANGES)}")
         numbers[name] = parse_int(
             RawValue(number, f"{given.origin}: {name}"), *_DETECTOR_RANGES[name]
         )

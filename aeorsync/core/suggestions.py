@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 
-def no_such(thing: str, name: str, known: Iterable[str]) -> str:
+def unknown_name_message(thing: str, name: str, known: Iterable[str]) -> str:
     """Return a message that a name is unknown, suggesting the closest known name.
 
     ``thing`` is the kind of name, such as ``field``. Nested names use dots, in ``known`` too.

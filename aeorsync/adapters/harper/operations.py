@@ -43,7 +43,7 @@ from aeorsync.core.auth.serials import parse_serial
 from aeorsync.core.hlc import wall_ms
 from aeorsync.core.replication.peer_state import LinkState
 from aeorsync.core.start_times import parse_start
-from aeorsync.core.suggestions import no_such
+from aeorsync.core.suggestions import unknown_name_message
 from aeorsync.errors import (
     AeorError,
     BadRequestError,
@@ -370,7 +370,7 @@ async def operate(call: Call) -> Json[object]:
     data = await call.bytes(_MAX_BODY)
     name = str(call.parse(data, _Named).operation)
     if name not in _SHAPES:
-        raise BadRequestError(no_such("operation", name, _SHAPES))
+        raise BadRequestError(unknown_name_message("operation", name, _SHAPES))
     shape = _SHAPES[name]
     return json_response(await _WORK[shape](call, call.parse(data, shape)))
 

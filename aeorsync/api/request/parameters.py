@@ -11,7 +11,7 @@ from typing import Final
 from urllib.parse import parse_qsl
 
 from aeorsync.api.web.endpoint import Call, Endpoint, Revisions
-from aeorsync.core.suggestions import no_such
+from aeorsync.core.suggestions import unknown_name_message
 from aeorsync.errors import BadRequestError, InvalidFieldError
 from aeorsync.wire.limits import MAX_JSON
 
@@ -64,7 +64,7 @@ class Query:
         for name, values in self._values.items():
             if name not in known and not IGNORED_PARAMETERS.fullmatch(name):
                 hint = "" if any(values) else "; where it belongs to a path, write its ? as %3F"
-                raise BadRequestError(no_such("parameter", name, sorted(known)) + hint)
+                raise BadRequestError(unknown_name_message("parameter", name, sorted(known)) + hint)
 
     def texts(self, name: str) -> list[str]:
         """Return all values of a parameter that may be repeated."""

@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 import msgspec
 from msgspec import inspect
 
-from aeorsync.core.suggestions import no_such
+from aeorsync.core.suggestions import unknown_name_message
 from aeorsync.core.text import decode_text
 from aeorsync.errors import UNREADABLE, BadRequestError, InvalidFieldError
 from aeorsync.wire.limits import KIB
@@ -81,7 +81,7 @@ def _convert_again(
     for one in unknown:
         known = [one.place + name for name in one.known]
         name = f"{one.place}{one.name}"
-        raise InvalidFieldError(no_such("field", name, known)) from error
+        raise InvalidFieldError(unknown_name_message("field", name, known)) from error
     if not isinstance(value, dict):
         raise InvalidFieldError("the body must be one JSON object, in braces") from error
     raise InvalidFieldError(f"the body does not fit: {error}") from error

@@ -14,7 +14,7 @@ from aeorsync.cli.output.text import format_time, join_printable, say, say_json
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import require_plain
 from aeorsync.config.settings import Exit
-from aeorsync.core.suggestions import no_such
+from aeorsync.core.suggestions import unknown_name_message
 from aeorsync.runtime.redact import printable
 from aeorsync.wire.event_kinds import KINDS
 
@@ -71,7 +71,7 @@ def events(
 ) -> None:
     """Follow a server's events live. With --json, print one object per line."""
     for word in set(kind or ()) - set(KINDS):
-        raise CommandError(f"--kind: {no_such('event', word, KINDS)}", Exit.USAGE)
+        raise CommandError(f"--kind: {unknown_name_message('event', word, KINDS)}", Exit.USAGE)
     node, folder = caller.node, None
     if prefix is not None:
         where = resolve_path(prefix, caller)
