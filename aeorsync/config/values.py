@@ -128,7 +128,9 @@ def parse_detector(given: RawValue) -> DetectorSettings:
     for part in filter(None, map(str.strip, given.text.split(","))):
         name, _, number = map(str.strip, part.partition("="))
         if name not in _DETECTOR_RANGES:
-            raise config_error(f"{given.origin}: {unknown_name_message('number', name, _DETECTOR_RANGES)}")
+            raise config_error(
+                f"{given.origin}: {unknown_name_message('number', name, _DETECTOR_RANGES)}"
+            )
         numbers[name] = parse_int(
             RawValue(number, f"{given.origin}: {name}"), *_DETECTOR_RANGES[name]
         )

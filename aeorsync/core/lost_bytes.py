@@ -59,7 +59,9 @@ def is_kept(ownership: StorageOwnership) -> bool:
     return ownership in {StorageOwnership.OURS, StorageOwnership.COPIED}
 
 
-def determine_ownership(marks: Collection[str], known: Collection[str], *, is_named: bool) -> StorageOwnership:
+def determine_ownership(
+    marks: Collection[str], known: Collection[str], *, is_named: bool
+) -> StorageOwnership:
     """Return the ownership of a storage location.
 
     ``marks`` are the marks found in the storage. ``known`` are the marks that this database has

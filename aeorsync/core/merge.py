@@ -139,7 +139,9 @@ def discarded_versions(before: Entry, after: Entry) -> list[Version]:
         if not version.deleted
         and version.kind != Kind.DIRECTORY
         and not any(_has_same_content_and_metadata(version, other) for other in held)
-        and not _is_continued(version, [other for other in candidates if other is not version], after)
+        and not _is_continued(
+            version, [other for other in candidates if other is not version], after
+        )
     ]
 
 
@@ -182,7 +184,9 @@ def conflict_resolutions(before: Entry, after: Entry) -> list[tuple[Version, lis
     visible = visible_versions(before)
     found = []
     for successor in after.versions:
-        seen = tuple(version for version in before.versions if covers(successor.vector, version.dot))
+        seen = tuple(
+            version for version in before.versions if covers(successor.vector, version.dot)
+        )
         sides = [side for side in (visible.winner, *visible.losers) if side in seen]
         if len(sides) > 1 and successor.vector == Entry(seen).context:
             found.append((successor, sides))
@@ -201,7 +205,11 @@ def _was_deleted_unread(version: Version, after: Entry) -> bool:
     # This check runs for every write. Most calls return here, at a live successor.
     for successor in after.versions:
         if covers(successor.vector, version.dot):
-            if not successor.deleted or successor.base or _has_same_content_and_metadata(version, successor):
+            if (
+                not successor.deleted
+                or successor.base
+                or _has_same_content_and_metadata(version, successor)
+            ):
                 return False
             is_heir = True
     return is_heir

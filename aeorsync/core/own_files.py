@@ -106,7 +106,9 @@ def classify_content(head: bytes) -> OwnFileKind | None:
     """
     if _SIGNING_KEY.match(head) or _IDENTITY.match(head) or _ROOT_KEY.match(head):
         return OwnFileKind.IDENTITY
-    return OwnFileKind.LOGIN if _LOGIN.match(head) or head.startswith(_SERVICE_ENVIRONMENT) else None
+    return (
+        OwnFileKind.LOGIN if _LOGIN.match(head) or head.startswith(_SERVICE_ENVIRONMENT) else None
+    )
 
 
 def has_printed_root_key(data: bytes) -> bool:

@@ -205,7 +205,9 @@ class _Layout:
             if self._zones[giver] != self._zones[node_id]:
                 fits = {one for one in fits if self._may_move(one, giver, node_id)}
             if fits:
-                self._move(min(fits, key=lambda one: _rendezvous_score(node_id, one)), giver, node_id)
+                self._move(
+                    min(fits, key=lambda one: _rendezvous_score(node_id, one)), giver, node_id
+                )
                 heapreplace(givers, (load + 1, giver))
             else:
                 heappop(givers)

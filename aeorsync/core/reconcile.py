@@ -134,7 +134,9 @@ def reconcile(
     return _apply_policy(_decide(agreed, local, remote, policy.direction), policy)
 
 
-def reconcile_after_rollback(local: State | None, remote: State | None, policy: Policy) -> Decision:
+def reconcile_after_rollback(
+    local: State | None, remote: State | None, policy: Policy
+) -> Decision:
     """Decide the action for a path whose synced state the server has never seen.
 
     The local state derives from the synced state, so the client uploads it again. It replaces the

@@ -36,7 +36,7 @@ class Span(NamedTuple):
     is_deleted: bool = False  # whether it was deleted, and not replaced at once
 
 
-def surplus(spans: Iterable[Span], now_ms: int, keep_ms: int) -> set[Span]:
+def removable_versions(spans: Iterable[Span], now_ms: int, keep_ms: int) -> set[Span]:
     """Return the replaced versions of a path that can be removed.
 
     ``spans`` holds all its replaced versions. Even the last version expires ``keep_ms`` after it

@@ -115,7 +115,9 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
     @property
     def mode(self) -> int:
         """The permission bits for a copy, as every answer tells them."""
-        return modes.permission_bits(self.content_type, self.executable or self.kind == Kind.DIRECTORY)
+        return modes.permission_bits(
+            self.content_type, self.executable or self.kind == Kind.DIRECTORY
+        )
 
     @property
     def author(self) -> int:

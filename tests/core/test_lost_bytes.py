@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.core.lost_bytes import StorageOwnership, is_garbage, is_lost, determine_ownership
+from aeorsync.core.lost_bytes import StorageOwnership, determine_ownership, is_garbage, is_lost
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aeorsync.core.thinning import DAY_MS, HOUR_MS, Span, surplus
+from aeorsync.core.thinning import DAY_MS, HOUR_MS, Span, removable_versions
 
 MINUTE_MS = 60_000
 KEEP_MS = 30 * DAY_MS
@@ -16,7 +16,7 @@ def saved_every(step_ms: int, since_ms: int) -> set[Span]:
 
 
 def left(spans: set[Span], now_ms: int = NOW, keep_ms: int = KEEP_MS) -> set[Span]:
-    return spans - surplus(spans, now_ms, keep_ms)
+    return spans - removable_versions(spans, now_ms, keep_ms)
 
 
 def test_all_of_the_last_hour_stay() -> None:
@@ -56,7 +56,7 @@ def test_thinning_often_keeps_the_same_as_thinning_once(spans, times) -> None:
     thinned = spans
     for now in sorted(times):
         known = {span for span in thinned if span.replaced <= now}
-        thinned = thinned - surplus(known, now, KEEP_MS)
+        thinned = thinned - removable_versions(known, now, KEEP_MS)
     assert left(thinned) == left(spans)
 
 

@@ -64,7 +64,9 @@ class Query:
         for name, values in self._values.items():
             if name not in known and not IGNORED_PARAMETERS.fullmatch(name):
                 hint = "" if any(values) else "; where it belongs to a path, write its ? as %3F"
-                raise BadRequestError(unknown_name_message("parameter", name, sorted(known)) + hint)
+                raise BadRequestError(
+                    unknown_name_message("parameter", name, sorted(known)) + hint
+                )
 
     def texts(self, name: str) -> list[str]:
         """Return all values of a parameter that may be repeated."""

@@ -43,8 +43,11 @@ from aeorsync.runtime import bridge, private_marker
 from aeorsync.runtime.command_lines import forget_command
 
 LINK: Final = "link"
-"""The exclusion kind of a link that leaves the folder. See also `DISK`, `PRIVATE` and `OwnFileKind`."""
-_KEY_FILES: Final = frozenset({OwnFileKind.IDENTITY.value, OwnFileKind.LOGIN.value, OwnFileKind.CACHE.value})
+"""The exclusion kind of a link that leaves the folder. See also `DISK`, `PRIVATE` and
+`OwnFileKind`."""
+_KEY_FILES: Final = frozenset(
+    {OwnFileKind.IDENTITY.value, OwnFileKind.LOGIN.value, OwnFileKind.CACHE.value}
+)
 RECHECKED: Final = _KEY_FILES | {LINK, PRIVATE}
 """The kinds of exclusions that each pass checks again."""
 _PRIVATE: Final = "is a private folder, so this sync skips it. To sync it here too: {}"
@@ -192,7 +195,11 @@ def find_remote_own_data(
         paths = {name: local.join(folder, name) for name in own_files.MEMBERS}
         change_of = pending.get if is_all else ledger.pending_at
         rows = {name: row for name, path in paths.items() if (row := change_of(path))}
-        own = own_files.classify_folder(rows, partial(_presumed_header, rows)) if len(rows) > 1 else None
+        own = (
+            own_files.classify_folder(rows, partial(_presumed_header, rows))
+            if len(rows) > 1
+            else None
+        )
         if own is not None:
             found[folder] = own.value
             within.add(folder)

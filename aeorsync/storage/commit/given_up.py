@@ -16,7 +16,8 @@ So it replicates and is removed by the same rules as every deletion
 (`cluster.members.tombstones`), garbage collection spares its chunks, and the live tree does not
 contain it. It lies among the forks because nodes older than this feature treat it correctly there:
 a link's filters exclude it if they exclude its path, and clients may still read chunks that it
-shares with files. (Nodes that know only ``given-up`` send ``conflict_resolutions`` over no link with filters.)
+shares with files. (Nodes that know only ``given-up`` send ``conflict_resolutions`` over no link
+with filters.)
 
 The draft writes the tombstone in the commit that resolves the conflict (`storage.commit.draft`).
 A node that gets a resolved conflict from a peer without such a tombstone writes it, too: then an
@@ -30,7 +31,12 @@ from typing import Final, Literal, TypeAlias
 import msgspec
 
 from aeorsync.core.hashing import content_hash
-from aeorsync.core.merge import discarded_versions, is_purged, conflict_resolutions, visible_versions
+from aeorsync.core.merge import (
+    conflict_resolutions,
+    discarded_versions,
+    is_purged,
+    visible_versions,
+)
 from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry
 from aeorsync.storage.commit.arrivals import Arrival, Arrivals, default_arrival

@@ -94,7 +94,9 @@ def _to_keep(draft: Draft, key: bytes, before: Entry, after: Entry) -> list[Vers
     """Return the versions that a change of a path ends, and that this node has to keep."""
     hidden = overruled_now(before, after)
     if key in draft.told:
-        lost = [old for old in replaced_versions(before, after) if _is_lost(draft, key, old, after)]
+        lost = [
+            old for old in replaced_versions(before, after) if _is_lost(draft, key, old, after)
+        ]
         return lost + [old for old in hidden if draft.entry(place_of(key, old) or b"") is None]
     return [
         old

@@ -8,7 +8,13 @@ arrived (`storage.commit.arrivals`).
 
 from collections.abc import Callable, Iterator
 
-from aeorsync.core.merge import discarded_versions, is_same_state, replaced_versions, conflict_resolutions, visible_versions
+from aeorsync.core.merge import (
+    conflict_resolutions,
+    discarded_versions,
+    is_same_state,
+    replaced_versions,
+    visible_versions,
+)
 from aeorsync.core.versions import Entry, Version, covers
 from aeorsync.storage.commit.arrivals import (
     Arrival,

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from aeorsync.core.paths import from_key
 from aeorsync.core.restored import RESTORED
-from aeorsync.core.thinning import Span, surplus
+from aeorsync.core.thinning import Span, removable_versions
 from aeorsync.core.versions import Entry, decode_entry
 from aeorsync.storage.commit.given_up import PastVersion
 from aeorsync.storage.commit.past import parse
@@ -71,7 +71,7 @@ def _surplus(repository: Repository, view: View) -> Iterator[tuple[bytes, Entry]
             Span(one.past.written, one.past.until, one.past.end == "deleted") for one in versions
         ]
         keep_ms = 1000 * repository.keeps_versions_s(from_key(path_key))
-        gone = surplus(set(spans), now_ms, keep_ms)
+        gone = removable_versions(set(spans), now_ms, keep_ms)
         for one, span in zip(versions, spans, strict=True):
             is_of_restore = one.is_replaced_by_restore or one.past.version.base == RESTORED
             if span in gone and not (is_of_restore and now_ms - span.replaced < keep_ms):

@@ -31,7 +31,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.core.lost_bytes import StorageOwnership, is_garbage, is_kept, determine_ownership
+from aeorsync.core.lost_bytes import StorageOwnership, determine_ownership, is_garbage, is_kept
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import WallClock
@@ -101,7 +101,9 @@ class Claim:
 
     def _whose(self, names: Collection[str]) -> StorageOwnership:
         marks = self._marks(names)
-        return determine_ownership(marks, self._known(marks), is_named=bool(marks) or str(self._node) in names)
+        return determine_ownership(
+            marks, self._known(marks), is_named=bool(marks) or str(self._node) in names
+        )
 
     def objection(self) -> str | None:
         """Return why nothing may be removed from the bucket now; None if garbage may go."""

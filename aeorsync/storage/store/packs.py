@@ -247,7 +247,11 @@ class Packs:
     def place(self) -> StorageOwnership:
         """Return whose the folder is: another one is there if its disk is not mounted any more."""
         try:
-            return StorageOwnership.OURS if _identity(self._folder) == self._place else StorageOwnership.FOREIGN
+            return (
+                StorageOwnership.OURS
+                if _identity(self._folder) == self._place
+                else StorageOwnership.FOREIGN
+            )
         except OSError:
             return StorageOwnership.UNKNOWN
 

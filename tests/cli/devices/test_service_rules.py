@@ -118,7 +118,10 @@ def test_a_stored_proxy_stays_only_while_another_server_may_need_it() -> None:
 def test_the_file_with_the_proxy_password_is_never_uploaded() -> None:
     save({"https_proxy": "http://ada:s3cret@proxy"})
     file = service_environment.file()
-    assert own_files.classify_file(file.name, lambda _: file.read_bytes()) is own_files.OwnFileKind.LOGIN
+    assert (
+        own_files.classify_file(file.name, lambda _: file.read_bytes())
+        is own_files.OwnFileKind.LOGIN
+    )
     assert own_files.classify_file(file.name, lambda _: b"MINE=1\n") is None
 
 
