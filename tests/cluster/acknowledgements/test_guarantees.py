@@ -143,7 +143,7 @@ async def test_a_cursor_of_a_feed_that_this_database_never_had_proves_nothing(
     assert await cluster.missing() == [2, 3]
 
 
-async def test_what_a_peer_held_before_it_restarted_has_to_be_said_anew(cluster: Cluster) -> None:
+async def test_restarted_peer_must_acknowledge_again(cluster: Cluster) -> None:
     await cluster.begin(3, 2)
     await cluster.tell(2, seq := await cluster.write())
     await cluster.tell(2, seq - 1, run_id=2)  # an older copy of itself
