@@ -305,7 +305,7 @@ async def test_a_peer_lags_since_the_change_it_lacks_or_at_least_since_this_node
     assert [lag // 1000 for lag in lags] == [60, 0]
 
 
-async def test_how_far_a_peer_is_behind_is_told(
+async def test_replication_lag_of_a_peer_is_reported(
     ours: Repository, third: FakePeer, cluster: Cluster
 ) -> None:
     await cluster.begin(3, 2)
