@@ -89,7 +89,7 @@ async def test_a_peer_that_wakes_us_is_pulled_at_once_though_its_stream_is_silen
         await arrived(ours, "/a")
 
 
-async def test_a_burst_of_news_is_few_cycles_one_at_a_time_and_the_first_waits_for_nothing(
+async def test_burst_of_notifications_runs_few_serial_cycles_and_the_first_starts_immediately(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     at_once: list[int] = [0]
