@@ -119,7 +119,7 @@ async def test_burst_of_notifications_runs_few_serial_cycles_and_the_first_start
     assert max(at_once) == 1
 
 
-async def test_who_waits_for_a_cycle_hears_how_it_went_and_that_is_written_down(
+async def test_waiting_caller_gets_the_cycle_result_and_it_is_recorded(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", b"one")
