@@ -137,7 +137,7 @@ async def test_waiting_caller_gets_the_cycle_result_and_it_is_recorded(
     assert (newest.status, "sorry" in newest.error) == ("failed", True)
 
 
-async def test_who_waits_hears_when_the_peer_cannot_be_reached_or_the_link_is_stopped(
+async def test_waiting_caller_fails_when_the_peer_is_unreachable_or_the_link_stops(
     ours: Repository, peer: FakePeer
 ) -> None:
     peer.down = True
