@@ -155,7 +155,7 @@ async def test_waiting_caller_fails_when_the_peer_is_unreachable_or_the_link_sto
 # Its terms
 
 
-async def test_nothing_is_pulled_in_the_direction_push_and_who_waits_is_told(
+async def test_push_only_link_pulls_nothing_and_fails_the_waiting_caller(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", b"one")
