@@ -218,7 +218,7 @@ async def test_a_record_that_was_not_taken_is_asked_for_again_though_files_wait_
         await until(lambda: 7 in revocations.all())
 
 
-async def test_a_partial_cycle_is_told_and_does_not_hold_up_what_comes_after(
+async def test_partial_cycle_is_reported_and_does_not_block_later_changes(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", b"one")
