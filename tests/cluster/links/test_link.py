@@ -243,7 +243,7 @@ async def test_partial_cycle_is_reported_and_does_not_block_later_changes(
         assert peer.said("/sync/diff")[-1]["node_id"] == 1
 
 
-async def test_another_filter_begins_anew_also_after_a_partial_cycle(
+async def test_changed_filter_restarts_the_listing_even_after_a_partial_cycle(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", b"one")
