@@ -258,7 +258,7 @@ async def test_changed_filter_restarts_the_listing_even_after_a_partial_cycle(
     assert (body.get("cursor"), body["paths"]) == (None, ["/a"])
 
 
-async def test_what_failed_is_asked_for_again_also_while_the_peer_always_has_news(
+async def test_failed_entries_are_retried_while_the_peer_changes_constantly(
     ours: Repository, peer: FakePeer
 ) -> None:
     peer.withheld = {put(peer.repository, "/a", b"held back").content.refs[:32]}
