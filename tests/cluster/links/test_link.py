@@ -270,7 +270,7 @@ async def test_failed_entries_are_retried_while_the_peer_changes_constantly(
             await asyncio.sleep(0.01)
 
 
-async def test_a_file_that_does_not_fit_comes_as_soon_as_there_is_room(
+async def test_file_that_does_not_fit_is_downloaded_once_there_is_free_space(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(link_module, "SPACE_CHECK_S", 0.01)
