@@ -285,7 +285,7 @@ async def test_file_that_does_not_fit_is_downloaded_once_there_is_free_space(
         assert peer.count("/sync/diff") <= asked + 2
 
 
-async def test_a_node_put_back_from_an_older_copy_gets_back_what_it_wrote_since(
+async def test_node_restored_from_a_backup_recovers_its_later_writes(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", b"one")
