@@ -301,7 +301,7 @@ async def test_node_restored_from_a_backup_recovers_its_later_writes(
 # Pauses
 
 
-async def test_a_peer_that_is_down_is_tried_again_and_the_reason_is_told(
+async def test_offline_peer_is_retried_and_the_reason_is_reported(
     ours: Repository, peer: FakePeer
 ) -> None:
     peer.down = True
