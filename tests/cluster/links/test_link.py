@@ -358,7 +358,7 @@ async def test_calls_of_the_peer_shorten_a_pause_to_its_floor_and_not_the_next(
         assert status(link).total_failures <= failures + 1
 
 
-async def test_only_a_person_or_a_good_cycle_makes_pauses_short_again(
+async def test_only_a_user_or_a_successful_cycle_resets_the_backoff(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pauses: list[int] = []
