@@ -424,7 +424,7 @@ async def test_a_peer_that_does_not_take_from_us_is_asked_to_and_then_left_alone
 
 
 @pytest.mark.parametrize("reason", ["same", "filter", "problem"])
-async def test_a_cursor_is_kept_where_there_is_nothing_to_doubt(
+async def test_cursor_is_kept_without_a_tree_mismatch(
     ours: Repository, peer: FakePeer, reason: str
 ) -> None:
     put(peer.repository, "/a", b"one")
