@@ -172,7 +172,7 @@ async def test_who_waits_for_a_push_gets_a_whole_one_or_the_reason(
             await waiting
 
 
-async def test_a_push_that_fails_is_told_tried_again_and_holds_up_no_pull(
+async def test_failed_push_is_reported_and_retried_without_blocking_pulls(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     peer.status["/sync/offer"] = FULL
