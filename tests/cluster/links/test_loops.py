@@ -187,7 +187,7 @@ async def test_failed_push_is_reported_and_retried_without_blocking_pulls(
         await until(lambda: link.peer_state().push_error is None)
 
 
-async def test_news_does_not_shorten_the_pause_after_a_failure(
+async def test_new_changes_do_not_shorten_the_backoff_after_a_failure(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(loops, "BACK_OFF_S", 60)
