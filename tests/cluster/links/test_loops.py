@@ -242,7 +242,7 @@ async def test_invalid_peer_data_is_reported_in_the_link_status(ours: Repository
         assert "nobody asked for" in status(link).last_error
 
 
-async def test_who_waits_for_a_repair_hears_when_the_link_is_lost(
+async def test_caller_waiting_for_a_repair_fails_when_the_link_is_lost(
     ours: Repository, peer: FakePeer
 ) -> None:
     peer.hang.add("/sync/nodes")
