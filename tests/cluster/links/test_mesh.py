@@ -91,7 +91,7 @@ async def test_who_wants_no_mesh_is_not_linked(
         assert third.requests == []
 
 
-async def test_a_link_that_somebody_removed_stays_away_until_somebody_adds_it(
+async def test_link_removed_by_a_user_is_not_recreated_until_a_user_adds_it(
     ours: Repository, third: FakePeer, network: Network
 ) -> None:
     say(ours, 3, addresses=(C,))
