@@ -110,7 +110,7 @@ async def test_a_stranger_at_the_address_of_a_peer_is_told_and_given_nothing(
     assert files(ours) == {}
 
 
-async def test_who_has_no_news_of_a_node_asks_the_others_where_it_is(
+async def test_unknown_address_of_a_node_is_requested_from_other_peers(
     peer: FakePeer, third: FakePeer, network: Network
 ) -> None:
     told = {"items": [{"node_id": 2, "address": NEW}, {"node_id": 3, "address": None}]}
