@@ -132,7 +132,7 @@ async def test_a_clock_that_goes_off_stops_the_data_and_one_that_comes_back_lets
         await arrived(ours, "/a")
 
 
-async def test_a_probe_that_fails_in_the_honeymoon_prolongs_it_and_is_told(
+async def test_failed_probe_extends_the_honeymoon_and_is_reported(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "HONEYMOON_S", 0.1)
