@@ -266,7 +266,7 @@ async def test_the_cycles_of_a_burst_share_a_request_and_those_without_changes_m
     assert told == [("pull", 1)] * 2 or not is_burst
 
 
-async def test_a_peer_that_does_not_want_to_know_is_told_once(
+async def test_peer_without_cycle_reports_is_sent_only_one(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "NOTES_PAUSE_S", 0)
