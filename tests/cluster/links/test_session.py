@@ -329,7 +329,7 @@ async def test_what_the_writer_does_not_bring_is_pulled_once(
         assert third.count("/sync/diff") == 1
 
 
-async def test_what_comes_from_a_node_that_is_not_heard_is_pulled_at_once(
+async def test_change_from_an_indirect_source_is_pulled_immediately(
     peer: FakePeer, third: FakePeer, network: Network
 ) -> None:
     async with meshed(network, 1000):
