@@ -58,7 +58,7 @@ def test_earlier_pushes_hide_neither_the_lag_of_an_active_link_nor_that_it_broke
     assert status.to_peer_state(RECORD).behind_since is None
 
 
-def test_news_that_comes_during_a_cycle_is_not_forgotten_when_it_ends() -> None:
+def test_notification_during_a_cycle_is_not_lost_when_the_cycle_ends() -> None:
     status = active()
     status.note_attempt()
     status.record_remote_change()
