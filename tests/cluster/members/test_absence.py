@@ -229,7 +229,7 @@ async def test_records_of_the_system_stay_deleted_and_nobody_is_asked(node: Retu
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-async def test_a_look_that_is_cut_short_brings_no_deleted_key_back(
+async def test_interrupted_absence_check_does_not_restore_a_deleted_key(
     node: Returning, *, restarts: bool
 ) -> None:
     path = old_key(node)
