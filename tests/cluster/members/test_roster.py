@@ -35,7 +35,7 @@ class Runs:
         return found
 
 
-def test_a_node_may_be_started_anew_as_often_as_it_likes() -> None:
+def test_node_may_restart_any_number_of_times() -> None:
     runs = Runs()
     assert not any(runs.refused(call // 3, after_s=100) for call in range(3, 900))
 
