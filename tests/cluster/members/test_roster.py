@@ -57,7 +57,7 @@ def test_of_two_that_live_the_one_that_was_started_later_is_refused() -> None:
     [(TWIN_S - 1, [], 100), (TWIN_S + 1, [2], SILENT_S + 1)],
     ids=["a little", "for very long"],
 )
-def test_a_call_that_was_held_up_while_its_node_was_started_anew_keeps_nobody_off_for_ever(
+def test_request_delayed_across_a_restart_locks_no_run_out_permanently(
     late_s: float, refused: list[int], silent_s: float
 ) -> None:
     runs = Runs()
