@@ -90,7 +90,7 @@ async def test_who_is_refused_for_good_takes_no_changes_and_who_is_cut_off_does(
     assert "aeorsync leave -D" in (await after(ours, said(kind))).reason
 
 
-async def test_a_removal_holds_for_good_and_the_rest_until_that_node_accepts_this_one(
+async def test_removal_is_permanent_and_other_rejections_last_until_the_peer_accepts(
     ours: Repository,
 ) -> None:
     twin = await after(ours, said(TwinError))
