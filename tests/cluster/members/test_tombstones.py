@@ -72,7 +72,7 @@ async def is_forgotten(cluster: Cluster) -> bool:
     return not any(node.entries() for node in cluster.nodes)
 
 
-async def test_a_grave_goes_when_all_have_acknowledged_it_and_the_roots_stay(
+async def test_tombstone_is_dropped_after_all_acknowledge_it_and_the_roots_are_unchanged(
     cluster: Cluster,
 ) -> None:
     a, b, c = nodes(cluster, 3)
