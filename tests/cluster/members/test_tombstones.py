@@ -87,7 +87,7 @@ async def test_tombstone_is_dropped_after_all_acknowledge_it_and_the_roots_are_u
     assert len({node.repository.head.root for node in cluster.nodes}) == 1
 
 
-async def test_while_a_member_is_away_its_graves_stay_and_its_removal_frees_them(
+async def test_tombstones_are_kept_while_a_member_is_offline_and_dropped_after_its_removal(
     cluster: Cluster,
 ) -> None:
     a, b, away = nodes(cluster, 3)
