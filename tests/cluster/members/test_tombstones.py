@@ -153,7 +153,7 @@ async def test_an_acknowledgement_that_went_ahead_of_what_its_writer_knew_does_n
     assert await is_forgotten(cluster)
 
 
-async def test_a_forgotten_grave_told_again_is_not_taken_back_and_a_live_version_is(
+async def test_resent_dropped_tombstone_is_ignored_but_a_live_version_is_accepted(
     cluster: Cluster,
 ) -> None:
     a, b = nodes(cluster, 2)
