@@ -191,7 +191,7 @@ async def test_a_node_alone_forgets_by_age_whatever_it_lived_through(cluster: Cl
     assert cluster.overclaims() == []
 
 
-async def test_what_the_writer_of_a_grave_had_seen_elsewhere_has_to_be_known_too(
+async def test_tombstone_is_kept_until_all_that_its_writer_had_seen_is_known(
     cluster: Cluster,
 ) -> None:
     a, b, stranger = nodes(cluster, 3)
