@@ -219,7 +219,7 @@ async def test_an_idle_cluster_writes_nothing(cluster: Cluster) -> None:
     assert [node.repository.head for node in cluster.nodes] == heads
 
 
-async def test_one_that_told_more_than_it_knows_takes_it_back(cluster: Cluster) -> None:
+async def test_node_that_published_more_than_it_knows_retracts_it(cluster: Cluster) -> None:
     a, _ = nodes(cluster, 2)
     cluster.write(a, "/a", 1)
     await cluster.settle()
