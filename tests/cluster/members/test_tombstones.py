@@ -231,7 +231,7 @@ async def test_node_that_published_more_than_it_knows_retracts_it(cluster: Clust
     assert told
 
 
-def test_graves_are_looked_at_often_enough_and_not_too_often() -> None:
+def test_tombstone_scan_interval_stays_within_its_limits() -> None:
     assert interval_s(1) == MIN_INTERVAL_S
     assert interval_s(30 * 86400) == MAX_INTERVAL_S
     assert interval_s(24 * 60) == 60
