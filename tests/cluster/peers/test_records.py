@@ -69,7 +69,7 @@ def test_a_refusal_names_what_is_allowed(terms: PeerTerms, told: str) -> None:
         parse_peer_settings(terms, NOW)
 
 
-def test_only_what_differs_is_news() -> None:
+def test_only_differing_fields_count_as_changes() -> None:
     record = LinkRecord(id=1, address="http://b:1", label="b")
     assert changed_fields(record, {"label": "b", "enabled": True, "excludes": ("/a",)}) == {
         "excludes": ("/a",)
