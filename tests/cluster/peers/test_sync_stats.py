@@ -54,7 +54,7 @@ def test_each_way_a_cycle_can_end_is_written_down_and_counted() -> None:
     assert (sums.bytes, sums.files, sums.failures) == (409, 6, 2)
 
 
-def test_what_changed_something_or_failed_is_told_and_nothing_else() -> None:
+def test_only_cycles_that_changed_something_or_failed_become_events() -> None:
     stats = SyncStats(wall=FakeClock())
     heard: list[int] = []
     stats.listen(lambda: heard.append(stats.number))
