@@ -59,7 +59,7 @@ async def handed_over(ours: Repository, holders: Holders) -> tuple[Handover, int
     return handover, looks
 
 
-async def test_it_asks_until_each_file_is_confirmed_and_then_looks_once_more(
+async def test_handover_retries_until_each_file_is_confirmed_and_then_scans_again(
     ours: Repository,
 ) -> None:
     handover, looks = await handed_over(ours, holders := Holders(most=1))
