@@ -112,7 +112,7 @@ async def test_a_node_that_reaches_nobody_lacks_no_file_that_was_deleted_since(i
 
 
 @pytest.mark.parametrize("when", ["before it looks", "as it ends"])
-async def test_a_file_that_comes_without_its_bytes_while_a_node_looks_stays_owed(
+async def test_file_that_arrives_without_content_during_a_scan_stays_owed(
     ours: Repository, monkeypatch: pytest.MonkeyPatch, when: str
 ) -> None:
     placement, set_note, writer = ours.placement, ours.set_note, ours._writer
