@@ -190,7 +190,7 @@ async def test_an_old_version_stays_until_those_have_it_that_keep_the_file(it: S
     assert it.writer.holds(between)
 
 
-async def test_what_one_look_does_not_find_the_next_one_does(
+async def test_next_scan_finds_what_one_scan_left_out(
     it: Story, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def one_by_one(repository: Repository) -> Iterator[dict[Content, bytes]]:
