@@ -271,7 +271,7 @@ async def test_a_node_leaves_only_once_others_have_the_files_of_a_folder_that_lo
     assert leaver.leaving.state.done
 
 
-async def test_old_versions_that_went_to_make_room_are_not_fetched_again(it: Story) -> None:
+async def test_evicted_old_versions_are_not_fetched_again(it: Story) -> None:
     between = await save_twice(it)
     node = it.keepers[0]
     it.run.world.now += 48 * HOUR_MS
