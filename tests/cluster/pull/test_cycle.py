@@ -56,7 +56,7 @@ def test_what_came_before_a_page_that_breaks_is_here_and_not_asked_for_again(
     assert files(ours) == WANTED
 
 
-def test_a_report_counts_files_bytes_and_what_was_no_news_or_refused(
+def test_report_counts_files_bytes_and_skipped_or_rejected_entries(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put_each(theirs, {"/d/a": noise(5000), "/d/b": bytes(50_000)})
