@@ -91,7 +91,7 @@ def test_what_we_hold_already_costs_one_question_and_changes_nothing(
     assert (ours.head.seq, len(peer.requests)) == (seq, 2)
 
 
-def test_concurrent_edits_are_a_conflict_on_both_sides_and_what_is_known_is_no_news(
+def test_concurrent_edits_conflict_on_both_sides_and_known_entries_are_skipped(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(theirs, "/a", b"base")
