@@ -143,7 +143,7 @@ def test_two_files_under_one_dot_are_both_kept(
 # Filters, of which the fake peer knows nothing
 
 
-def test_what_is_excluded_does_not_come_even_if_the_peer_tells_it(
+def test_excluded_paths_are_skipped_even_if_the_peer_sends_them(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put_each(theirs, {"/p/a": b"a", "/p/b.tmp": b"b", "/q/c": b"c"})
