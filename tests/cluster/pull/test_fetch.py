@@ -93,7 +93,7 @@ def test_what_a_moved_file_lost_here_comes_again(
     assert (files(ours), ids_asked(peer)) == ({"/moved": OLD}, [lost])
 
 
-def test_a_peer_that_sent_a_damaged_chunk_is_asked_to_look_at_it(
+def test_peer_that_sent_a_damaged_chunk_is_asked_to_verify_it(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     def damaged_until_looked_at(chunk: StoredChunk) -> bytes:
