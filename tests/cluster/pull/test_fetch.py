@@ -132,7 +132,7 @@ def test_what_does_not_fit_is_not_fetched_and_all_else_is(
     assert files(ours) == small | {"/big": big}
 
 
-def test_of_an_edited_file_only_the_difference_needs_room(
+def test_edited_file_needs_disk_space_only_for_the_difference(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put_large(theirs, "/big", OLD)
