@@ -152,7 +152,7 @@ def test_a_file_of_a_peer_that_does_not_fit_triggers_a_garbage_collection(
     assert ours.store.room.is_pressed
 
 
-def test_what_came_of_a_file_is_let_go_when_others_take_the_room(
+def test_partial_download_is_released_when_other_writes_fill_the_disk(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put_large(theirs, "/big", noise(12 * MIB))
