@@ -216,7 +216,7 @@ def test_an_edit_moves_about_as_many_bytes_as_it_has(
     assert not ours.missing([base for one in wants for bases in one.values() for base in bases])
 
 
-def test_a_peer_that_does_not_say_so_is_told_of_no_base(
+def test_peer_without_delta_support_is_sent_no_delta_bases(
     ours: Repository, theirs: Repository, willing: FakePeer
 ) -> None:
     willing.deltas = None
