@@ -37,7 +37,7 @@ def fed(repository: Repository, claimed: Content, names: list[bytes]) -> FileHas
 
 @pytest.mark.parametrize("most", [0, MIB, 99 * MIB], ids=["no room", "little room", "room"])
 @pytest.mark.parametrize("seed", [None, 1, 2])
-def test_a_file_is_proven_in_whatever_order_it_comes(
+def test_file_is_verified_whatever_the_order_of_its_chunks(
     repository: Repository, monkeypatch: pytest.MonkeyPatch, most: int, seed: int | None
 ) -> None:
     monkeypatch.setattr(file_hashes, "MAX_BUFFERED", most)
