@@ -49,7 +49,7 @@ def test_file_is_verified_whatever_the_order_of_its_chunks(
     assert 0 <= told._held <= most + MAX_CHUNK
 
 
-def test_a_file_of_another_hash_or_without_its_beginning_is_not_proven(
+def test_file_with_a_wrong_hash_or_a_missing_start_is_not_verified(
     repository: Repository,
 ) -> None:
     content, names = content_of(repository, "/big"), ids_of(repository, "/big")
