@@ -38,7 +38,7 @@ def span_of(*kinds: int) -> FeedRange:
         ((FOLDER, LINK, FILE, LINK), {FOLDER}, {FOLDER, FILE}),
     ],
 )
-def test_a_reader_is_told_of_the_end_of_what_it_may_have(
+def test_reader_gets_deletions_for_every_kind_it_may_have(
     kinds: tuple[int, ...], exact: set[int], paged: set[int]
 ) -> None:
     span = span_of(*kinds)
