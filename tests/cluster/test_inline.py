@@ -96,7 +96,7 @@ def test_of_small_files_that_are_here_nothing_is_left_to_do(
     assert not store_inline(ours, [here] * 1000, []).is_all
 
 
-def test_all_that_came_along_is_proven_however_many_there_are(
+def test_all_inline_files_are_verified_however_many_there_are(
     ours: Repository, theirs: Repository
 ) -> None:
     contents = [theirs.store_small(b"%d" % number) for number in range(8 * INLINE_FILE_LIMIT)]
