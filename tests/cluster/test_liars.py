@@ -114,7 +114,7 @@ LIES: dict[str, Item] = {
 
 
 @pytest.mark.parametrize("lie", LIES.values(), ids=LIES)
-def test_a_lie_is_a_problem_and_the_rest_goes_on(
+def test_invalid_entry_is_a_problem_and_the_others_are_applied(
     ours: Repository, theirs: Repository, liar: FakePeer, lie: Item
 ) -> None:
     tell(liar, lie)
