@@ -135,7 +135,7 @@ def test_a_lie_is_none_the_better_for_bytes_that_come_along(
     assert ours.head.root == theirs.head.root
 
 
-def test_what_was_refused_is_asked_for_again_and_taken_once_it_is_sound(
+def test_rejected_entry_is_retried_and_accepted_once_it_is_valid(
     ours: Repository, theirs: Repository, liar: FakePeer
 ) -> None:
     put(theirs, "/late", b"late")
