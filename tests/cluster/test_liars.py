@@ -159,7 +159,7 @@ def test_pages_after_a_partial_one_are_taken_but_the_cursor_stays_before_it(
     assert recorded(ours, liar).cursor.startswith("list:1:")
 
 
-def test_a_key_told_twice_is_joined(ours: Repository, liar: FakePeer) -> None:
+def test_key_sent_twice_is_merged(ours: Repository, liar: FakePeer) -> None:
     first = item(b"twice", text=b"one")
     second = item(b"twice", text=b"two", n=2, incarnation=78)
     for text in (b"one", b"two"):
