@@ -230,7 +230,7 @@ def test_a_large_file_with_a_wrong_content_hash_is_not_applied(
     ],
     ids=["empty", "torn", "does not add up", "too long", "overflows"],
 )
-def test_a_manifest_that_does_not_add_up_spoils_its_own_file_only(
+def test_inconsistent_manifest_fails_only_its_own_file(
     ours: Repository, liar: FakePeer, body: bytes
 ) -> None:
     assert refused(ours, liar, manifest(liar, body, 129))
