@@ -236,7 +236,7 @@ def test_inconsistent_manifest_fails_only_its_own_file(
     assert refused(ours, liar, manifest(liar, body, 129))
 
 
-def test_a_few_pieces_that_make_billions_of_chunks_spoil_their_own_file_only(
+def test_manifest_that_expands_to_billions_of_chunks_fails_only_its_own_file(
     ours: Repository, liar: FakePeer
 ) -> None:
     name, size = piece(liar, b"x"), 1
