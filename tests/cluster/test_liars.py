@@ -333,7 +333,7 @@ def test_a_page_with_too_many_entries_is_refused(
         cycle(ours, liar)
 
 
-def test_a_report_tells_some_problems_fit_for_a_terminal_and_counts_all(
+def test_report_lists_some_problems_safely_for_a_terminal_and_counts_all(
     ours: Repository, liar: FakePeer
 ) -> None:
     tell(liar, item(b"a\x1b[2J\nb\0c"), LIES["a file larger than any"], *[item(kind=9)] * 198)
