@@ -353,7 +353,7 @@ mutated = st.tuples(
 
 @settings(max_examples=50)
 @given(st.lists(st.one_of(entries, mutated), max_size=5), st.binary(max_size=50))
-def test_any_bytes_become_news_and_problems_or_a_refusal_of_the_page(
+def test_arbitrary_bytes_become_entries_and_problems_or_a_rejected_page(
     items: list[Item], part: bytes
 ) -> None:
     with closing(memory_repository()) as repository:
