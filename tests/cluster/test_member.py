@@ -47,7 +47,7 @@ async def test_a_new_sync_interval_holds_for_the_links_that_run(network: Network
         await until(lambda: state(member).sync_status.total_syncs > before + 5)
 
 
-async def test_a_node_with_a_damaged_tree_starts_since_its_peers_can_mend_that(
+async def test_node_with_a_damaged_tree_starts_because_its_peers_can_repair_it(
     network: Network, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def damaged(*_: object, **__: object) -> None:
