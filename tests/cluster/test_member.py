@@ -193,7 +193,7 @@ async def test_a_paused_link_moves_nothing_and_stays_paused_over_a_restart(
             await member.change_peer(99, PeerTerms(enabled=True))
 
 
-async def test_a_resumed_link_pulls_at_once_though_a_person_had_stopped_its_cycle(
+async def test_resumed_link_pulls_immediately_although_a_user_cancelled_its_cycle(
     ours: Repository, peer: FakePeer, network: Network
 ) -> None:
     async with network.member(B) as member:
