@@ -211,7 +211,7 @@ async def test_resumed_link_pulls_immediately_although_a_user_cancelled_its_cycl
 # Links that end
 
 
-async def test_a_removed_peer_is_told_and_forgotten(
+async def test_removed_peer_is_notified_and_forgotten(
     ours: Repository, peer: FakePeer, network: Network
 ) -> None:
     put(peer.repository, "/a", b"one")
