@@ -228,7 +228,7 @@ async def test_removed_peer_is_notified_and_forgotten(
 
 
 @pytest.mark.parametrize("fault", ["down", "hangs", "refuses"])
-async def test_a_peer_that_cannot_be_told_does_not_keep_the_link(
+async def test_link_is_removed_even_if_the_peer_cannot_be_notified(
     peer: FakePeer, network: Network, monkeypatch: pytest.MonkeyPatch, fault: str
 ) -> None:
     monkeypatch.setattr(registry, "LEAVE_S", 0.05)
