@@ -244,7 +244,7 @@ async def test_link_is_removed_even_if_the_peer_cannot_be_notified(
         assert removal.reason
 
 
-async def test_who_is_left_forgets_the_link_and_tells_nobody(
+async def test_notified_peer_removes_its_link_without_notifying_anyone(
     ours: Repository, peer: FakePeer, network: Network
 ) -> None:
     async with network.member(B) as member:
