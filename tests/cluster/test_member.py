@@ -256,7 +256,7 @@ async def test_notified_peer_removes_its_link_without_notifying_anyone(
 # Triggers
 
 
-async def test_a_trigger_pulls_from_every_active_peer_and_tells_how_it_went(
+async def test_trigger_pulls_from_every_active_peer_and_reports_the_results(
     ours: Repository, peer: FakePeer, third: FakePeer, network: Network
 ) -> None:
     async with network.member(B, C) as member:
