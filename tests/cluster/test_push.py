@@ -203,7 +203,7 @@ def test_the_record_comes_last_and_a_broken_push_resumes_without_sending_a_chunk
     assert peer.count("/sync/offer/chunks") == 4
 
 
-def test_a_peer_put_back_to_an_older_copy_gets_everything_again(
+def test_peer_restored_from_a_backup_gets_everything_again(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(ours, "/a", b"one")
