@@ -213,7 +213,7 @@ def test_peer_restored_from_a_backup_gets_everything_again(
         assert (pushed(ours, peer).changed, files(peer.repository)) == (1, {"/a": b"one"})
 
 
-def test_a_peer_put_back_to_a_copy_as_old_as_its_receipt_gets_its_own_files_again(
+def test_peer_restored_to_the_state_of_its_receipt_gets_its_own_files_again(
     ours: Repository, peer: FakePeer, tmp_path: Path
 ) -> None:
     put(ours, "/a", b"one")
