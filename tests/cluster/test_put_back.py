@@ -57,7 +57,7 @@ def conflicts(host: Host) -> set[str]:
 
 
 @pytest.mark.parametrize("seed", range(2))
-async def test_a_node_that_was_put_back_loses_only_what_it_had_told_nobody(
+async def test_restored_node_loses_only_its_unreplicated_writes(
     tmp_path: Path, seed: int
 ) -> None:
     source = random.Random(seed)
