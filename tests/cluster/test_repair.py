@@ -75,7 +75,7 @@ def test_what_only_we_have_is_kept_and_the_peer_is_asked_to_fetch_it(
     assert peer.said("/sync/wake") == [{"node_id": 1, "repair": True}]
 
 
-def test_edits_on_both_sides_become_a_conflict_though_the_peer_cannot_be_told(
+def test_edits_on_both_sides_conflict_although_the_peer_cannot_be_notified(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(theirs, "/theirs", b"t")
