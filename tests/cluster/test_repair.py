@@ -224,7 +224,7 @@ def test_a_lie_about_a_tree_ends_the_repair_and_nothing_is_stored(
     assert files(ours) == {}
 
 
-def test_a_bad_entry_in_a_sound_tree_is_a_problem_and_the_rest_is_taken(
+def test_invalid_entry_in_a_valid_tree_is_a_problem_and_the_rest_is_applied(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(theirs, "/good", b"good")
