@@ -132,7 +132,7 @@ def test_what_has_not_come_yet_is_no_damage_and_what_was_here_and_is_not_is(
     assert verify(ours).findings == []
 
 
-def test_a_peer_without_it_is_passed_over_and_a_liar_is_not_believed(
+def test_peer_without_the_tree_is_skipped_and_invalid_tree_nodes_are_rejected(
     ours: Repository, theirs: Repository, peer: FakePeer, third: FakePeer, root: bytes
 ) -> None:
     liar, down = FakePeer(theirs, node=lambda body: body + b"\0"), FakePeer(theirs, down=True)
