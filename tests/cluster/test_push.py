@@ -291,7 +291,9 @@ LIES = {
 
 
 @pytest.mark.parametrize("lie", LIES)
-def test_invalid_response_from_the_receiver_ends_the_push(ours: Repository, peer: FakePeer, lie: str) -> None:
+def test_invalid_response_from_the_receiver_ends_the_push(
+    ours: Repository, peer: FakePeer, lie: str
+) -> None:
     put(ours, "/a", b"one")
     peer.reply = lambda reply: replace(reply, **LIES[lie])
     with pytest.raises((UnavailableError, BadRequestError)):

@@ -57,9 +57,7 @@ def conflicts(host: Host) -> set[str]:
 
 
 @pytest.mark.parametrize("seed", range(2))
-async def test_restored_node_loses_only_its_unreplicated_writes(
-    tmp_path: Path, seed: int
-) -> None:
+async def test_restored_node_loses_only_its_unreplicated_writes(tmp_path: Path, seed: int) -> None:
     source = random.Random(seed)
     async with (
         Host(tmp_path / "a", 1) as a,

@@ -143,7 +143,7 @@ def test_peer_without_the_tree_is_skipped_and_invalid_tree_nodes_are_rejected(
 
 
 @pytest.mark.parametrize("is_linked", [True, False], ids=["a peer is down", "there is no peer"])
-async def test_it_is_done_in_the_background_once_somebody_can_help(
+async def test_trees_are_fetched_in_the_background_once_a_peer_has_them(
     ours: Repository,
     peer: FakePeer,
     root: bytes,

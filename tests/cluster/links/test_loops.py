@@ -230,7 +230,9 @@ async def test_a_repair_runs_when_a_peer_asks_and_does_not_ask_back(
         assert (link.repairs.report.is_ahead, link.repairs.report.asked_peer) == (True, False)
 
 
-async def test_invalid_peer_data_is_reported_in_the_link_status(ours: Repository, peer: FakePeer) -> None:
+async def test_invalid_peer_data_is_reported_in_the_link_status(
+    ours: Repository, peer: FakePeer
+) -> None:
     put(peer.repository, "/a", b"a")
     async with linked(ours, peer) as link:
         await settled(link, peer)
