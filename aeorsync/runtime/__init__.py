@@ -1,1 +1,1 @@
-"""Wraps what the operating system offers: clock, disk, threads, tasks, log."""
+"""Wrappers for operating system services: clock, disk, threads, tasks and logging."""

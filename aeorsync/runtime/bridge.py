@@ -1,9 +1,9 @@
 """Calls blocking code from the event loop, in a thread of `runtime.concurrency.threads`.
 
-*Cancelling waits*: a call that runs in a thread cannot be stopped, so a cancelled caller waits
-until the thread is done. Otherwise a closed request could still be writing when the next request
-or the shutdown relies on being alone. Long-running code calls `wait_for_end` now and then, which
-ends it when its caller was cancelled.
+*Cancellation waits for the thread*: a running call cannot be interrupted, so a cancelled caller
+waits until the call returns. Otherwise a closed request could still be writing when the next
+request or the shutdown assumes exclusive access. Long-running code calls `raise_if_cancelled`
+periodically to stop early.
 """
 
 import asyncio
@@ -35,9 +35,9 @@ _caller: contextvars.ContextVar[_Caller | None] = contextvars.ContextVar("caller
 
 
 def wait_for_end() -> None:
-    """End the current call if its caller was cancelled; for points where long work can stop.
+    """Raise `CancelledError` if the caller of this blocking call was cancelled.
 
-    Raises `CancelledError` if the caller was cancelled.
+    Call this function at points where long-running work can safely stop.
     """
     caller = _caller.get()
     if caller is not None and caller.has_left:
@@ -45,10 +45,10 @@ def wait_for_end() -> None:
 
 
 async def run(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Call blocking code in a thread and return what it returns.
+    """Call blocking code in a thread and return its result.
 
-    When the caller is cancelled, a call that has not begun is never made, and one that has begun
-    is waited for.
+    If the caller is cancelled, a call that has not started is skipped, and a running call is
+    awaited.
     """
     caller, context = _Caller(), contextvars.copy_context()
     context.run(_caller.set, caller)
@@ -69,9 +69,9 @@ def begin(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> Future
 
 
 async def run_surely(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Do as `run`, but call the code even if the caller is cancelled before it begins.
+    """Like `run`, but make the call even if the caller is cancelled before it starts.
 
-    That is for closing: a file that stayed open for writing would pass for one in use.
+    Use this function to close resources: a file left open for writing would appear to be in use.
     """
     return await await_result(begin(function, *args, **kwargs))
 
@@ -91,7 +91,7 @@ def _finished(function: Callable[..., T], args: Sequence[object], named: dict[st
     try:
         return function(*args, **named)
     except StopIteration as error:
-        # No asyncio future can carry it: the caller would wait for ever.
+        # An asyncio future cannot carry StopIteration, so the caller would wait forever.
         message = "blocking code raised StopIteration"
         raise RuntimeError(message) from error
 
@@ -114,7 +114,8 @@ async def _result(future: Future[T], on_cancel: Callable[[], object] | None) -> 
 
 
 async def _until_done(waiter: asyncio.Future[T]) -> None:
-    # The scope holds back further cancelling by anyio, which would spin; the loop, by asyncio.
+    # The scope blocks repeated cancellation by anyio, which would cause a busy loop. The loop
+    # absorbs cancellation by asyncio.
     with anyio.CancelScope(shield=True):
         while not waiter.done():
             try:
@@ -122,4 +123,4 @@ async def _until_done(waiter: asyncio.Future[T]) -> None:
             except asyncio.CancelledError:
                 continue
     if not waiter.cancelled():
-        waiter.exception()  # seen: the event loop need not complain about it
+        waiter.exception()  # mark as retrieved, so that asyncio does not log it

@@ -1,4 +1,4 @@
-"""Reads the clocks of this machine, which no other module does, and formats exact times."""
+"""Reads the system clocks and formats exact times. No other module reads a clock."""
 
 import time
 from datetime import UTC, datetime, timedelta
@@ -12,29 +12,29 @@ def exact_time(ms: int) -> str:
 
 
 class WallClock(Protocol):
-    """Tells the time; tests use an implementation that stands still."""
+    """A source of the current time. Tests use a frozen implementation."""
 
     def now_ms(self) -> int:
-        """Return milliseconds since the Unix epoch; may go back."""
+        """Return milliseconds since the Unix epoch. The value may decrease."""
 
     def now_ns(self) -> int:
-        """Return nanoseconds since the Unix epoch; may go back."""
+        """Return nanoseconds since the Unix epoch. The value may decrease."""
 
     def monotonic(self) -> float:
-        """Return seconds since some moment; never goes back."""
+        """Return seconds since an arbitrary point. The value never decreases."""
 
 
 class SystemClock:
     """The clock of this machine."""
 
     def now_ms(self) -> int:
-        """Return milliseconds since the Unix epoch; may go back."""
+        """Return milliseconds since the Unix epoch. The value may decrease."""
         return time.time_ns() // 1_000_000
 
     def now_ns(self) -> int:
-        """Return nanoseconds since the Unix epoch; may go back."""
+        """Return nanoseconds since the Unix epoch. The value may decrease."""
         return time.time_ns()
 
     def monotonic(self) -> float:
-        """Return seconds since some moment; never goes back."""
+        """Return seconds since an arbitrary point. The value never decreases."""
         return time.monotonic()

@@ -1,12 +1,12 @@
-"""Compresses chunks, by themselves or as deltas against similar ones; safe from any thread.
+"""Compresses chunks, individually or as deltas against similar chunks. Thread-safe.
 
-Of a long chunk a sample is compressed first, because most large files are compressed already, and
-trying every chunk of them would cost more than hashing. Trying a short one costs no more than its
-sample.
+For a large chunk, a sample is compressed first. Most large files are already compressed, and
+trying every chunk in full would cost more than hashing. Trying a small chunk costs no more than
+sampling it.
 
-A delta is a zstd frame with the *base* as its dictionary: parts of the chunk that are in the base
-take only a few bytes. zstd's fastest strategy is used, so making a delta costs about as much as
-reading and hashing, and less when the base does not help.
+A delta is a zstd frame with the *base* as its dictionary: parts of the chunk that occur in the
+base take only a few bytes. zstd's fastest strategy is used, so making a delta costs about as much
+as reading and hashing, and less when the base does not help.
 """
 
 from collections.abc import Callable
@@ -22,9 +22,9 @@ T = TypeVar("T")
 _LEVEL = 1
 _SAMPLE = 4096
 _SAMPLED = 64 * 1024
-"""Only chunks of more bytes are sampled."""
+"""Only chunks larger than this number of bytes are sampled."""
 _MIN_SIZE = 128
-"""Chunks of fewer bytes are not compressed: the frame costs more than it saves."""
+"""Smaller chunks are not compressed, because the frame overhead exceeds the savings."""
 
 
 _PARAMETERS: Final = zstandard.ZstdCompressionParameters(
@@ -41,10 +41,10 @@ _PARAMETERS: Final = zstandard.ZstdCompressionParameters(
 
 
 class _Tools(Generic[T]):
-    """A pool of objects, each of which is lent to one thread at a time.
+    """A pool of objects, each used by one thread at a time.
 
-    It grows to the number that were in use at once. With one compressor for each of sixteen
-    threads, each would take a MiB, although only one or two are working.
+    The pool grows to the peak number in concurrent use. A compressor per thread would take a MiB
+    for each of sixteen threads, although only one or two are active.
     """
 
     def __init__(self, make: Callable[[], T]) -> None:
@@ -52,14 +52,14 @@ class _Tools(Generic[T]):
         self._idle: list[T] = []
 
     def lend(self) -> T:
-        """Lend out one object."""
+        """Return an idle object, or create one."""
         try:
             return self._idle.pop()
         except IndexError:
             return self._make()
 
     def take_back(self, tool: T) -> None:
-        """Take back an object that was lent out."""
+        """Return an object to the pool."""
         self._idle.append(tool)
 
 
@@ -86,11 +86,11 @@ def compress(plain: bytes | memoryview) -> bytes | None:
 
 
 def decompress(squeezed: bytes | memoryview, size: int) -> bytes:
-    """Return the ``size`` bytes in a zstd frame.
+    """Decompress a zstd frame that contains ``size`` bytes.
 
-    Never uses more memory than the largest chunk, whatever the frame claims.
+    Memory use never exceeds the maximum chunk size, whatever the frame declares.
 
-    Raises `CorruptError` if the frame is damaged, or holds another number of bytes.
+    Raises `CorruptError` if the frame is damaged or has a different size.
     """
     try:
         stated = zstandard.frame_content_size(squeezed)
@@ -115,12 +115,13 @@ def make_delta(plain: bytes | memoryview, base: bytes) -> bytes:
 
 
 def apply_delta(delta: bytes | memoryview, base: bytes, size: int) -> bytes:
-    """Return the chunk that a delta makes from its base.
+    """Reconstruct a chunk from a delta and its base.
 
-    Never uses more memory than the largest chunk, whatever the delta claims.
+    The delta may come from an untrusted sender. Memory use never exceeds the maximum chunk size,
+    whatever the delta declares.
 
-    It may come from an untrusted sender. Another base than that given to `make_delta` gives other
-    bytes, or a `CorruptError`; so does a delta that cannot be read, or states another ``size``.
+    A base other than the one passed to `make_delta` produces wrong bytes or a `CorruptError`. A
+    delta that is unreadable or declares a different ``size`` raises `CorruptError`.
     """
     try:
         stated = zstandard.frame_content_size(delta)

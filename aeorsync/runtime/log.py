@@ -1,10 +1,10 @@
-"""Sets up logging for the process: one line per event on stderr, for people or as JSON.
+"""Configures process logging: one line per event on stderr, as text or JSON.
 
     log = get_logger(__name__)
     log.info("cycle done", peer=peer, fetched=12)
 
-Events of the standard library's loggers, such as uvicorn's, are written in the same way. Every
-value passes through ``runtime.redact``, so no secret and no control character reaches a log.
+Events from standard library loggers, such as uvicorn's, use the same format. Every value passes
+through ``runtime.redact``, so secrets and control characters never reach a log.
 """
 
 import logging
@@ -120,7 +120,7 @@ def _redacted(
 def _indented(
     _logger: object, _method: str, event: MutableMapping[str, Any]
 ) -> MutableMapping[str, Any]:
-    """Indent a traceback, so that no message inside it can pass for a line of the log."""
+    """Indent a traceback, so that text inside it cannot be mistaken for a log line."""
     if isinstance(event.get("exception"), str):
         event["exception"] = "    " + event["exception"].replace("\n", "\n    ")
     return event

@@ -1,7 +1,7 @@
-"""Gathers the rest of a long body whose length is known.
+"""Buffers the remainder of a large request body of known length.
 
-It needs no parser, and is passed on `GATHERED` bytes at a time, because each piece costs its
-receivers much more than a read.
+The remainder needs no parsing. It is delivered in blocks of `GATHERED` bytes, because handling a
+block costs the receivers much more than a socket read.
 """
 
 from contextlib import AbstractContextManager
@@ -11,63 +11,63 @@ from aeorsync.wire.limits import MIB
 
 GATHERED: Final = MIB
 GATHER_S: Final = 0.05
-"""Seconds after which the bytes that have been gathered by then are passed on."""
+"""Seconds after which a partly filled buffer is delivered."""
 
 
 class Lender(Protocol):
-    """Memory of the request that a body belongs to."""
+    """The memory budget of the request that a body belongs to."""
 
     @property
     def should_save(self) -> bool:
-        """Whether memory is short, so that only what is needed should be taken."""
+        """Whether memory is low, so that only the necessary amount should be reserved."""
 
     def try_take(self, size: int) -> bool:
-        """Take bytes; returns False if not enough are left."""
+        """Reserve ``size`` bytes. Return False if the budget is insufficient."""
 
     def give(self, size: int) -> None:
-        """Give bytes back."""
+        """Release ``size`` reserved bytes."""
 
 
 class Lending(Protocol):
-    """Tells the server whose memory the body of a request may take."""
+    """Tells the server which memory budget to charge for a request body."""
 
     def __call__(self, lender: Lender) -> AbstractContextManager[None]:
-        """Let the body take memory from ``lender`` in this block."""
+        """Charge the body's memory to ``lender`` within this block."""
 
 
 EXTENSION: Final = "aeorsync.lending"
-"""Where a server of ours puts a `Lending` into ``scope["extensions"]``."""
+"""The key in ``scope["extensions"]`` under which the aeorsync server stores a `Lending`."""
 
 
 class LongBody:
-    """What is to come of one body."""
+    """The receive buffer for the remainder of one request body."""
 
     def __init__(self, left: int, most: int = GATHERED) -> None:
-        """Begin with a body of which ``left`` bytes are to come, ``most`` gathered at a time."""
+        """Expect ``left`` more bytes, and buffer up to ``buffer_size`` bytes at a time."""
         self.left = left  # bytes that have not arrived
         self.gather(most)
 
     @property
     def room(self) -> memoryview:
-        """Where to put the next bytes."""
+        """The free part of the buffer, which receives the next bytes."""
         return self._buffer[self._size : self._size + self.left]
 
     @property
     def is_due(self) -> bool:
-        """Whether the gathered bytes have to be taken before more can be read."""
+        """Whether the buffer must be drained before more bytes can be read."""
         return not self.left or self._size == len(self._buffer)
 
     def gather(self, most: int) -> None:
-        """Gather so many bytes at a time from now on; those that were gathered must be taken."""
+        """Replace the buffer with one of the given size. Drain the old buffer first."""
         self._buffer = memoryview(bytearray(most))
         self._size = 0
 
     def note(self, size: int) -> None:
-        """Count the bytes that were put into `room`."""
+        """Record that ``size`` bytes were written to the free part of the buffer."""
         self._size += size
         self.left -= size
 
     def take(self) -> bytes:
-        """Return the gathered bytes, and begin anew."""
+        """Return the buffered bytes and empty the buffer."""
         size, self._size = self._size, 0
         return bytes(self._buffer[:size])

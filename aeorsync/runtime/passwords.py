@@ -1,7 +1,7 @@
-"""Hashes passwords of people slowly, so that who reads the hash cannot try many (Argon2id).
+"""Hashes user passwords with Argon2id, which makes guessing from a leaked hash slow.
 
-One hash takes 64 MiB and about 0.1 s, so callers run few at a time. Blocking; safe from any
-thread.
+One hash takes 64 MiB and about 0.1 s, so callers limit concurrency. The functions are blocking and
+thread-safe.
 """
 
 import unicodedata
@@ -18,7 +18,7 @@ def hash_password(password: str) -> str:
 
 
 def is_password(password: str, stored: str) -> bool:
-    """Whether a password is the one that a hash was made of."""
+    """Whether a password matches a stored hash."""
     try:
         return argon2id.verify(stored.encode(), _bytes(password))
     except (InvalidkeyError, ValueError):
@@ -26,5 +26,5 @@ def is_password(password: str, stored: str) -> bool:
 
 
 def _bytes(password: str) -> bytes:
-    # Systems compose letters differently.
+    # Operating systems use different Unicode normalization forms.
     return unicodedata.normalize("NFC", password).encode(errors="replace")

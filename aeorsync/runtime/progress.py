@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 Progress: TypeAlias = Callable[[str, int, int], None]
-"""Called with what is being done, how much is done, and the total; 0 when that is not known."""
+"""A callback that receives the activity, the amount completed and the total (0 if unknown)."""
 
 
 def quiet(_what: str, _done: int, _all: int) -> None:

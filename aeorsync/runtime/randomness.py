@@ -1,8 +1,8 @@
-"""Draws random numbers; no other module does.
+"""Generates random values. No other module does.
 
-All of them come from the operating system's secure source, even where guessing them would do no
-harm, so no caller has to decide which kind is good enough. A simulation replaces the source, and
-then controls everything that is random.
+All values come from the operating system's secure source, even where predictability would be
+harmless, so callers never have to choose a generator. A simulation replaces the source to control
+all randomness.
 """
 
 import random
@@ -29,7 +29,7 @@ def below(limit: int) -> int:
 
 
 def nonzero(count: int) -> int:
-    """Return a random number of ``count`` bits that is not 0: a name for something."""
+    """Return a nonzero random number of ``count`` bits, for use as an identifier."""
     return below((1 << count) - 1) + 1
 
 
@@ -39,7 +39,7 @@ def bits(count: int) -> int:
 
 
 def fraction() -> float:
-    """Return a random number from 0 to 1, without 1 itself."""
+    """Return a random number in the range [0, 1)."""
     return _source.random()
 
 
@@ -50,7 +50,7 @@ def uuid() -> UUID:
 
 @contextmanager
 def drawn_from(source: random.Random) -> Iterator[None]:
-    """Draw from another source, in the whole process; for simulations only."""
+    """Replace the random source for the whole process. For simulations only."""
     global _source  # noqa: PLW0603  # replaces the source for all callers
     before, _source = _source, source
     try:

@@ -1,9 +1,8 @@
-"""Makes text safe to show or log: masks secrets, and escapes what would act on a terminal.
+"""Makes text safe to display or log by masking secrets and escaping control codes.
 
-Logs contain text from peers, paths and callers. Characters that are not printable (control
-characters, escape sequences, bidirectional and zero-width marks, lone surrogates) are written as
-escapes, so an event stays on one line and cannot look like another text. Pure; safe from any
-thread.
+Logs contain text from peers, paths and callers. Unprintable characters (control characters, escape
+sequences, bidirectional and zero-width marks, lone surrogates) are escaped, so an event stays on
+one line and cannot imitate other text. The functions are pure and thread-safe.
 """
 
 import re
@@ -39,9 +38,10 @@ _SECRET: Final = re.compile(
     r"""(aeor_[kr]_|(?:basic|bearer)\s+|[?&;#](?:api_key|join_token|refresh_token|sign-in|token)=)[^\s&;"'<>]+""",
     re.IGNORECASE,
 )
-# The address of a public link: who knows it, is in. Its beginning tells its owner which it is.
+# The URL of a public link grants access. The first characters stay visible so that the owner can
+# identify the link.
 _PUBLIC_LINK: Final = re.compile(r"(/s/[0-9A-Za-z]{4})[0-9A-Za-z]{18}(?![0-9A-Za-z])")
-# A JWT wherever it stands; its first part is always base64 of '{"'.
+# Matches a JWT anywhere. Its first part always starts with the base64 encoding of '{"'.
 _JWT: Final = re.compile(r"eyJ[\w-]+\.[\w-]+\.[\w-]*")
 
 
@@ -53,12 +53,12 @@ def redact(text: str) -> str:
 
 
 def shown_key(key: bytes) -> str:
-    """Return a key of the tree as a path for people, whatever bytes it holds."""
+    """Format a tree key as a printable path, whatever bytes the key contains."""
     return redact("/" + key[:_KEY_MAX].decode("utf-8", "replace").replace("\0", "/"))
 
 
 def _masked(found: re.Match[str]) -> str:
-    # A function, since `sub` prepares a template with a group anew for each text.
+    # A function is used because `sub` would parse a template with a group again on each call.
     return f"{found[1]}{MASK}"
 
 

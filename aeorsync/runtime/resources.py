@@ -1,7 +1,7 @@
-"""Sets what this process may use, and how it allocates memory and collects garbage.
+"""Configures the process's resource limits, memory allocator and garbage collector.
 
-A service, a container or an administrator may have set narrower limits, or forbidden to change
-them. Then the process goes on with what it has.
+A service manager, container or administrator may have set lower limits or forbidden changes. The
+process then continues with the existing limits.
 """
 
 import ctypes
@@ -15,10 +15,10 @@ _M_ARENA_MAX: Final = -8
 _M_MMAP_THRESHOLD: Final = -3
 _M_TRIM_THRESHOLD: Final = -1
 ARENAS: Final = 2
-"""Heaps that the threads share: as many as threads run C code at once on a small machine. By
-default each thread gets a heap of its own, up to eight for each processor. Memory that databases
-and compressors free in one heap cannot be used in another: with 16 threads this came to 76 MiB in
-half an hour of mixed load."""
+"""The number of malloc arenas that threads share. It matches the number of threads that run C code
+concurrently on a small machine. By default each thread gets its own arena, up to eight per
+processor. Memory that databases and compressors free in one arena cannot be reused in another.
+With 16 threads, that wasted 76 MiB in half an hour of mixed load."""
 
 LARGEST: Final = 8 << 20
 """Largest allocation in bytes that comes from a heap; larger ones come from the system."""
@@ -26,9 +26,9 @@ SPARE: Final = 32 << 20
 """Free bytes that each heap may keep instead of returning them to the system."""
 
 THRESHOLDS: Final = (20_000, 20, 50)
-"""Arguments of `gc.set_threshold`: the net number of new objects that starts a search of the
-youngest generation, and the searches of each generation before one of the next. An object takes a
-few hundred bytes, so at most some MiB of garbage wait."""
+"""Arguments of `gc.set_threshold`: the net number of new objects that triggers a collection of the
+youngest generation, then the number of collections of each generation before the next older one is
+collected. An object takes a few hundred bytes, so at most a few MiB of garbage accumulate."""
 
 
 def share_arenas() -> bool:
@@ -40,12 +40,12 @@ def share_arenas() -> bool:
 
 
 def search_seldom() -> None:
-    """Search for garbage in reference cycles less often, and never among the present objects.
+    """Run the cyclic garbage collector less often, and exclude all existing objects.
 
-    Call this again after creating more objects that stay for good. Reference counting frees almost
-    all objects; only cycles need a search, which visits every object. With the default thresholds,
-    a commit of thousands of files started a search every few files, which took a tenth to a fifth
-    of all processor time. Imported modules are never garbage.
+    Call this function again after creating more permanent objects. Reference counting frees almost
+    all objects. Only cycles need a collection, which visits every object. With the default
+    thresholds, a commit of thousands of files triggered a collection every few files, which took
+    10 to 20 % of all CPU time. Imported modules are never garbage.
     """
     gc.freeze()
     gc.set_threshold(*THRESHOLDS)
@@ -63,12 +63,12 @@ def keep_spare() -> bool:
 
 
 def give_back(*, also_old: bool = False) -> None:
-    """Free all garbage in reference cycles, and return free memory to the system.
+    """Collect all cyclic garbage, and return free memory to the system.
 
-    Each event stream that breaks off leaves a cycle of a hundred objects. They are in the oldest
-    generation by then, where `search_seldom` would keep them for hours. No other Python code runs
-    meanwhile: 10 ms for 60 000 objects. ``also_old`` searches among those, too, that were
-    meant to stay for good.
+    Each interrupted event stream leaves a cycle of a hundred objects. By then they are in the
+    oldest generation, where `reduce_gc_frequency` would retain them for hours. The collection
+    blocks all other Python code, for 10 ms per 60,000 objects. ``also_old`` includes the objects
+    that were frozen as permanent.
     """
     if also_old:
         gc.unfreeze()
@@ -79,14 +79,14 @@ def give_back(*, also_old: bool = False) -> None:
 
 
 def raise_limit(kind: int) -> None:
-    """Allow this process as much of a resource as the system lets it have."""
+    """Raise the soft limit of a resource to its hard limit."""
     with suppress(OSError, ValueError):
         most = resource.getrlimit(kind)[1]
         resource.setrlimit(kind, (most, most))
 
 
 def lower_limit(kind: int, most: int) -> None:
-    """Allow this process at most so much of a resource, for good."""
+    """Permanently lower the limit of a resource to at most ``maximum``."""
     with suppress(OSError, ValueError):
         hard = resource.getrlimit(kind)[1]
         if hard != resource.RLIM_INFINITY:

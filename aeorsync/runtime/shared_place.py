@@ -1,4 +1,4 @@
-"""Says where a shared store is; settings know it without the libraries that open it."""
+"""The location of a shared store, importable without the store's client libraries."""
 
 from pathlib import Path
 
@@ -6,21 +6,21 @@ import msgspec
 
 
 class SharedPlace(msgspec.Struct, frozen=True):
-    """Where several processes keep the data of one node."""
+    """The database and bucket in which several processes store one node's data."""
 
-    postgres: str  # connection string of the database; it has no password
+    postgres: str  # database connection string, without a password
     endpoint: str
     bucket: str
-    prefix: str = ""  # folder in the bucket; empty for the whole
-    # File with the keys of the bucket; None for those in the environment.
+    prefix: str = ""  # folder in the bucket, or empty for the whole bucket
+    # File with the bucket's access keys, or None to use the keys in the environment.
     credentials: Path | None = None
-    is_machine: bool = False  # whether the virtual machine may be asked for keys instead
-    # URL at which the other processes reach this one; None if it can be guessed.
+    is_machine: bool = False  # whether to allow the virtual machine's credentials instead
+    # URL at which the other processes reach this process, or None to infer it.
     own_url: str | None = None
     region: str = "us-east-1"
-    # Whether the name of the bucket is a part of the host's, and not of the path.
+    # Whether the bucket name is part of the host name instead of the path.
     is_in_host: bool = False
-    # Id and secret of the key in the environment; None without one. Not in the `repr`.
+    # Access key ID and secret from the environment, if any. Omitted from the `repr`.
     keys: tuple[str, str] | None = None
 
     def __repr__(self) -> str:

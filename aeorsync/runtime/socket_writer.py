@@ -1,12 +1,13 @@
-"""Lets a thread write to a client's socket, past the event loop.
+"""Lets a worker thread write directly to a client's socket, bypassing the event loop.
 
-Bytes that were just read and hashed are in the cache of that thread's processor, and the system
-takes them from there. Through the event loop they were copied once more, loaded by another
-processor, and passed between threads once per MiB: twice the processor time for a long file.
+Bytes that were just read and hashed are still in that thread's CPU cache, and the kernel copies
+them from there. Sending them through the event loop required another copy, a load by another CPU
+and a thread handoff per MiB, which doubled the CPU time for a large file.
 
-Bytes that need no check here are not read at all: the system sends them from its cache.
+Bytes that need no verification here are not read at all: the kernel sends them from its cache.
 
-Writing never blocks. Bytes that the socket does not take at once are left for the event loop.
+Writing never blocks. Bytes that the socket does not accept immediately are left for the event
+loop.
 """
 
 import os
@@ -23,10 +24,10 @@ _MORE: Final = getattr(socket, "MSG_MORE", 0)
 
 
 class ByteSink(Protocol):
-    """Takes bytes, in order, until it has enough."""
+    """Accepts bytes in order until it is full."""
 
     def take(self, data: Buffer) -> bool:
-        """Take all of ``data``; returns whether the sink wants more."""
+        """Accept all of ``data``, and return whether the sink can accept more."""
 
 
 class SocketWriter:
@@ -38,10 +39,10 @@ class SocketWriter:
         It must be non-blocking, and no data may wait to be sent on it. Raises `OSError` if this
         process has too many files open.
         """
-        # A copy: if the connection is closed meanwhile, its number may soon be another file's.
+        # Duplicate the descriptor: if the connection closes, its number may be reused.
         self._socket = socket.socket(fileno=os.dup(descriptor))
-        self.sent = 0  # bytes that the socket took
-        # Bytes that the socket did not take; they have to be sent before any others.
+        self.sent = 0  # bytes that the socket accepted
+        # Bytes that the socket did not accept. They must be sent before any others.
         self.rest: Buffer = b""
 
     def __enter__(self) -> Self:
@@ -65,10 +66,10 @@ class SocketWriter:
         return self.sent < TURN
 
     def take_file(self, head: bytes, file: int, at: int, size: int) -> int:
-        """Take some bytes and, behind them, a range of a file, which is not read here.
+        """Send ``head`` followed by a range of a file, without reading the file.
 
-        Returns how many bytes of both together were taken. There are fewer if the socket is full,
-        or if the file cannot be read; the caller then reads the others, and takes care of them.
+        Returns the total number of bytes sent. The count is short if the socket is full or the
+        file is unreadable. The caller must then read and send the remainder.
         """
         done = 0
         # After any error, the caller finds out why.
@@ -85,15 +86,15 @@ class SocketWriter:
 
 
 class Outlets(Protocol):
-    """Provides a writer as soon as no other data waits to be sent; None where it cannot."""
+    """Provides a writer once no other data is queued, or None if that is impossible."""
 
     def __call__(
         self, *, is_light: bool = False
     ) -> AbstractAsyncContextManager[SocketWriter | None]:
-        """Provide a writer for one turn.
+        """Provide a writer for one round of writes.
 
-        ``is_light`` says that the thread does next to nothing but write. Of others, one has a
-        writer at a time.
+        ``is_light`` means that the thread does almost nothing but write. Of the other threads,
+        only one holds a writer at a time.
         """
 
 

@@ -1,11 +1,11 @@
-"""Detects dead TCP connections, and reads how much of the sent data has arrived.
+"""Detects dead TCP connections, and reports how much sent data was acknowledged.
 
-A connection may be dead although neither side closed it: the machine changed its network, a router
-forgot the connection, a cable was pulled. A program that only waits for data never notices. So
-`look_after` makes the system probe idle connections, and `flow` returns how much has arrived.
+A connection may be dead although neither side closed it: the machine changed networks, a router
+dropped the connection, or a cable was unplugged. A program that only waits for data never notices.
+`enable_keepalive` makes the kernel probe idle connections, and `flow` reports delivery progress.
 
-How long the other end may refuse more data is not limited here (``TCP_USER_TIMEOUT``): a server
-with a slow disk does that for a while, and an upload to it must not be cut off.
+``TCP_USER_TIMEOUT`` is not set. A server with a slow disk may stop accepting data for a while, and
+that must not abort an upload.
 """
 
 import socket
@@ -16,7 +16,7 @@ KEEP_IDLE_S: Final = 4
 """Seconds of silence before the system sends the first probe."""
 KEEP_EVERY_S: Final = 1
 KEEP_COUNT: Final = 4
-"""Probes without an answer, one each `KEEP_EVERY_S`, after which the system ends a connection."""
+"""Unanswered probes, one every `KEEP_EVERY_S`, after which the kernel closes a connection."""
 _REPEATS: Final = 3
 # struct tcp_info: icsk_retransmits, tcpi_unacked, tcpi_last_ack_recv, tcpi_bytes_acked,
 # tcpi_notsent_bytes
@@ -28,15 +28,16 @@ class Flow(NamedTuple):
 
     taken: int = 0  # bytes that the other machine has acknowledged since the connection began
     is_sending: bool = False  # whether sent data is not acknowledged yet
-    is_vain: bool = False  # whether the system has sent that data repeatedly without an answer
+    is_vain: bool = False  # whether that data was retransmitted repeatedly with no response
     silent_s: float = 0.0  # seconds since the last acknowledgement
-    unsent: int = 0  # bytes that the system holds until the other machine has room for them
+    unsent: int = 0  # bytes that the kernel holds until the receiver has buffer space
 
 
 def look_after(wire: socket.socket) -> None:
-    """Make the system end a connection some seconds after the other machine is gone.
+    """Make the kernel close a connection a few seconds after the remote host disappears.
 
-    This works for idle connections, too. Connections accepted by a listening socket inherit it.
+    Keepalive also covers idle connections. Connections accepted by a listening socket inherit the
+    setting.
     """
     wire.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in (

@@ -19,7 +19,7 @@ from typing import Generic, TypeVar
 
 T = TypeVar("T")
 
-MAX_QUEUE = 1024  # events that wait for one listener
+MAX_QUEUE = 1024  # maximum number of queued events per listener
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,8 @@ class Listener(Generic[T]):
         self._lagged = False
         self._closed = False
         self._is_awake = False
-        # Not an `asyncio.Event`: a node holds thousands of listeners, and this is a third of one.
+        # A node holds thousands of listeners, and a future is a third the size of an
+        # `asyncio.Event`.
         self._waiter: asyncio.Future[None] | None = None
 
     @property
@@ -59,7 +60,7 @@ class Listener(Generic[T]):
         self.wake()
 
     def wake(self) -> None:
-        """End a wait: the reader gets a batch at once, even an empty one."""
+        """Wake the reader, which immediately receives a batch, possibly empty."""
         self._is_awake = True
         if self._waiter is not None and not self._waiter.done():
             self._waiter.set_result(None)
@@ -92,14 +93,14 @@ class Bus(Generic[T]):
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        # A dictionary keeps them in the order in which they came.
+        # A dictionary preserves the order of registration.
         self._listeners: dict[Listener[T], None] = {}
         self._closed = False
         self._alarms: dict[float, dict[Listener[T], None]] = {}
 
     @property
     def listeners(self) -> int:
-        """How many listen now."""
+        """The current number of listeners."""
         return len(self._listeners)
 
     @contextlib.contextmanager
@@ -131,7 +132,7 @@ class Bus(Generic[T]):
             self._loop.call_soon_threadsafe(self.publish, event)
 
     def wake_at(self, when: float, listener: Listener[T]) -> None:
-        """Wake a listener at a time of the event loop; one timer serves all of the same time."""
+        """Wake a listener at an event loop time. Listeners with equal times share a timer."""
         if when not in self._alarms:
             self._alarms[when] = {}
             self._loop.call_at(when, self._wake_all, when)
@@ -142,7 +143,7 @@ class Bus(Generic[T]):
             listener.wake()
 
     def close(self) -> None:
-        """End all listeners, present and future; harmless when repeated."""
+        """Close all current and future listeners. Idempotent."""
         self._closed = True
         for listener in self._listeners:
             listener.close()

@@ -10,15 +10,18 @@ from aeorsync.core.hashing import Buffer, Hash, hasher
 from aeorsync.runtime.concurrency import threads
 
 LEAST: Final = 1 << 20
-"""Fewer bytes are hashed at once, since passing them to the other thread would take as long."""
+"""Smaller inputs are hashed inline, because the handoff to a thread would take as long."""
 MOST_AHEAD: Final = 4
-"""Files that are hashed in another thread at the same time, since the bytes of each stay in memory
-meanwhile. Further files are hashed in the calling thread."""
+"""The maximum number of files hashed in the background concurrently, because their bytes stay in
+memory meanwhile. Additional files are hashed in the calling thread."""
 _turns = threading.BoundedSemaphore(MOST_AHEAD)
 
 
 class HasherAhead:
-    """Hashes one file, in a ``with`` block; used by one thread at a time, also of the pool."""
+    """A context manager that hashes one file.
+
+    Use it from one thread at a time, which may be a pool thread.
+    """
 
     def __init__(self) -> None:
         """Prepare to hash a file."""
@@ -53,9 +56,9 @@ class HasherAhead:
             self._hasher.update(piece)
 
     def _wait(self) -> None:
-        """Wait until the other thread has hashed, or hash here if it has not begun.
+        """Wait for the background hashing, or hash inline if it has not started.
 
-        Otherwise all threads of the pool could be waiting for one another.
+        Otherwise all pool threads could deadlock waiting for each other.
         """
         if self._hashing is None:
             return
