@@ -79,13 +79,13 @@ def compress(plain: bytes | memoryview) -> bytes | None:
             sample = compressor.compress(plain[middle : middle + _SAMPLE])
             if len(sample) >= _SAMPLE - _SAMPLE // 16:
                 return None
-        squeezed = compressor.compress(plain)
+        compressed = compressor.compress(plain)
     finally:
         _compressors.take_back(compressor)
-    return squeezed if len(squeezed) < size - size // 16 else None
+    return compressed if len(compressed) < size - size // 16 else None
 
 
-def decompress(squeezed: bytes | memoryview, size: int) -> bytes:
+def decompress(compressed: bytes | memoryview, size: int) -> bytes:
     """Decompress a zstd frame that contains ``size`` bytes.
 
     Memory use never exceeds the maximum chunk size, whatever the frame declares.
@@ -93,12 +93,12 @@ def decompress(squeezed: bytes | memoryview, size: int) -> bytes:
     Raises `CorruptError` if the frame is damaged or has a different size.
     """
     try:
-        stated = zstandard.frame_content_size(squeezed)
+        stated = zstandard.frame_content_size(compressed)
         if stated != size or stated > MAX_CHUNK:
             raise CorruptError("a chunk states a wrong size")
         decompressor = _decompressors.lend()
         try:
-            return decompressor.decompress(squeezed, max_output_size=MAX_CHUNK)
+            return decompressor.decompress(compressed, max_output_size=MAX_CHUNK)
         finally:
             _decompressors.take_back(decompressor)
     except zstandard.ZstdError as error:
@@ -110,8 +110,8 @@ def make_delta(plain: bytes | memoryview, base: bytes) -> bytes:
 
     ``base`` is chunks that are probably similar, joined; at most 1 MiB and not empty.
     """
-    past = zstandard.ZstdCompressionDict(base, dict_type=zstandard.DICT_TYPE_RAWCONTENT)
-    return zstandard.ZstdCompressor(dict_data=past, compression_params=_PARAMETERS).compress(plain)
+    dictionary = zstandard.ZstdCompressionDict(base, dict_type=zstandard.DICT_TYPE_RAWCONTENT)
+    return zstandard.ZstdCompressor(dict_data=dictionary, compression_params=_PARAMETERS).compress(plain)
 
 
 def apply_delta(delta: bytes | memoryview, base: bytes, size: int) -> bytes:
@@ -127,8 +127,8 @@ def apply_delta(delta: bytes | memoryview, base: bytes, size: int) -> bytes:
         stated = zstandard.frame_content_size(delta)
         if stated != size or stated > MAX_CHUNK:
             raise CorruptError("a delta states a wrong size")
-        past = zstandard.ZstdCompressionDict(base, dict_type=zstandard.DICT_TYPE_RAWCONTENT)
-        unpacker = zstandard.ZstdDecompressor(dict_data=past, max_window_size=1 << 21)
+        dictionary = zstandard.ZstdCompressionDict(base, dict_type=zstandard.DICT_TYPE_RAWCONTENT)
+        unpacker = zstandard.ZstdDecompressor(dict_data=dictionary, max_window_size=1 << 21)
         return unpacker.decompress(delta, max_output_size=MAX_CHUNK)
     except zstandard.ZstdError as error:
         raise CorruptError("a delta cannot be read") from error
