@@ -42,10 +42,10 @@ EXTENSION: Final = "aeorsync.lending"
 class LongBody:
     """The receive buffer for the remainder of one request body."""
 
-    def __init__(self, left: int, most: int = GATHERED) -> None:
+    def __init__(self, left: int, buffer_size: int = GATHERED) -> None:
         """Expect ``left`` more bytes, and buffer up to ``buffer_size`` bytes at a time."""
         self.left = left  # bytes that have not arrived
-        self.gather(most)
+        self.gather(buffer_size)
 
     @property
     def room(self) -> memoryview:
@@ -57,9 +57,9 @@ class LongBody:
         """Whether the buffer must be drained before more bytes can be read."""
         return not self.left or self._size == len(self._buffer)
 
-    def gather(self, most: int) -> None:
+    def gather(self, buffer_size: int) -> None:
         """Replace the buffer with one of the given size. Drain the old buffer first."""
-        self._buffer = memoryview(bytearray(most))
+        self._buffer = memoryview(bytearray(buffer_size))
         self._size = 0
 
     def note(self, size: int) -> None:
