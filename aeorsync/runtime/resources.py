@@ -81,17 +81,17 @@ def give_back(*, also_old: bool = False) -> None:
 def raise_limit(kind: int) -> None:
     """Raise the soft limit of a resource to its hard limit."""
     with suppress(OSError, ValueError):
-        most = resource.getrlimit(kind)[1]
-        resource.setrlimit(kind, (most, most))
+        maximum = resource.getrlimit(kind)[1]
+        resource.setrlimit(kind, (maximum, maximum))
 
 
-def lower_limit(kind: int, most: int) -> None:
+def lower_limit(kind: int, maximum: int) -> None:
     """Permanently lower the limit of a resource to at most ``maximum``."""
     with suppress(OSError, ValueError):
         hard = resource.getrlimit(kind)[1]
         if hard != resource.RLIM_INFINITY:
-            most = min(most, hard)
-        resource.setrlimit(kind, (most, most))
+            maximum = min(maximum, hard)
+        resource.setrlimit(kind, (maximum, maximum))
 
 
 def _set(option: int, value: int) -> bool:
