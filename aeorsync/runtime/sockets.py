@@ -33,28 +33,28 @@ class Flow(NamedTuple):
     unsent: int = 0  # bytes that the kernel holds until the receiver has buffer space
 
 
-def look_after(wire: socket.socket) -> None:
+def look_after(sock: socket.socket) -> None:
     """Make the kernel close a connection a few seconds after the remote host disappears.
 
     Keepalive also covers idle connections. Connections accepted by a listening socket inherit the
     setting.
     """
-    wire.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in (
         ("TCP_KEEPIDLE", KEEP_IDLE_S),
         ("TCP_KEEPINTVL", KEEP_EVERY_S),
         ("TCP_KEEPCNT", KEEP_COUNT),
     ):
         if hasattr(socket, name):
-            wire.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+            sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 
-def flow(wire: socket.socket) -> Flow:
+def flow(sock: socket.socket) -> Flow:
     """Return how much of the sent data has arrived; `Flow()` if the system does not know."""
     if not hasattr(socket, "TCP_INFO"):
         return Flow()
     try:
-        info = wire.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _INFO.size)
+        info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _INFO.size)
         repeats, unacked, silent_ms, taken, unsent = _INFO.unpack(info)
     except (OSError, struct.error):
         return Flow()
