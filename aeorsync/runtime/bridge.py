@@ -34,7 +34,7 @@ class _Caller:
 _caller: contextvars.ContextVar[_Caller | None] = contextvars.ContextVar("caller", default=None)
 
 
-def wait_for_end() -> None:
+def raise_if_cancelled() -> None:
     """Raise `CancelledError` if the caller of this blocking call was cancelled.
 
     Call this function at points where long-running work can safely stop.

@@ -136,8 +136,8 @@ def test_a_long_call_ends_as_soon_as_nobody_waits_for_it() -> None:
     def work() -> None:
         started.set()
         while True:
-            bridge.wait_for_end()
+            bridge.raise_if_cancelled()
             time.sleep(0.001)
 
     asyncio.run(asyncio.wait_for(_cancel_by_asyncio(work, started), 5))
-    bridge.wait_for_end()  # who was not called by anybody goes on
+    bridge.raise_if_cancelled()  # who was not called by anybody goes on

@@ -64,7 +64,7 @@ from aeorsync.core.replication.cursors import (
 from aeorsync.core.replication.knowledge import to_vector
 from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.errors import BadRequestError, DeniedError, TooLargeError
-from aeorsync.runtime.bridge import wait_for_end
+from aeorsync.runtime.bridge import raise_if_cancelled
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Head
 from aeorsync.wire import framing, limits
@@ -370,7 +370,7 @@ def _page(
         is_full = False
         while not is_full:
             for step in walk(repository, view, cursor, reader_filter):
-                wait_for_end()
+                raise_if_cancelled()
                 is_full = not page.has_room_for(step)
                 if is_full:
                     break

@@ -22,7 +22,7 @@ from aeorsync.api.dav.resources import Resource, is_walkable, locate, parse_dav_
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import missing
 from aeorsync.core.paths import TreePath
-from aeorsync.runtime.bridge import wait_for_end
+from aeorsync.runtime.bridge import raise_if_cancelled
 from aeorsync.wire.limits import KIB
 
 MAX_BODY: Final = 256 * KIB
@@ -98,7 +98,7 @@ class _Listing:
         with self._call.node.tree.view() as view:
             rows = resources.inside(view, self._folder, access, self._last, is_deep=is_deep)
             for count, (path, resource) in enumerate(rows, 1):
-                wait_for_end()
+                raise_if_cancelled()
                 self._last = path
                 if resource and is_walkable(resource, is_behind_symlink=self._is_behind_symlink):
                     for one in with_copies(self._call.node.repository, view, resource, access):

@@ -295,7 +295,7 @@ def _plan(node: Node, caller: Caller, request: FetchRequest, items: list[FetchIt
         if not request.continue_on_error:
             _check_scan_size(view, caller, items)
         for item in items:
-            bridge.wait_for_end()
+            bridge.raise_if_cancelled()
             try:
                 planned = _plan_item(view, node.tree, caller, item, scan_budget)
                 if planned.stop - planned.start > room:
@@ -317,7 +317,7 @@ def _check_scan_size(view: View, caller: Caller, items: list[FetchItem]) -> None
     """Reject a request up front if its file sizes show that it would scan too much."""
     scan_budget = _ScanBudget(limits.MAX_FETCH)
     for item in (item for item in items if item.range.mode in _SEARCHED):
-        bridge.wait_for_end()
+        bridge.raise_if_cancelled()
         sight = None
         with suppress(AeorError):  # planning reports the error
             sight = resolve.find(view, paths.parse(item.path), access=caller.access).visible
@@ -383,7 +383,7 @@ def _lines(
     for piece in tree.read(version.content):
         data = bytes(piece)
         scan_budget.take(path, len(data))
-        bridge.wait_for_end()
+        bridge.raise_if_cancelled()
         count = data.count(b"\n")
         if number < span.start <= number + count:
             start = offset + _offset_after_lines(data, span.start - number)

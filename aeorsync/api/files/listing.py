@@ -44,7 +44,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, fold, from_key, to_key
 from aeorsync.core.versions import Kind, decode_entry
 from aeorsync.errors import BadRequestError, TooLargeError
-from aeorsync.runtime.bridge import wait_for_end
+from aeorsync.runtime.bridge import raise_if_cancelled
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.snapshots.revisions import Revision
 from aeorsync.storage.tree.private_folders import is_in_store
@@ -256,7 +256,7 @@ def list_folder(
 
     def chosen(view: View, rows: Iterator[Child]) -> Iterator[Child]:
         for row in rows:
-            wait_for_end()
+            raise_if_cancelled()
             if is_selected(row.path, options.glob) and is_listed(view, row, access):
                 yield row
 

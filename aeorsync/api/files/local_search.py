@@ -24,7 +24,7 @@ from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.private.layout import SUFFIX
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError
-from aeorsync.runtime.bridge import wait_for_end
+from aeorsync.runtime.bridge import raise_if_cancelled
 from aeorsync.search.finder import Finder, Found, FoundIn, Looks, Place, Question
 from aeorsync.search.ranking import Snippet
 from aeorsync.search.search import Search
@@ -118,7 +118,7 @@ def _purpose(node: Node) -> bytes:
 
 def may_find(node: Node, access: Access, key: bytes, found_in: FoundIn) -> bool:
     """Whether a caller may find a path by name or content. Never true in a private store."""
-    wait_for_end()
+    raise_if_cancelled()
     path = from_key(key)
     if SUFFIX in path:
         with node.repository.view() as view:

@@ -35,7 +35,7 @@ from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Kind, Version, decode_entry
 from aeorsync.errors import AeorError, DeniedError, NotFoundError, TooLargeError
 from aeorsync.runtime import bridge
-from aeorsync.runtime.bridge import wait_for_end
+from aeorsync.runtime.bridge import raise_if_cancelled
 from aeorsync.storage.records.public_links import is_withheld
 from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.headers import NS_PER_MS, print_attachment
@@ -144,7 +144,7 @@ def _rows(view: View, visit: Visit, folder: TreePath, after: str) -> Iterator[Sh
     """Yield the visible entries of a folder that sort after a name."""
     figures = cache(partial(_FolderTotals.of, view, visit, folder))
     for child in view.children(folder, after=key_of(f"{folder}/{after}") if after else b""):
-        wait_for_end()
+        raise_if_cancelled()
         visit.call.share.take(_ROW_COST)
         item = _shown(view, visit, child, figures)
         if item is not None:
@@ -226,7 +226,7 @@ class _FolderTotals:
         cut = len(to_key(folder)) + 1 if to_key(folder) else 0
         walk = view.walk(folder)
         for key, data in islice(walk, _MAX_COUNTED):
-            wait_for_end()
+            raise_if_cancelled()
             top, _, deeper = key[cut:].partition(b"\0")
             version = visible_versions(decode_entry(data)).winner if deeper else None
             if version is None or version.kind != Kind.FILE:

@@ -20,7 +20,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.versions import Kind, Version, decode_entry
 from aeorsync.errors import BadRequestError
-from aeorsync.runtime.bridge import wait_for_end
+from aeorsync.runtime.bridge import raise_if_cancelled
 from aeorsync.storage.tree.views import Child, below
 from aeorsync.wire.headers import NS_PER_MS
 
@@ -136,7 +136,7 @@ class FileQuery:
 
     def row(self, key: bytes, data: bytes | None) -> Child | None:
         """Return an entry if it matches and is visible. ``data`` is None for a missing entry."""
-        wait_for_end()
+        raise_if_cancelled()
         if data is None or key < self._first or self.is_past(key):
             return None
         if self.glob is not None and not is_selected(from_key(key), self.glob):

@@ -23,7 +23,7 @@ from aeorsync.core.auth.access import Access, Op, missing
 from aeorsync.core.paths import ROOT, TreePath, from_key
 from aeorsync.core.versions import Kind
 from aeorsync.errors import DeniedError, NotFoundError
-from aeorsync.runtime.bridge import wait_for_end
+from aeorsync.runtime.bridge import raise_if_cancelled
 from aeorsync.storage.tree.views import View
 
 _ANCESTOR_FLAGS = "rl"
@@ -107,7 +107,7 @@ def has_visible_entry(access: Access, view: View, folder: TreePath) -> bool:
     if access.is_everything:
         return next(walk, None) is not None
     for key, _ in walk:
-        wait_for_end()
+        raise_if_cancelled()
         if access.may_know(from_key(key)):
             return True
     return False

@@ -18,7 +18,7 @@ from aeorsync.core.paths import from_key
 from aeorsync.core.timeline.changes import Action
 from aeorsync.core.timeline.grouping import Group
 from aeorsync.errors import NotFoundError
-from aeorsync.runtime.bridge import wait_for_end
+from aeorsync.runtime.bridge import raise_if_cancelled
 from aeorsync.storage.snapshots.directory_timeline import timeline_page
 from aeorsync.wire.timeline import Timeline, TimelineEntry
 
@@ -58,7 +58,7 @@ async def show_timeline(call: Call) -> Json[Timeline]:
 def _timeline(call: Call, limit: int, before: int | None) -> Timeline:
     path, access = call.path, call.caller.access
     with call.node.repository.view() as view:
-        page = timeline_page(view, path, access, limit, before, check=wait_for_end)
+        page = timeline_page(view, path, access, limit, before, check=raise_if_cancelled)
     if page is None:
         raise NotFoundError(f"no directory is known at {path}")
     oldest = None if page.has_more or not page.groups else page.groups[-1]

@@ -219,7 +219,7 @@ class WalkLimit:
     ) -> T:
         """Wait for a slot, then run a walk in a thread.
 
-        The walk must call `bridge.wait_for_end` periodically. ``receive`` detects a disconnect, so
+        The walk must call `bridge.raise_if_cancelled` periodically. ``receive`` detects a disconnect, so
         the request body must already have been read.
 
         Raises:

@@ -57,7 +57,7 @@ class TaskControl:
 
     def check(self) -> None:
         """End the task here if it was cancelled, or the node is stopping."""
-        bridge.wait_for_end()
+        bridge.raise_if_cancelled()
         if self._cancelled.is_set():
             raise TaskCancelledError
 

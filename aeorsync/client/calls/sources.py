@@ -73,7 +73,7 @@ class LocalFile:
         pieces: list[bytes] = []
         # None is not end of file. A non-blocking file returns it when no data is available yet.
         while size > 0 and ((piece := self._file.read(size)) or piece is None):
-            bridge.wait_for_end()
+            bridge.raise_if_cancelled()
             pieces.append(_require_bytes(piece, self._name))
             size -= len(piece)
             self._read += len(piece)
@@ -164,7 +164,7 @@ def _cancellable(file: _Readable) -> _Readable:
 
     def piece() -> bytes:
         while not poll.poll(_CANCEL_POLL_S * 1000):
-            bridge.wait_for_end()
+            bridge.raise_if_cancelled()
         return read(_PIPE_BYTES)
 
     return _IteratorReader(iter(piece, b""))
@@ -245,7 +245,7 @@ def _wait_for(work: Any, loop: asyncio.AbstractEventLoop) -> object:  # noqa: AN
             if coming.done():
                 raise
             try:
-                bridge.wait_for_end()
+                bridge.raise_if_cancelled()
             except asyncio.CancelledError:
                 coming.cancel()
                 raise

@@ -355,4 +355,4 @@ def _pieces(handle: int, max_bytes: int | None) -> Iterator[bytes]:
     ):
         yield data
         at += len(data)
-        bridge.wait_for_end()
+        bridge.raise_if_cancelled()

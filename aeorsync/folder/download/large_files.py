@@ -310,7 +310,7 @@ def _resume_from_partial(writing: _PartialFile, ids: list[bytes], chunking: Chun
     chunker, expected = Chunker(chunking), iter(ids)
     at = 0
     while data := os.pread(writing.file.handle, _PIECE, at):
-        bridge.wait_for_end()
+        bridge.raise_if_cancelled()
         at += len(data)
         for chunk in chunker.feed(data):
             name = chunk_id(chunking.to_chunk(chunk))

@@ -274,7 +274,7 @@ class Scan:
 
     def _visit(self, frame: _Frame, depth: int) -> Iterator[LocalChange]:
         """Compare one folder, and note which folders in it come next."""
-        bridge.wait_for_end()
+        bridge.raise_if_cancelled()
         folder, rules = frame.folder, frame.rules
         if self._is_locked(frame):
             return

@@ -22,13 +22,13 @@ from aeorsync.api.state.caller_limits import (
 )
 from aeorsync.core.auth.access import EVERYTHING, Access
 from aeorsync.errors import OverloadedError, RateLimitedError
-from aeorsync.runtime.bridge import wait_for_end
+from aeorsync.runtime.bridge import raise_if_cancelled
 
 
 def endless(begun: threading.Event) -> None:
     begun.set()
     while True:
-        wait_for_end()
+        raise_if_cancelled()
 
 
 async def begun(
