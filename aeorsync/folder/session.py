@@ -150,7 +150,7 @@ class FolderSync:
         """Close both; an interrupted transfer is resumed the next time."""
         if self._pair is not None:
             await self._pair.traffic.close()
-        await bridge.run_surely(self._close)
+        await bridge.run_shielded(self._close)
 
     async def run_once(self, report: Report = silent) -> Outcome:
         """Make both sides equal, once.

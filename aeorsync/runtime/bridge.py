@@ -68,7 +68,7 @@ def begin(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> Future
     return threads.worker_pool().submit(call)
 
 
-async def run_surely(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def run_shielded(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Like `run`, but make the call even if the caller is cancelled before it starts.
 
     Use this function to close resources: a file left open for writing would appear to be in use.

@@ -265,7 +265,7 @@ async def streamed(
         while batch := await run(partial(gather, made)):
             yield batch
     finally:
-        await bridge.run_surely(made.close)
+        await bridge.run_shielded(made.close)
 
 
 def gather(made: Iterator[bytes]) -> bytes:

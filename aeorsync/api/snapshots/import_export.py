@@ -260,7 +260,7 @@ async def _receive(call: Call, path: Path) -> None:
     except ClientDisconnect as error:
         raise BadRequestError("the body was cut off; nothing was changed") from error
     finally:
-        await bridge.run_surely(file.close)  # flushes, which may fail on a full disk
+        await bridge.run_shielded(file.close)  # flushes, which may fail on a full disk
 
 
 def _import(node: Node, path: Path, *, system: bool) -> Imported:

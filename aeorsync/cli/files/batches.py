@@ -66,7 +66,7 @@ async def open_root(folder: Path, tag: str, client: BaseClient) -> AsyncIterator
     try:
         yield root
     finally:
-        await bridge.run_surely(root.close)
+        await bridge.run_shielded(root.close)
 
 
 class BatchTransfer:

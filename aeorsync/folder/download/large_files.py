@@ -176,7 +176,7 @@ class _Download:
 
     async def close(self) -> None:
         """Close the file."""
-        await bridge.run_surely(self._close)
+        await bridge.run_shielded(self._close)
 
     async def _fetch_piece(self, ids: list[bytes]) -> _Parts:
         """Return the bytes of some chunks; several pieces are checked and decrypted at once."""

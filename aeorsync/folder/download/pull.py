@@ -263,7 +263,7 @@ class _Pull:
                 await bridge.run(interrupted.log_replacements, context.ledger, batch)
                 await self._install_batch(writing)
         finally:
-            await bridge.run_surely(writing.close)
+            await bridge.run_shielded(writing.close)
         if writing.lacking and not is_retry:
             await self._download_batch(writing.lacking, is_retry=True)
             return
@@ -282,7 +282,7 @@ class _Pull:
         # From here on it counts as placed, also if a cancel interrupts the next lines.
         self._placed.append(writing)
         await bridge.run(writing.place)
-        await bridge.run_surely(writing.close)
+        await bridge.run_shielded(writing.close)
 
     async def _sync_placed(self) -> None:
         """Make staged bytes and the names of placed files durable, then record these files."""

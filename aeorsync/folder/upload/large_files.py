@@ -231,7 +231,7 @@ class NewUpload(LargeUpload):
         """Close the file."""
         handle, self._handle = self._handle, -1
         if handle >= 0:
-            await bridge.run_surely(os.close, handle)
+            await bridge.run_shielded(os.close, handle)
 
     def _read_next_chunks(self) -> dict[bytes, memoryview | bytes]:
         """Read about one request's worth of chunks, skipping duplicates. Blocking."""
