@@ -40,7 +40,7 @@ _PARAMETERS: Final = zstandard.ZstdCompressionParameters(
 )
 
 
-class _Tools(Generic[T]):
+class _ObjectPool(Generic[T]):
     """A pool of objects, each used by one thread at a time.
 
     The pool grows to the peak number in concurrent use. A compressor per thread would take a MiB
@@ -63,8 +63,8 @@ class _Tools(Generic[T]):
         self._idle.append(tool)
 
 
-_compressors: Final = _Tools(partial(zstandard.ZstdCompressor, _LEVEL, write_content_size=True))
-_decompressors: Final = _Tools(zstandard.ZstdDecompressor)
+_compressors: Final = _ObjectPool(partial(zstandard.ZstdCompressor, _LEVEL, write_content_size=True))
+_decompressors: Final = _ObjectPool(zstandard.ZstdDecompressor)
 
 
 def compress(plain: bytes | memoryview) -> bytes | None:
