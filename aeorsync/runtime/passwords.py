@@ -17,7 +17,7 @@ def hash_password(password: str) -> str:
     ).decode()
 
 
-def is_password(password: str, stored: str) -> bool:
+def verify_password(password: str, stored: str) -> bool:
     """Whether a password matches a stored hash."""
     try:
         return argon2id.verify(stored.encode(), _bytes(password))

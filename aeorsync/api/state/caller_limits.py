@@ -364,7 +364,7 @@ class LinkPasswords:
         self._by_link.take(str(key_id), now)
         async with self._turn:
             is_right = name in self._known or await bridge.run(
-                passwords.is_password, password, stored
+                passwords.verify_password, password, stored
             )
         if is_right:
             self._known[name] = None
