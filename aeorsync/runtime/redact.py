@@ -52,7 +52,7 @@ def redact(text: str) -> str:
     return printable(_JWT.sub(MASK, _PUBLIC_LINK.sub(_masked, _SECRET.sub(_masked, text))))
 
 
-def shown_key(key: bytes) -> str:
+def format_tree_key(key: bytes) -> str:
     """Format a tree key as a printable path, whatever bytes the key contains."""
     return redact("/" + key[:_KEY_MAX].decode("utf-8", "replace").replace("\0", "/"))
 

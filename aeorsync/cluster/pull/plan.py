@@ -19,7 +19,7 @@ from aeorsync.core.replication.knowledge import Knowledge, is_tombstone, knows
 from aeorsync.core.start_times import is_older
 from aeorsync.core.versions import Content, Entry, Kind, Version, parse_entry
 from aeorsync.errors import UNREADABLE, AeorError, BadRequestError, CorruptError
-from aeorsync.runtime.redact import shown_key
+from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View, is_system_key
 from aeorsync.wire.limits import KIB, MAX_FILE, MAX_PAGE
@@ -111,7 +111,7 @@ def make_plan(repository: Repository, parts: Sequence[bytes], wanted: Filter = N
                 try:
                     item = _read_item(repository, view, known, key, data, wanted)
                 except AeorError as error:
-                    problems.append(Problem(shown_key(key), error.message))
+                    problems.append(Problem(format_tree_key(key), error.message))
                 else:
                     if item is not None:
                         news.append(item)
@@ -128,7 +128,7 @@ def without_failed(repository: Repository, plan: Plan, failed: FailedFiles) -> A
         if reason is None:
             news.append(item)
         else:
-            problems.append(Problem(shown_key(item.key), reason))
+            problems.append(Problem(format_tree_key(item.key), reason))
     return ApplicablePlan(news, problems)
 
 

@@ -15,7 +15,7 @@ from aeorsync.core.hashing import node_id
 from aeorsync.core.versions import Kind, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.progress import Progress, quiet
-from aeorsync.runtime.redact import shown_key
+from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.content.files import FileReader, LostChunkError, Peeking
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import BEFORE_ALL
@@ -113,7 +113,7 @@ def _look_at_files(
         needed: dict[bytes, list[str]] = {}
         for key, data in items:
             for name in _needed(repository, key, data):
-                needed.setdefault(name, []).append(shown_key(key))
+                needed.setdefault(name, []).append(format_tree_key(key))
         for name in needed.keys() - repository.store.chunk_sizes(needed).keys():
             lost.add(name)
             for path in needed[name]:

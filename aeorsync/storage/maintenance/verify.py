@@ -40,7 +40,7 @@ from aeorsync.core.versions import (
 )
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.runtime.progress import Progress, quiet
-from aeorsync.runtime.redact import shown_key
+from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.commit.tree_retention import COMPLETE, LOST
 from aeorsync.storage.content.files import FileReader, Peeking
 from aeorsync.storage.maintenance.marking import stored_node
@@ -171,7 +171,7 @@ class _Run:
         for key in sorted(self._conflicts):
             if self._current(key) is None:
                 text = "is listed as a conflict and is not there"
-                self.found.add("conflict", shown_key(key), text)
+                self.found.add("conflict", format_tree_key(key), text)
         for key, data in self._walk(head.graves, DELETED):
             self._check(key, data, DELETED, is_grave=True)
         self._was_hidden = self._hides_snapshots
@@ -218,7 +218,7 @@ class _Run:
             if node is not None:
                 problem = node_problem(place, node)
             if problem is not None or node is None:
-                path = None if place.last is None else shown_key(place.last)
+                path = None if place.last is None else format_tree_key(place.last)
                 self.found.add("node", path, f"{_lost(place)}: {problem}", where)
             if node is None:
                 continue
@@ -257,7 +257,7 @@ class _Run:
     # Entries and files
 
     def _check(self, key: bytes, data: bytes, where: str, *, is_grave: bool = False) -> None:
-        path = shown_key(key)
+        path = format_tree_key(key)
         self.found.entries += 1
         try:
             parse_key(key, allow_system=True)
@@ -396,5 +396,5 @@ class _Run:
 def _lost(place: TreePosition) -> str:
     if place.last is None:
         return "the whole tree"
-    first = "the first entry" if place.after is None else f"what follows {shown_key(place.after)}"
-    return f"from {first} to {shown_key(place.last)}"
+    first = "the first entry" if place.after is None else f"what follows {format_tree_key(place.after)}"
+    return f"from {first} to {format_tree_key(place.last)}"

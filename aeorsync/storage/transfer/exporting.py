@@ -26,7 +26,7 @@ from aeorsync.core.versions import (
 from aeorsync.errors import BadRequestError, CorruptError, NotFoundError, UnavailableError
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.progress import Progress, quiet
-from aeorsync.runtime.redact import shown_key
+from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import snapshots
 from aeorsync.storage.store.base import StoredChunk
@@ -268,13 +268,13 @@ def _naming(key: bytes) -> Iterator[None]:
     try:
         yield
     except CorruptError as error:
-        text = f"{shown_key(key)} cannot be exported: {error.message}"
+        text = f"{format_tree_key(key)} cannot be exported: {error.message}"
         raise CorruptError(f"{text}; nothing was written; see aeorsync verify") from error
 
 
 def _elsewhere(key: bytes) -> UnavailableError:
     return UnavailableError(
-        f"{shown_key(key)} cannot be exported: other nodes keep it; nothing was written. While"
+        f"{format_tree_key(key)} cannot be exported: other nodes keep it; nothing was written. While"
         " this node runs and reaches them, POST /versions/export sends everything"
     )
 

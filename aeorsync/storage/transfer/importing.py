@@ -26,7 +26,7 @@ from aeorsync.core.paths import ROOT, parse_key
 from aeorsync.core.versions import Content, Entry, Kind, covers, parse_entry
 from aeorsync.errors import UNREADABLE, AeorError, BadRequestError, CorruptError
 from aeorsync.runtime.progress import Progress, quiet
-from aeorsync.runtime.redact import shown_key
+from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.content.files import FileReader
 from aeorsync.storage.records.purges import (
     Purge,
@@ -131,7 +131,7 @@ class _Import:
         for key, entry in items:
             if self.repository.is_too_far_ahead(entry):
                 text = (
-                    f"{shown_key(key)} was written in the future; check the clock of this machine"
+                    f"{format_tree_key(key)} was written in the future; check the clock of this machine"
                 )
                 raise BadRequestError(f"{text}; nothing was changed")
 
@@ -226,7 +226,7 @@ def _parse_entry(key: bytes, data: bytes) -> Entry:
             raise BadRequestError("the root is no entry")
         return parse_entry(data)
     except AeorError as error:
-        text = f"{shown_key(key)} in the file breaks a rule: {error.message}; nothing was changed"
+        text = f"{format_tree_key(key)} in the file breaks a rule: {error.message}; nothing was changed"
         raise BadRequestError(text) from error
 
 
@@ -244,7 +244,7 @@ def _news(ours: Entry | None, theirs: Entry) -> list[Content]:
 
 
 def _incomplete(key: bytes, header: Header, error: CorruptError) -> CorruptError:
-    text = f"{shown_key(key)} cannot be had from this file: {error.message}; nothing was changed"
+    text = f"{format_tree_key(key)} cannot be had from this file: {error.message}; nothing was changed"
     if header.base:
         text += f"; it is a patch to snapshot {header.base_name}: import that first"
     return CorruptError(text)
