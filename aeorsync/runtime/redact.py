@@ -64,7 +64,7 @@ def _masked(found: re.Match[str]) -> str:
 
 def printable(text: str) -> str:
     """Return ``text`` on one line, with unprintable characters escaped; masks no secrets."""
-    return text if text.isprintable() else "".join(map(_shown, text))
+    return text if text.isprintable() else "".join(map(_escape_character, text))
 
 
 def redact_value(name: str, value: object, depth: int = DEPTH_MAX) -> object:
@@ -85,7 +85,7 @@ def redact_value(name: str, value: object, depth: int = DEPTH_MAX) -> object:
     return redact(value if isinstance(value, str) else repr(value))
 
 
-def _shown(character: str) -> str:
+def _escape_character(character: str) -> str:
     if character.isprintable():
         return character
     return character.encode("unicode_escape").decode("ascii")
