@@ -27,7 +27,7 @@ for _name in ("http_proxy", "https_proxy", "all_proxy", "HTTPS_PROXY", "ALL_PROX
     os.environ.pop(_name, None)  # all that is asked here is on this machine
 
 # Collecting tests makes a million objects that stay, and the default searches them all the time.
-resources.search_seldom()
+resources.reduce_gc_frequency()
 
 _TESTS: Final = Path(__file__).parent
 
@@ -57,7 +57,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 def pytest_collection_finish() -> None:
     """Leave the tests themselves out of each search for garbage."""
-    resources.search_seldom()
+    resources.reduce_gc_frequency()
 
 
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:

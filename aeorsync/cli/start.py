@@ -103,7 +103,7 @@ def start(  # noqa: PLR0913  # one flag a setting; a test compares them with the
     # Imported here: the server takes a while to load, and help and refusals need not wait for it.
     from aeorsync.runtime import resources  # noqa: PLC0415
 
-    resources.search_seldom()  # what is imported stays
+    resources.reduce_gc_frequency()  # what is imported stays
     from aeorsync.cli.output import banner  # noqa: PLC0415
     from aeorsync.cluster.members.join import MergeError  # noqa: PLC0415
     from aeorsync.runtime import log  # noqa: PLC0415

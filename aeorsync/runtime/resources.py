@@ -39,7 +39,7 @@ def share_arenas() -> bool:
     return _set(_M_ARENA_MAX, ARENAS)
 
 
-def search_seldom() -> None:
+def reduce_gc_frequency() -> None:
     """Run the cyclic garbage collector less often, and exclude all existing objects.
 
     Call this function again after creating more permanent objects. Reference counting frees almost

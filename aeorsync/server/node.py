@@ -52,7 +52,7 @@ from aeorsync.runtime.resources import (
     give_back,
     keep_spare,
     raise_limit,
-    search_seldom,
+    reduce_gc_frequency,
     share_arenas,
 )
 from aeorsync.server.addresses import advertised_url, known_url, nearby, own_facts, own_url
@@ -176,7 +176,7 @@ async def _serve(
         await web.start(listeners)
         port = listeners[0].getsockname()[1]
         ready = await _start(stack, settings, gate, port, web, reloader.restart)
-        search_seldom()
+        reduce_gc_frequency()
         announce(ready)
         await bridge.run(DataFolder(ready.data).forget_unshown)
         log.info("ready", url=ready.url, data=str(ready.data), node=ready.node_id)

@@ -4,7 +4,7 @@ import weakref
 from unittest.mock import Mock
 
 from aeorsync.config.settings import Settings, load
-from aeorsync.runtime.resources import search_seldom
+from aeorsync.runtime.resources import reduce_gc_frequency
 from aeorsync.server.node import _serve_with_restarts
 
 
@@ -14,7 +14,7 @@ def test_a_restart_frees_the_node_that_ran_before() -> None:
     def serve(settings: Settings, _tell: object) -> Settings | None:
         node = Mock()
         node.member.node = node
-        search_seldom()
+        reduce_gc_frequency()
         former.append(weakref.ref(node))
         return settings if len(former) == 1 else None
 

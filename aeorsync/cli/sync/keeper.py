@@ -62,7 +62,7 @@ from aeorsync.folder.observe.private_folders import PrivateFolderError, PrivateF
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.session import FolderSync
 from aeorsync.runtime import bridge
-from aeorsync.runtime.resources import keep_spare, search_seldom, share_arenas
+from aeorsync.runtime.resources import keep_spare, reduce_gc_frequency, share_arenas
 
 if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer
@@ -113,7 +113,7 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions) -> int:
     with screen:
         share_arenas()
         keep_spare()
-        search_seldom()
+        reduce_gc_frequency()
         return uvloop.run(_run(keepers, sync_options))
 
 
