@@ -62,7 +62,7 @@ def keep_spare() -> bool:
     return _set(_M_MMAP_THRESHOLD, LARGEST) and _set(_M_TRIM_THRESHOLD, SPARE)
 
 
-def give_back(*, also_old: bool = False) -> None:
+def release_memory(*, also_old: bool = False) -> None:
     """Collect all cyclic garbage, and return free memory to the system.
 
     Each interrupted event stream leaves a cycle of a hundred objects. By then they are in the

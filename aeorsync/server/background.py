@@ -210,7 +210,7 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
                 node.repository.rest()
                 node.files.sorted_folders.rest()
                 node.files.told.tidy()
-                resources.give_back()
+                resources.release_memory()
             for item in due_items(node.tasks.schedule.all(), looked_ms, now_ms, node.gc_interval):
                 await _submit_task(node, item.task_type, item.args, item.id)
             if node.wall.monotonic() - began > _STARTUP_GRACE_S and await _is_overdue(

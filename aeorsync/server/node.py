@@ -49,7 +49,7 @@ from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.resources import (
-    give_back,
+    release_memory,
     keep_spare,
     raise_limit,
     reduce_gc_frequency,
@@ -143,7 +143,7 @@ def _serve_with_restarts(
     next_settings = serve(settings, announce)
     while next_settings is not None:
         begun.clear()
-        give_back(also_old=True)  # the node that ran before, with its caches
+        release_memory(also_old=True)  # the node that ran before, with its caches
         try:
             settings, next_settings = next_settings, serve(next_settings, on_ready)
         except AeorError as error:
