@@ -275,7 +275,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         sock = socket.socket(family, socket.SOCK_STREAM)
         try:
             sock.settimeout(0)
-            sockets.look_after(sock)
+            sockets.enable_keepalive(sock)
             await connect(sock, socket_address)
             if proxy is not None and (trust is not None or not proxy.relays):
                 await proxy.open(sock, host, port)

@@ -33,7 +33,7 @@ class Flow(NamedTuple):
     unsent: int = 0  # bytes that the kernel holds until the receiver has buffer space
 
 
-def look_after(sock: socket.socket) -> None:
+def enable_keepalive(sock: socket.socket) -> None:
     """Make the kernel close a connection a few seconds after the remote host disappears.
 
     Keepalive also covers idle connections. Connections accepted by a listening socket inherit the
