@@ -9,7 +9,7 @@ from typing import Final, Self
 from aeorsync.core.hashing import Buffer, Hash, hasher
 from aeorsync.runtime.concurrency import threads
 
-LEAST: Final = 1 << 20
+MIN_BACKGROUND_BYTES: Final = 1 << 20
 """Smaller inputs are hashed inline, because the handoff to a thread would take as long."""
 MOST_AHEAD: Final = 4
 """The maximum number of files hashed in the background concurrently, because their bytes stay in
@@ -40,7 +40,7 @@ class HasherAhead:
     def update(self, pieces: Sequence[Buffer]) -> None:
         """Add the next bytes, in order; they must not change any more."""
         self._wait()
-        if self._has_turn and sum(map(len, pieces)) >= LEAST:
+        if self._has_turn and sum(map(len, pieces)) >= MIN_BACKGROUND_BYTES:
             adding = threads.worker_pool().submit(partial(self._add, pieces))
             self._hashing = pieces, adding
         else:

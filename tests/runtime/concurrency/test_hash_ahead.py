@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 
 from aeorsync.core.hashing import hasher
 from aeorsync.runtime.concurrency import threads
-from aeorsync.runtime.concurrency.hash_ahead import LEAST, MOST_AHEAD, HasherAhead
+from aeorsync.runtime.concurrency.hash_ahead import MIN_BACKGROUND_BYTES, MOST_AHEAD, HasherAhead
 
-SIZES = [0, 1, 70_000, LEAST - 1, LEAST, LEAST + 1, 3 * LEAST]
+SIZES = [0, 1, 70_000, MIN_BACKGROUND_BYTES - 1, MIN_BACKGROUND_BYTES, MIN_BACKGROUND_BYTES + 1, 3 * MIN_BACKGROUND_BYTES]
 
 
 class Counting(threads.Threads):
@@ -59,9 +59,9 @@ def test_the_hash_does_not_depend_on_how_the_bytes_came(sizes: list[int]) -> Non
 def test_long_pieces_are_hashed_by_others_and_short_ones_here() -> None:
     crew = Counting()
     with threads.done_by(crew):
-        hashes([LEAST - 1] * 3)
+        hashes([MIN_BACKGROUND_BYTES - 1] * 3)
         assert crew.asked == 0
-        hashes([LEAST, 3 * LEAST, LEAST - 1])
+        hashes([MIN_BACKGROUND_BYTES, 3 * MIN_BACKGROUND_BYTES, MIN_BACKGROUND_BYTES - 1])
         assert crew.asked == 2
 
 
@@ -79,8 +79,8 @@ def test_only_so_many_files_are_hashed_ahead_at_a_time() -> None:
         with ExitStack() as turns:
             for _ in range(MOST_AHEAD):
                 turns.enter_context(HasherAhead())
-            ahead, plain = hashes([2 * LEAST])
+            ahead, plain = hashes([2 * MIN_BACKGROUND_BYTES])
             assert ahead == plain
             assert crew.asked == 0
-        hashes([2 * LEAST])
+        hashes([2 * MIN_BACKGROUND_BYTES])
         assert crew.asked == 1
