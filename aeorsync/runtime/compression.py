@@ -63,7 +63,9 @@ class _ObjectPool(Generic[T]):
         self._idle.append(tool)
 
 
-_compressors: Final = _ObjectPool(partial(zstandard.ZstdCompressor, _LEVEL, write_content_size=True))
+_compressors: Final = _ObjectPool(
+    partial(zstandard.ZstdCompressor, _LEVEL, write_content_size=True)
+)
 _decompressors: Final = _ObjectPool(zstandard.ZstdDecompressor)
 
 
@@ -111,7 +113,9 @@ def make_delta(plain: bytes | memoryview, base: bytes) -> bytes:
     ``base`` is chunks that are probably similar, joined; at most 1 MiB and not empty.
     """
     dictionary = zstandard.ZstdCompressionDict(base, dict_type=zstandard.DICT_TYPE_RAWCONTENT)
-    return zstandard.ZstdCompressor(dict_data=dictionary, compression_params=_PARAMETERS).compress(plain)
+    return zstandard.ZstdCompressor(dict_data=dictionary, compression_params=_PARAMETERS).compress(
+        plain
+    )
 
 
 def apply_delta(delta: bytes | memoryview, base: bytes, size: int) -> bytes:

@@ -49,10 +49,10 @@ from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.resources import (
-    release_memory,
     keep_spare,
     raise_limit,
     reduce_gc_frequency,
+    release_memory,
     share_arenas,
 )
 from aeorsync.server.addresses import advertised_url, known_url, nearby, own_facts, own_url

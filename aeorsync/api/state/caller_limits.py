@@ -219,8 +219,8 @@ class WalkLimit:
     ) -> T:
         """Wait for a slot, then run a walk in a thread.
 
-        The walk must call `bridge.raise_if_cancelled` periodically. ``receive`` detects a disconnect, so
-        the request body must already have been read.
+        The walk must call `bridge.raise_if_cancelled` periodically. ``receive`` detects a
+        disconnect, so the request body must already have been read.
 
         Raises:
             OverloadedError: Too many walks are already queued.

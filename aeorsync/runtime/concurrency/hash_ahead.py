@@ -11,10 +11,10 @@ from aeorsync.runtime.concurrency import threads
 
 MIN_BACKGROUND_BYTES: Final = 1 << 20
 """Smaller inputs are hashed inline, because the handoff to a thread would take as long."""
-MOST_AHEAD: Final = 4
+MAX_BACKGROUND_FILES: Final = 4
 """The maximum number of files hashed in the background concurrently, because their bytes stay in
 memory meanwhile. Additional files are hashed in the calling thread."""
-_turns = threading.BoundedSemaphore(MOST_AHEAD)
+_turns = threading.BoundedSemaphore(MAX_BACKGROUND_FILES)
 
 
 class HasherAhead:

@@ -396,5 +396,9 @@ class _Run:
 def _lost(place: TreePosition) -> str:
     if place.last is None:
         return "the whole tree"
-    first = "the first entry" if place.after is None else f"what follows {format_tree_key(place.after)}"
+    first = (
+        "the first entry"
+        if place.after is None
+        else f"what follows {format_tree_key(place.after)}"
+    )
     return f"from {first} to {format_tree_key(place.last)}"

@@ -130,9 +130,7 @@ class _Import:
     def _check_stamps(self, items: list[tuple[bytes, Entry]]) -> None:
         for key, entry in items:
             if self.repository.is_too_far_ahead(entry):
-                text = (
-                    f"{format_tree_key(key)} was written in the future; check the clock of this machine"
-                )
+                text = f"{format_tree_key(key)} was written in the future; check the clock of this machine"
                 raise BadRequestError(f"{text}; nothing was changed")
 
     def _pages(self, doing: str) -> Iterator[list[tuple[bytes, Entry]]]:

@@ -212,7 +212,9 @@ def passing(
         return [task.cron for task in node.tasks.all()]
 
     node, looks = call.here.node, Mock()
-    monkeypatch.setattr(resources, "release_memory", Mock())  # what all tests made is much to search
+    monkeypatch.setattr(
+        resources, "release_memory", Mock()
+    )  # what all tests made is much to search
     monkeypatch.setattr(type(node.repository.store.room), "keep", looks)
     keeping = loop.get_loop().create_task(scheduler_loop(node, 0.002)())
     call.run(pass_ms(0))

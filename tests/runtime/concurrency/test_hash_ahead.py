@@ -10,9 +10,21 @@ from hypothesis import strategies as st
 
 from aeorsync.core.hashing import hasher
 from aeorsync.runtime.concurrency import threads
-from aeorsync.runtime.concurrency.hash_ahead import MIN_BACKGROUND_BYTES, MOST_AHEAD, HasherAhead
+from aeorsync.runtime.concurrency.hash_ahead import (
+    MAX_BACKGROUND_FILES,
+    MIN_BACKGROUND_BYTES,
+    HasherAhead,
+)
 
-SIZES = [0, 1, 70_000, MIN_BACKGROUND_BYTES - 1, MIN_BACKGROUND_BYTES, MIN_BACKGROUND_BYTES + 1, 3 * MIN_BACKGROUND_BYTES]
+SIZES = [
+    0,
+    1,
+    70_000,
+    MIN_BACKGROUND_BYTES - 1,
+    MIN_BACKGROUND_BYTES,
+    MIN_BACKGROUND_BYTES + 1,
+    3 * MIN_BACKGROUND_BYTES,
+]
 
 
 class Counting(threads.Threads):
@@ -77,7 +89,7 @@ def test_only_so_many_files_are_hashed_ahead_at_a_time() -> None:
     crew = Counting()
     with threads.done_by(crew):
         with ExitStack() as turns:
-            for _ in range(MOST_AHEAD):
+            for _ in range(MAX_BACKGROUND_FILES):
                 turns.enter_context(HasherAhead())
             ahead, plain = hashes([2 * MIN_BACKGROUND_BYTES])
             assert ahead == plain
