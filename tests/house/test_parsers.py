@@ -36,7 +36,7 @@ OWN = {
     "cli.amounts:parse_size": "what who calls the command types",
     "cli.file_client:parse_server_path": "what who calls the command types",
     "config.folders:_write": "a file that was just loaded, and what we made of it",
-    "config.settings:_parse_place": "what who starts the program says",
+    "config.settings:_parse_shared_location": "what who starts the program says",
     "config.settings:parse_shared": "what who starts the program says",
     "storage.shared.opening:_read": "a file of who runs the node",
     "storage.shared.bucket:_unsent": "an answer of the kernel",
