@@ -1,15 +1,15 @@
-"""Records when the state of a version arrived at its path, where the version does not say it.
+"""Records when a version's state arrived at its path, if the version does not show that.
 
-    a version                                        its state arrived
-    ---------                                        -----------------
-    that was written                                 at its stamp
-    that repeats a state, with another date or mode  with the version before it
-    that is written again with its old stamp         when it is written again
-    that is a deletion                               with the version that it deleted
+    kind of version                               its state arrived
+    ---------------                               -----------------
+    ordinary write                                at its stamp
+    repeats a state with a different date or mode with the previous version
+    rewritten with its old stamp                  when it was rewritten
+    deletion                                      with the version that it deleted
 
 The records are `storage.commit.range_records` of the kind ``arrived``.
 
-Most versions need no record: `default_arrival` is right for them.
+Most versions need no record, because `default_arrival` is correct for them.
 """
 
 from collections.abc import Iterable, Iterator
@@ -29,7 +29,7 @@ _KIND: Final = b"arrived"
 
 
 class Arrival(NamedTuple):
-    """When a state came to a path, in milliseconds since the Unix epoch."""
+    """The time at which a state arrived at a path, in milliseconds since the Unix epoch."""
 
     when_ms: int
     is_first: bool = False  # the path had no history then
@@ -40,20 +40,21 @@ NewVersion: TypeAlias = tuple[bytes, Dot, Arrival | None]
 
 
 def default_arrival(version: Version, *, is_deletion: bool) -> int:
-    """Return when a version without a record arrived; for a deletion, what it deleted.
+    """Return the arrival time of a version that has no record.
 
-    Older nodes write no records, so for their deletions this is an estimate.
+    For a deletion, return the arrival time of the deleted version. Older nodes write no records,
+    so the result is an estimate for their deletions.
     """
     if not is_deletion:
         return version.updated
     changed = version.mtime // _NS_PER_MS
-    if changed > version.updated:  # by a clock that was wrong
+    if changed > version.updated:  # set by an incorrect clock
         changed = 0
     return min(version.updated, max(version.created, changed))
 
 
 class Arrivals:
-    """Reads the records of one view; not for use by several threads."""
+    """Reads the arrival records of one view. Not thread-safe."""
 
     def __init__(self, view: View) -> None:
         self._tombstones = Finder(view.head.graves, view.cache.read)

@@ -1,8 +1,8 @@
-"""Records which deletions a person has confirmed, so that no other machine asks again.
+"""Records the deletions that a user has confirmed, so that no other machine asks again.
 
-A version cannot get a new field, and a deletion may be confirmed long after it was made. So a
-confirmation is a record of its own: one of the `storage.commit.range_records`, of the kind
-``confirmed``. Its range has no gaps, so it covers no deletion that was not confirmed.
+The version format cannot gain a field, and a deletion may be confirmed long after it was made. A
+confirmation is therefore a separate record (see `storage.commit.range_records`) of the kind
+``confirmed``. Its range has no gaps, so it never covers an unconfirmed deletion.
 """
 
 from collections.abc import Iterable, Iterator
@@ -20,9 +20,9 @@ _KIND: Final = b"confirmed"
 
 
 def confirm(draft: Draft, keys: Iterable[bytes] | None = None) -> None:
-    """Confirm the deletions at some keys; by default, at all that the current operation wrote.
+    """Confirm the deletions at ``keys``, or by default all those of the current operation.
 
-    The caller has checked that the client may delete these paths.
+    The caller must have checked that the client may delete these paths.
     """
     deletions = sorted(
         (range_records.directory_of(key), version.dot)
@@ -43,7 +43,7 @@ def is_record(key: bytes) -> bool:
 
 
 class Confirmations:
-    """Reads the confirmations of one view; not for use by several threads."""
+    """Reads the confirmations of one view. Not thread-safe."""
 
     def __init__(self, view: View) -> None:
         self._tombstones = Finder(view.head.graves, view.cache.read)

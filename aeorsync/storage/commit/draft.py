@@ -37,43 +37,43 @@ MAX_OPEN_VERSIONS = 64
 """Concurrent versions that clients may write to one path; then the conflict must be resolved."""
 
 _FEW = 32
-"""Keys that are put in order one by one; of more, all are sorted at once."""
+"""Up to this many new keys are inserted one by one. With more, the whole list is sorted."""
 _MAX_READ = 20_000
-"""Entries of the view that a draft caches."""
+"""Maximum number of the view's entries that a draft caches."""
 
 
 class Edit(msgspec.Struct, frozen=True, gc=False):
-    """What a commit has to know of one edit."""
+    """The data that a commit needs about one edit."""
 
     entry: Entry
-    data: bytes  # the same, encoded
+    data: bytes  # `entry`, encoded
     was: int  # kind before, see `Change`
     now: int  # kind after
     is_live: bool
-    has_turned: bool  # whether it was there and not live before, or the other way round
+    has_turned: bool  # whether an existing entry changed between live and deleted
 
 
 class EditsApart(msgspec.Struct, frozen=True):
-    """What one long operation has done on a draft of its own."""
+    """The edits that a long operation made on a separate draft."""
 
     entries: dict[bytes, Entry]
-    via: dict[bytes, int]  # who told of each; see `Change.via`
-    replaced: dict[bytes, Entry | None]  # what was there
-    asked: set[bytes]  # the keys that it read
-    walked: set[bytes]  # the keys below which it read, or looked whether anything is there
+    via: dict[bytes, int]  # the source of each edit; see `Change.via`
+    replaced: dict[bytes, Entry | None]  # the entries before the edits
+    asked: set[bytes]  # the keys that the operation read
+    walked: set[bytes]  # the keys whose subtrees it read or checked for entries
     merged: set[bytes]  # the keys that may now be both a file and a folder
     aside: list[bytes]  # see `Draft.set_aside`
     node: int
-    stamp: int  # the latest stamp that it gave
+    stamp: int  # the latest stamp that it issued
     ended: tuple[Dot, ...]  # the last dots of its incarnations
     edits: dict[bytes, Edit]
     conflicts: dict[bytes, bool]  # the conflict marks that it changes
     # Leaves of its live entries, so that the commit need not cut them.
     live_leaves: dict[bytes, merkle.Leaf]
-    dead_leaves: dict[bytes, merkle.Leaf]  # the same for its tombstones
+    dead_leaves: dict[bytes, merkle.Leaf]  # likewise for its tombstones
 
     def relied_on(self, key: bytes) -> bool:
-        """Whether the operation might have done something else, had this key been changed."""
+        """Whether a change to this key could have altered the result of the operation."""
         if key in self.asked:
             return True
         while key not in self.walked:
@@ -103,27 +103,27 @@ class Draft:
         self._open: dict[bytes, Entry] = {}
         self._open_via: dict[bytes, int] = {}
         self._asked: set[bytes] = set()
-        self._walked: set[bytes] = set()  # what is below these keys has mattered, too
+        self._walked: set[bytes] = set()  # keys whose subtrees the operation depends on
         self._read: dict[bytes, Entry | None] = {}
-        self._replaced: dict[bytes, Entry | None] = {}  # what the edited keys had before any edit
+        self._replaced: dict[bytes, Entry | None] = {}  # original entries of the edited keys
         self._mark = self.node, self.last_dot, self.owns_incarnation, 0  # for `undo`
         self.ended: list[Dot] = []  # last dots of the incarnations that ended in this draft
-        # Last dots of incarnations in which other long operations may go on after this commit.
+        # Last dots of incarnations that other long operations may continue after this commit.
         self.free: list[Dot] = []
         self._open_free: list[Dot] = []
         self._aside: list[bytes] = []
-        self._taken: EditsApart | None = None  # what the current operation took over
+        self._taken: EditsApart | None = None  # edits adopted by the current operation
         self._ready: dict[bytes, Edit] = {}
         self._live_leaves: dict[bytes, merkle.Leaf] = {}
         self._dead_leaves: dict[bytes, merkle.Leaf] = {}
         self._conflicts: dict[bytes, bool] = {}
         self._forgotten, self._open_forgotten = set[bytes](), set[bytes]()
         self._sorted: list[bytes] = []  # keys edited so far, also by undone operations
-        self._unsorted: list[bytes] = []  # further ones, since the last question about their order
+        self._unsorted: list[bytes] = []  # keys edited since the list was last sorted
         self._merged: set[bytes] = set()
         self.told: set[bytes] = set()  # keys that the current operation merged from a peer
-        self.author = dots.NOBODY  # who makes the present operation, see `core.dots`
-        self.operations = 0  # how many were kept
+        self.author = dots.NOBODY  # author of the current operation, see `core.dots`
+        self.operations = 0  # number of operations kept
         # The commit that `commit` returned; None before that, and when nothing changed.
         self.made: Commit | None = None
 
@@ -138,7 +138,8 @@ class Draft:
     def keep(self) -> None:
         """End an operation and keep its edits."""
         self.operations += 1
-        # First in the feed, or a peer would get a page of edits, and keep what they replaced anew.
+        # These records go first in the feed. Otherwise a peer could receive a page of edits
+        # without them and store the replaced versions again.
         self._kept.update({place: self._open[place] for place in self._aside})
         self._kept.update(self._open)
         self._kept_via.update(self._open_via)
@@ -159,7 +160,7 @@ class Draft:
 
     @property
     def last_dot(self) -> Dot:
-        """The last dot of the present incarnation."""
+        """The last dot of the current incarnation."""
         return self._incarnation, self._n
 
     @property
@@ -172,7 +173,7 @@ class Draft:
         self.node = node_id
 
     def begin_ms(self) -> int:
-        """Write what follows in a later millisecond than all before; return which one."""
+        """Make later writes use a later millisecond than all earlier ones, and return it."""
         self._stamp |= hlc.make_stamp(1) - 1
         return hlc.wall_ms(hlc.next_stamp(self._stamp, self.now_ms))
 
@@ -257,9 +258,10 @@ class Draft:
                 yield key, visible_versions(entry).is_live
 
     def edits(self, taken: int | None = None) -> Iterator[tuple[bytes, Entry | None, Entry]]:
-        """Yield what the current operation writes: each key, and its entry before and after.
+        """Yield each key that the current operation writes, with its old and new entry.
 
-        Of the edits that were taken over, only the last ``taken``; None for all.
+        ``taken`` limits the edits adopted from another draft to the last ``taken``. None yields
+        all.
         """
         rest, fresh = iter(self._open.items()), []
         if taken is not None and self._taken is not None:
@@ -295,10 +297,12 @@ class Draft:
     ) -> Version:
         """Add a new version of a path.
 
-        ``context`` is what the author had seen; None for all. Other versions stay, in conflict.
-        ``again`` is the old version, if its state is only written again: stamp and node stay. A
-        path may get too long when a folder is moved (`BadRequestError`), or hold too many
-        unresolved versions already (`ConflictError`).
+        ``context`` covers the versions that the author had seen, and None means all of them.
+        Versions that it does not cover remain, in conflict. ``again`` is the old version if its
+        state is only being rewritten, in which case its stamp and node are preserved.
+
+        Raises `BadRequestError` if the path is too long, which can happen when a folder is moved.
+        Raises `ConflictError` if the path already has too many unresolved versions.
         """
         key = to_key(path)
         if len(key) >= MAX_PATH:
@@ -344,16 +348,16 @@ class Draft:
         return True
 
     def bury(self, tombstones: Iterable[Tombstone]) -> None:
-        """Write tombstones of the system, where there are none yet."""
+        """Write system tombstones at the keys that have no entry yet."""
         for place, state in tombstones:
             if place is not None and self.entry(place) is None:
                 self._set(place, Entry((self._mint(state, ()),)), via=0)
 
     def set_aside(self, place: bytes, state: State) -> None:
-        """Write a tombstone of the system that comes before the operation's edits in the feed.
+        """Write a system tombstone that precedes the operation's edits in the feed.
 
-        So that of a peer may be here without its edit. It is replaced, since the time for which
-        something is kept counts from now.
+        Because of this order, a peer's tombstone may already exist here without its edit. An
+        existing tombstone is replaced, because the retention period starts now.
         """
         there = self.entry(place)
         context = there.context if there else ()
@@ -362,8 +366,8 @@ class Draft:
         self._set(place, Entry((self._mint(state, context),)), via=0)
 
     def _replace(self, key: bytes, before: Entry | None, after: Entry, via: int) -> None:
-        """Replace an entry, after setting aside what it takes to undo this."""
-        # It comes first in the feed, so that peers have it before the resolved conflict.
+        """Replace an entry, after storing the records needed to undo the replacement."""
+        # The records go first in the feed, so peers receive them before the resolved conflict.
         if before is not None:
             self.bury(tombstones_of(key, before, after))
         self._set(key, after, via)
@@ -411,9 +415,10 @@ class Draft:
         self._open_via[key] = via
 
     def _notice_copied_database(self, seen: Vector) -> None:
-        """Begin a new incarnation when a vector has dots of ours that we have not made yet.
+        """Begin a new incarnation if a vector has dots that this node has not issued yet.
 
-        Then a copy of this database has made them, and our next dot would name two versions.
+        Such dots were issued by a copy of this database, so the next dot would identify two
+        versions.
         """
         for incarnation, n in seen:
             if incarnation == self._incarnation and dots.is_ahead(n, self._n):
@@ -448,17 +453,18 @@ class Draft:
     # Long operations
 
     def begin_apart(self, author: int, last: Dot | None) -> None:
-        """Start the only operation of this draft, whose edits another draft takes over.
+        """Start this draft's only operation, whose edits another draft will adopt.
 
-        ``last`` is the last dot of an incarnation that only this operation goes on with; None to
-        begin a new one. Each one more would stay in the vectors of all that it changes.
+        ``last`` is the last dot of an incarnation that only this operation continues, or None to
+        begin a new incarnation. Reuse matters because each additional incarnation stays in the
+        vectors of all entries that it changes.
         """
         self._incarnation, self._n = last or (new_incarnation(), 0)
         self.owns_incarnation = True
         self.begin(author)
 
     def edits_apart(self) -> EditsApart:
-        """Return what the operation that `begin_apart` started has done."""
+        """Return the edits of the operation that `begin_apart` started."""
         marks = ConflictMarks(self)
         looked = ((key, self._look_at(key, entry, marks)) for key, entry in self._open.items())
         edits = {key: one for key, one in looked if one is not None}
@@ -482,16 +488,16 @@ class Draft:
         )
 
     def take_over(self, apart: EditsApart, changed: Collection[bytes]) -> bool:
-        """Make the edits of an operation that ran on another draft, on an earlier head.
+        """Adopt the edits of an operation that ran on another draft, on an earlier head.
 
-        ``changed`` are the keys that commits have changed since. Returns False if the operation
-        has to run again, since it relied on some of them.
+        ``changed`` holds the keys that commits have changed since that head. Returns False if the
+        operation depended on any of them and must run again.
         """
         if apart.node != self.node or any(map(apart.relied_on, (*changed, *self._kept))):
             return False
         self._unsorted += apart.entries
         self._replaced |= apart.replaced
-        # Copies: the commit may have to be made again, without what else this attempt edits.
+        # Copy, because the commit may be retried without the other edits of this attempt.
         self._open, self._open_via = dict(apart.entries), dict(apart.via)
         self._aside, self._taken = list(apart.aside), apart
         self._asked, self._walked = set(apart.asked), set(apart.walked)
@@ -551,7 +557,7 @@ class Draft:
         return self.made
 
     def _look_at(self, key: bytes, entry: Entry, marks: "ConflictMarks") -> Edit | None:
-        """Return what the commit has to know of an edit; None if nothing changes."""
+        """Return the `Edit` for a new entry, or None if the entry is unchanged."""
         old = self._before(key)
         if old == entry:
             return None
@@ -589,9 +595,10 @@ class ConflictMarks:
         self._above_gone: set[bytes] = set()
 
     def note(self, key: bytes, was: Visible | None, now: Visible, *, is_merged: bool) -> None:
-        """Check a path that the commit changes, and the files above it where needed.
+        """Check a path that the commit changes, and its ancestors where needed.
 
-        ``is_merged`` says that a peer sent the change; it may not have seen our other entries.
+        ``is_merged`` means that the change came from a peer, which may not have seen this node's
+        other entries.
         """
         had_losers = was is not None and bool(was.losers)
         is_other = was is not None and was.winner.kind != now.winner.kind

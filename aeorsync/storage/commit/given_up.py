@@ -1,8 +1,9 @@
-"""Keeps what a resolved conflict was, so that versions, or all of it, can come back.
+"""Retains resolved conflicts, so that one version or the whole conflict can be restored.
 
-Each version that was given up is kept like a deleted file, as a tombstone of its own. So is each
-side of the conflict, also the one that stayed, since the version that resolved it has another
-time, node and base. The names of the latter say what a tombstone cannot, as it has its own:
+Each discarded version is stored like a deleted file, as a separate tombstone. So is each side of
+the conflict, including the side that was kept, because the resolving version has a different time,
+node and base. A tombstone has its own id, stamp and node, so those of the side are encoded in the
+name:
 
     /.aeordb-system/forks/given-up/<path>/<id of the version>
     /.aeordb-system/forks/settled/<path>/<id of the resolving version>.<number of sides>
@@ -10,18 +11,18 @@ time, node and base. The names of the latter say what a tombstone cannot, as it 
     /.aeordb-system/forks/settled/<path>/<id of the resolving version>.copy.<id of the copy>
                                          a symlink to a file that was saved beside the path
     /.aeordb-system/forks/settled/<path>/<id of the resolving version>.former
-                                         a symlink to the id that it had before (`keep_rest`)
+                                         a symlink to its previous id (`keep_rest`)
 
-So it replicates and is removed by the same rules as every deletion
-(`cluster.members.tombstones`), garbage collection spares its chunks, and the live tree does not
-contain it. It lies among the forks because nodes older than this feature treat it correctly there:
-a link's filters exclude it if they exclude its path, and clients may still read chunks that it
-shares with files. (Nodes that know only ``given-up`` send ``conflict_resolutions`` over no link
-with filters.)
+These records therefore replicate and expire like any deletion (`cluster.members.tombstones`).
+Garbage collection preserves their chunks, and the live tree does not contain them. They are stored
+under ``forks/`` because nodes that predate this feature handle them correctly there: the filters
+of a peer connection exclude a record if they exclude its path, and clients can still read the
+chunks that it shares with files. (Nodes that know only ``given-up`` never send ``settled`` over a
+filtered connection.)
 
-The draft writes the tombstone in the commit that resolves the conflict (`storage.commit.draft`).
-A node that gets a resolved conflict from a peer without such a tombstone writes it, too: then an
-older node resolved the conflict. All nodes write the same names.
+The draft writes the tombstones in the commit that resolves the conflict (`storage.commit.draft`).
+A node also writes them when it receives a resolved conflict without them, which means that an
+older node resolved the conflict. All nodes use the same names.
 """
 
 import re
@@ -45,10 +46,10 @@ from aeorsync.storage.tree.snapshot_records import GIVEN_UP, OF_PATHS, SETTLED
 from aeorsync.storage.tree.views import View, is_system_key
 
 Tombstone: TypeAlias = tuple[bytes | None, State]
-"""Where to keep something, and its state; None for a place that is too long, or the system's."""
+"""The key and state of a record. The key is None for a system path or a path that is too long."""
 
 End: TypeAlias = Literal["replaced", "deleted", "given up", "in conflict"]
-"""Why readers do not see a version."""
+"""The reason why a version is not visible to readers."""
 
 _COPY: Final = "copy."
 _FORMER: Final = ".former"
@@ -62,48 +63,48 @@ _SIDE: Final = re.compile(
 
 
 class PastVersion(msgspec.Struct, frozen=True):
-    """A version of a path that was, and can be had again."""
+    """An earlier version of a path that can be restored."""
 
-    # Its state, with the id, time and node that it had; after a deletion, and where it was given
-    # up, the time and node of that.
+    # The state with its original id, time and node. A deleted or discarded version has the time
+    # and node of the deletion or discard instead.
     version: Version
-    until: int  # when it ceased to be seen, in milliseconds since the Unix epoch
+    until: int  # when it stopped being visible, in milliseconds since the Unix epoch
     end: End
-    since: int = 0  # when the one before it ceased to be seen, if that is known
+    since: int = 0  # when the previous version stopped being visible, if known
     arrival: Arrival | None = None  # as recorded, see `storage.commit.arrivals`
 
     @property
     def written(self) -> int:
-        """When its state came to the path, in milliseconds since the Unix epoch."""
+        """The time at which the state arrived at the path, in milliseconds since the epoch."""
         if self.arrival is not None:
             return self.arrival.when_ms
         if self.end == "replaced":
             return self.version.updated
         default = default_arrival(self.version, is_deletion=True)
-        # What ended as late as this one, or later, was beside it in a conflict.
+        # A version that ended no earlier than this one was in conflict with it.
         return max(default, self.since) if self.since < self.until else default
 
 
 class Settlement(msgspec.Struct, frozen=True):
     """A conflict as it was before a version resolved it."""
 
-    # Its visible versions, with their times, nodes and bases, but with ids of no use.
+    # The visible versions, with their times, nodes and bases. Their ids are meaningless.
     sides: list[Version]
     # Path and id of each version that was saved beside the path.
     copies: list[tuple[TreePath, str]]
 
 
 def place_of(key: bytes, version_id: str) -> bytes | None:
-    """Return the key of the tombstone that keeps a version of a path.
+    """Return the key of the tombstone that stores a discarded version of a path.
 
-    None for records of the system, which are never brought back, and for paths so long that the
-    key would exceed `MAX_PATH`.
+    Returns None for system records, which are never restored, and if the key would exceed
+    `MAX_PATH`.
     """
     return _place(GIVEN_UP, key, version_id)
 
 
 def tombstones_of(key: bytes, before: Entry, after: Entry) -> Iterator[Tombstone]:
-    """Yield what to keep of a path when a change resolves its conflict, or a part of it."""
+    """Yield the records to store when a change fully or partly resolves a conflict."""
     if is_purged(before, after):
         return
     for version in discarded_versions(before, after):
@@ -113,7 +114,7 @@ def tombstones_of(key: bytes, before: Entry, after: Entry) -> Iterator[Tombstone
 
 
 def tombstone_of(key: bytes, version: Version) -> Tombstone:
-    """Return what keeps a version that was given up."""
+    """Return the record that stores a discarded version."""
     state = state_of(version, deleted=True, author=version.author)
     return place_of(key, version.id), state
 
@@ -121,7 +122,7 @@ def tombstone_of(key: bytes, version: Version) -> Tombstone:
 def tombstones_of_sides(
     key: bytes, heir: Version, sides: Sequence[Version]
 ) -> Iterator[Tombstone]:
-    """Yield what keeps the sides of a conflict that the version ``heir`` resolved."""
+    """Yield the records that store the sides of a conflict resolved by ``heir``."""
     for side in sides:
         name = f"{heir.id}.{len(sides):x}.{side.id}.{side.stamp:x}.{side.node:x}"
         place = _place(SETTLED, key, name + ".deleted" * side.deleted)
@@ -129,17 +130,17 @@ def tombstones_of_sides(
 
 
 def tombstone_of_copy(key: bytes, heir: Version, path: TreePath, copy: Version) -> Tombstone:
-    """Return what tells where a copy is that was made when ``heir`` resolved a conflict."""
+    """Return the record that locates a copy made when ``heir`` resolved a conflict."""
     return _place(SETTLED, key, f"{heir.id}.{_COPY}{copy.id}"), _link_to(path)
 
 
 def tombstone_of_name(key: bytes, heir: Version, former: Version) -> Tombstone:
-    """Return what tells that ``heir`` is another version, written anew."""
+    """Return the record that identifies ``heir`` as a rewrite of ``former``."""
     return _place(SETTLED, key, heir.id + _FORMER), _link_to(former.id)
 
 
 def is_kept(find: Callable[[bytes], Entry | None], key: bytes, version: Version) -> bool:
-    """Whether a version was written anew when another one was deleted."""
+    """Whether a version was rewritten when another version was deleted."""
     place = _place(SETTLED, key, version.id + _FORMER)
     return place is not None and find(place) is not None
 
@@ -147,9 +148,9 @@ def is_kept(find: Callable[[bytes], Entry | None], key: bytes, version: Version)
 def former_names(
     find: Callable[[bytes], Entry | None], key: bytes, version: Version, author: int | None
 ) -> Iterator[Dot]:
-    """Yield the dots that a version had before it was written anew, the last one first.
+    """Yield the dots that a version had before it was rewritten, newest first.
 
-    With an ``author``, only as far as that one has written it anew.
+    If ``author`` is given, stop at the first rewrite by a different author.
     """
     name = version.id
     while True:
@@ -173,12 +174,12 @@ def _place(prefix: bytes, key: bytes, name: str) -> bytes | None:
 
 
 def is_place(key: bytes) -> bool:
-    """Whether a key is that of something kept of the past of a path."""
+    """Whether a key belongs to a history record of a path."""
     return key.startswith(OF_PATHS)
 
 
 def given_up_at(view: View, path: TreePath) -> Iterator[PastVersion]:
-    """Yield the given-up versions of a path that are still kept, in no particular order."""
+    """Yield the retained discarded versions of a path, in no particular order."""
     for name, tombstone in _kept(view, GIVEN_UP, path):
         if _ID.match(name):
             yield PastVersion(alive_as(tombstone, name), tombstone.updated, "given up")
@@ -187,9 +188,9 @@ def given_up_at(view: View, path: TreePath) -> Iterator[PastVersion]:
 def sides_inside(
     view: View, path: TreePath, arrivals: Arrivals
 ) -> Iterator[tuple[bytes, PastVersion]]:
-    """Yield the live sides of resolved conflicts at a path and below it, each with its key.
+    """Yield the live sides of resolved conflicts at and below a path, with their keys.
 
-    One that was not given up has the id of the version that goes on with it.
+    A side that was not discarded has the id of the version that succeeds it.
     """
     for place, data in kept_inside(view, SETTLED, path):
         key, _, name = place[len(SETTLED) :].rpartition(b"\0")
@@ -208,7 +209,7 @@ def sides_inside(
 
 
 def alive_as(tombstone: Version, version_id: str) -> Version:
-    """Return the version that a tombstone keeps, with the id that it had."""
+    """Return the version that a tombstone stores, with its original id."""
     incarnation, n = _dot(version_id)
     return msgspec.structs.replace(tombstone, deleted=False, incarnation=incarnation, n=n)
 
@@ -219,20 +220,20 @@ def _dot(version_id: str) -> Dot:
 
 
 def as_named(tombstone: Version, name: re.Match[str], **changes: object) -> Version:
-    """Return what a tombstone keeps, with the time and the node that its name tells."""
-    # No peer can bring in a stamp from the future by a name.
+    """Return the version in a tombstone, with the stamp and node encoded in its name."""
+    # Prevent a peer from introducing a future stamp through a name.
     stamp = min(int(name["stamp"], 16), tombstone.stamp)
     return msgspec.structs.replace(tombstone, stamp=stamp, node=int(name["node"], 16), **changes)
 
 
 def kept_inside(view: View, prefix: bytes, path: TreePath) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the tombstones under a prefix that keep something of a path, or of what is in it."""
+    """Yield the tombstones under a prefix that belong to a path or its descendants."""
     folder = from_key(prefix[:-1]) + path.rstrip("/")
     return view.tombstones(TreePath(folder), system=True)
 
 
 def find_settlement(view: View, path: TreePath, version_id: str) -> Settlement | None:
-    """Return the conflict that a version of a path resolved; None if it is not kept as a whole."""
+    """Return the conflict that a version resolved, or None if its records are incomplete."""
     sides, copies, count = [], [], 0
     for name, tombstone in _kept(view, SETTLED, path):
         heir, _, rest = name.partition(".")
@@ -244,12 +245,12 @@ def find_settlement(view: View, path: TreePath, version_id: str) -> Settlement |
             sides.append(as_named(tombstone, side, deleted=side["deleted"] is not None))
         elif rest.startswith(_COPY) and tombstone.target:
             copies.append((TreePath(tombstone.target), rest.removeprefix(_COPY)))
-    # Some may not have arrived yet, or may have been forgotten already.
+    # Some sides may not have arrived yet, or may already have expired.
     return Settlement(sides, copies) if sides and len(sides) == count else None
 
 
 def _kept(view: View, prefix: bytes, path: TreePath) -> Iterator[tuple[str, Version]]:
-    """Yield the names and the tombstones that are kept of a path under a prefix."""
+    """Yield the names and tombstones of a path's records under a prefix."""
     folder = prefix + to_key(path)
     for key, data in view.tombstones(from_key(folder), system=True):
         name = key[len(folder) + 1 :]

@@ -1,8 +1,9 @@
-"""What goes with a change: who makes it, whether they may, the answer to keep, and who waits.
+"""The context of a change: its author, permission check, stored response and observer.
 
     repository.commit(operation, by=intent)
 
-What a node does by itself is `OURS`. A request has one intent for all its changes (`Call.intent`).
+Changes that a node makes on its own use `OURS`. A request has one intent for all its changes
+(`Call.intent`).
 """
 
 from collections.abc import Callable, Mapping
@@ -18,42 +19,43 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.tree.views import is_system_key
 
 Refusal: TypeAlias = Callable[[TreePath], str | None]
-"""Returns why a file may not be changed; None if it may. The writer thread calls it."""
+"""Returns the reason why a file may not be changed, or None. Called by the writer thread."""
 
 
 def takes_all(_: TreePath) -> None:
-    """Let every file be changed."""
+    """Allow changes to every file."""
 
 
 class Witness(Protocol):
-    """Sees the changes of one request. The writer thread calls it."""
+    """Observes the changes of one request. Called by the writer thread."""
 
     def check(self, draft: Draft) -> None:
-        """Look at what an operation has just written to a draft.
+        """Inspect the edits that an operation has just written to a draft.
 
-        An error refuses the operation. The draft may be thrown away, and the operation run again.
+        Raising an error rejects the operation. The draft may be discarded and the operation run
+        again.
         """
 
     def note(self, seq: int) -> None:
-        """Learn that operations have ended: what they wrote is durable, up to change ``seq``."""
+        """Receive notice that operations have ended and are durable up to change ``seq``."""
 
 
 class KeptAnswer(NamedTuple):
-    """The answer to a request, committed together with the change that the request makes.
+    """The response to a request, committed together with the request's change.
 
-    A client that got no answer, since the node was killed, sends the request again and gets it.
+    If the node is killed before it responds, the client retries and receives the stored response.
     """
 
-    name: bytes  # the name to find it by (`Store.answers`)
-    # Makes the answer from the operation's result; the writer thread calls it.
+    name: bytes  # the lookup key (`Store.answers`)
+    # Builds the response from the operation's result. Called by the writer thread.
     record: Callable[[Any], bytes]
-    # Tells whether an answer that was kept under this name still counts.
+    # Returns whether a response stored under this name is still valid.
     holds: Callable[[bytes], bool]
 
     def refuse_repeat(self, kept: Mapping[bytes, bytes]) -> None:
-        """Refuse a request that another process has carried out since it was looked up.
+        """Reject a request that another process has executed since the response was looked up.
 
-        Raises `StaleError` if its answer is among those kept; sent again, the request gets it.
+        Raises `StaleError` if ``kept`` contains the response. A retry then receives that response.
         """
         before = kept.get(self.name)
         if before is not None and self.holds(before):
@@ -61,22 +63,22 @@ class KeptAnswer(NamedTuple):
 
 
 class Intent(msgspec.Struct, frozen=True, gc=False):
-    """What goes with a change."""
+    """The author, checks and stored response that accompany a change."""
 
-    author: int = NOBODY  # who makes it, see `core.dots`
-    refusal: Refusal = takes_all  # why they may not change a file
-    witness: Witness | None = None  # sees the change, and may refuse it in the last moment
-    answer: KeptAnswer | None = None  # is kept with it
-    # Tells whether `refusal` says the same of all files now, so that one will do.
+    author: int = NOBODY  # see `core.dots`
+    refusal: Refusal = takes_all  # returns why the author may not change a file
+    witness: Witness | None = None  # observes the change and may reject it before the commit
+    answer: KeptAnswer | None = None  # stored in the same commit
+    # Returns whether `refusal` currently treats all files alike, so that one check suffices.
     is_alike: Callable[[], bool] | None = None
 
     def check(self, draft: Draft) -> None:
-        """Refuse what an operation has just written to a draft if it may not be.
+        """Reject the edits that an operation has just written if they are not permitted.
 
-        Records of the system, forks among them, are no files. What holds now counts, not what held
-        when the client began to send a long file.
+        System records, including forks, do not count as files. The current permissions apply, not
+        those from when the client began a long upload.
 
-        Raises `ReadOnlyError` if a file may not be changed; ``path`` is the first such.
+        Raises `ReadOnlyError` if a file may not be changed. Its ``path`` is the first such file.
         """
         if self.refusal is not takes_all:
             files = (from_key(key) for key in draft.edited if not is_system_key(key))
@@ -90,4 +92,4 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
 
 
 OURS: Final = Intent()
-"""That of what a node does by itself."""
+"""The intent of changes that a node makes on its own."""

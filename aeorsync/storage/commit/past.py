@@ -1,25 +1,31 @@
-"""Keeps each version that a newer one replaces, so that it can be had again.
+"""Retains each replaced version, so that it can be restored.
 
-It is kept like a deleted file, as a tombstone of its own that says when and where it was written:
+A replaced version is stored like a deleted file, as a separate tombstone whose name records when
+and where the version was written:
 
     /.aeordb-system/forks/replaced/<path>/<stamp>.<node>.<id of the version>[.deleted]
 
-So it replicates as all deletions do, and garbage collection spares its chunks. The node that
-writes the newer version writes it, in the same commit. Where that node never had it, or is of an
-older version that keeps nothing, those do that hear of it within an hour. It goes once newer ones
-tell enough of its time (`core.thinning`), on each node by itself: no node can bring back by it
-what was deleted, so nobody has to wait for others.
+Past versions are stored under ``forks/`` because peer filters exclude anything there along with
+the path that it belongs to, even on nodes that predate version history, whereas the rest of the
+system namespace is sent to every peer.
 
-A file that was deleted has its tombstone at its own path. When something new is written there,
-that tombstone moves here, and is marked ``deleted``. Directories are kept in the same way, but
-only for a restore to a time (`storage.snapshots.timeline`).
+The tombstone replicates like any deletion, and garbage collection preserves its chunks. The node
+that writes the newer version writes the tombstone in the same commit. If that node never had the
+replaced version, or predates version history, the nodes that receive the change within an hour
+write the tombstone. Each node removes it independently once newer versions cover its period
+(`core.thinning`). The tombstone cannot resurrect a deleted file, so no node has to wait for the
+others.
 
-A program that writes without a pause would leave thousands of versions. So once a path has
-`MAX_PER_MINUTE` kept versions from one minute, what the same key replaces within a second is not
-kept. The first versions of such a burst stay, and so does the last one.
+A deleted file has its tombstone at its own path. When something new is written there, that
+tombstone moves here and is marked ``deleted``. Directories are retained in the same way, but only
+for point-in-time restores (`storage.snapshots.timeline`).
 
-What the versions of a conflict were made from is kept as well, so that a person can combine them
-(`Bases`).
+A program that writes continuously would leave thousands of versions. Once a path has
+`MAX_PER_MINUTE` retained versions from one minute, versions that the same API key replaces within
+a second are therefore not retained. The first versions of such a burst remain, and so does the
+last one.
+
+The common base of conflicting versions is also retained, so that a user can merge them (`Bases`).
 """
 
 import re
@@ -51,32 +57,32 @@ from aeorsync.storage.tree.snapshot_records import REPLACED
 from aeorsync.storage.tree.views import View, is_system_key
 
 SHORTEST_MS: Final = 1_000
-"""A version that stood this long is kept even beyond `MAX_PER_MINUTE`."""
+"""A version that lasted this long is retained even beyond `MAX_PER_MINUTE`."""
 MAX_PER_MINUTE: Final = 100
-"""Kept versions of a path from one minute, beyond which short-lived ones are not kept."""
+"""Retained versions per path and minute, beyond which short-lived versions are dropped."""
 _MINUTE_MS: Final = 60_000
 LONGEST_KEY: Final = MAX_PATH - 128
-"""Bytes of a key up to which versions can be kept."""
+"""Maximum length in bytes of a key whose versions can be retained."""
 _AFTER_STAMPS: Final = b"1"
-"""The names of replaced versions come before this until the year 2527."""
+"""The names of replaced versions sort before this value until the year 2527."""
 _HEX: Final = "[0-9a-f]{1,16}"
 _NAME: Final = re.compile(
     rf"(?P<stamp>{_HEX})\.(?P<node>{_HEX})\.(?P<id>{_HEX}-{_HEX})(?P<deleted>\.deleted)?\Z"
 )
 DELETED_MARK: Final = b".deleted"
-"""Ends the name of a version that was a deletion."""
+"""The name suffix of a version that was a deletion."""
 MAX_BASE: Final = 1 << 20
-"""Bytes of the largest file that is remembered; people combine only texts."""
+"""Maximum size in bytes of a file remembered as a base. Users merge only text files."""
 _MOST_BASES: Final = 10_000
 
 
 def keep_replaced(draft: Draft, keeps_s: Callable[[TreePath], int]) -> None:
-    """Keep what the current operation replaces, and what a peer has replaced and did not keep.
+    """Retain the versions that this operation replaces, or that a peer did not retain.
 
-    It also records when the new states arrived. What a long operation replaces was kept before its
-    edits were taken over.
+    Also records when the new states arrived. The versions that a long operation replaces were
+    already retained before its edits were adopted.
 
-    ``keeps_s`` returns for how many seconds replaced versions of a path are kept.
+    ``keeps_s`` returns the retention period in seconds for the replaced versions of a path.
     """
     arrivals = ArrivalRecorder(draft, lambda key, old: draft.is_edited(place_of(key, old) or b""))
     for key, before, after in draft.edits(0):
@@ -91,7 +97,7 @@ def keep_replaced(draft: Draft, keeps_s: Callable[[TreePath], int]) -> None:
 
 
 def _to_keep(draft: Draft, key: bytes, before: Entry, after: Entry) -> list[Version]:
-    """Return the versions that a change of a path ends, and that this node has to keep."""
+    """Return the versions that a change supersedes and that this node must retain."""
     hidden = overruled_now(before, after)
     if key in draft.told:
         lost = [
@@ -106,9 +112,9 @@ def _to_keep(draft: Draft, key: bytes, before: Entry, after: Entry) -> list[Vers
 
 
 def _is_lost(draft: Draft, key: bytes, version: Version, after: Entry) -> bool:
-    """Whether a peer has replaced a version a while ago, and nobody has kept it.
+    """Whether a peer recently replaced a version that no node has retained.
 
-    After an hour it may have been thinned out.
+    After an hour, a missing version may have been thinned out instead.
     """
     place = place_of(key, version)
     return (
@@ -127,29 +133,32 @@ def _is_lost(draft: Draft, key: bytes, version: Version, after: Entry) -> bool:
 
 
 def _is_made_from(heir: Version, version: Version) -> bool:
-    """Whether a version directly follows another one; a node that never had that names no base."""
+    """Whether ``heir`` directly follows ``version``.
+
+    A node that never had ``version`` records no base.
+    """
     if heir.base or heir.deleted:
         return heir.base == version.content.hash
     return heir.vector == version.context
 
 
 def keep(draft: Draft, key: bytes, version: Version) -> None:
-    """Keep a version that the current operation replaces, however short it stood."""
+    """Retain a version that the current operation replaces, however briefly it existed."""
     place = place_of(key, version)
     if place is not None and not draft.is_edited(place):
         draft.set_aside(place, state_of(version, deleted=True, author=version.author))
 
 
 def _is_seen(draft: Draft, version: Version) -> bool:
-    """Whether a version was there long enough, or for somebody else."""
+    """Whether a version lasted long enough to retain, or is replaced by another author."""
     if version.deleted:
         began = PastVersion(version, version.updated, "deleted").written
         return version.updated - began >= SHORTEST_MS
     if version.author != draft.author:
         return True
-    # What was moved here has no base, and stood elsewhere before.
+    # A version that was moved here has no base, and existed at another path before.
     since = version.updated if version.base else min(version.created, version.updated)
-    # It may be of the future: a node with a clock that is ahead has written it.
+    # The time may be in the future if the clock of the writing node is ahead.
     return abs(draft.now_ms - since) >= SHORTEST_MS
 
 
@@ -162,14 +171,14 @@ def _is_in_burst(draft: Draft, key: bytes, version: Version) -> bool:
 
 
 def place_of(key: bytes, version: Version) -> bytes | None:
-    """Return the key of the tombstone that keeps a replaced version; None for too long a path."""
+    """Return the tombstone key for a replaced version, or None if the path is too long."""
     name = f"{version.stamp:016x}.{version.node:x}.{version.id}" + ".deleted" * version.deleted
     place = REPLACED + key + b"\0" + name.encode()
     return place if len(place) < MAX_PATH else None
 
 
 def past_versions(view: View, path: TreePath) -> Iterator[PastVersion]:
-    """Yield the files and symlinks that were replaced, deleted or given up at a path."""
+    """Yield the files and symlinks that were replaced, deleted or discarded at a path."""
     arrivals = Arrivals(view)
     for one in _past_versions(view, path):
         if one.end == "replaced":
@@ -186,7 +195,7 @@ def _past_versions(view: View, path: TreePath) -> Iterator[PastVersion]:
     for key, data in view.tombstones(from_key(folder), system=True):
         name = key[len(folder) + 1 :]
         if name >= _AFTER_STAMPS:
-            break  # of a folder, the rest is about what is in it
+            break  # the remaining keys belong to the folder's contents
         if b"\0" not in name and (found := parse(key, data, since)):
             known.add(found.version.dot)
             contents.add(found.version.content)
@@ -196,12 +205,12 @@ def _past_versions(view: View, path: TreePath) -> Iterator[PastVersion]:
     entry = view.entry(to_key(path))
     last = None if entry is None else visible_versions(entry).winner
     for one in () if entry is None else entry.versions:
-        # Somebody may have deleted it while another one, who did not know of it, wrote a new file.
+        # One client may have deleted the file while another concurrently wrote a new one.
         is_new = one == last or (last is not None and one.content not in {last.content, *contents})
         if one.deleted and one.kind != Kind.DIRECTORY and is_new:
             version = msgspec.structs.replace(one, deleted=False)
             yield PastVersion(version, one.updated, "deleted", since)
-    # A restore may keep what it replaces, and settle a conflict by that.
+    # A restore may both retain the version that it replaces and resolve a conflict.
     yield from (one for one in given_up_at(view, path) if one.version.dot not in known)
 
 
@@ -212,10 +221,10 @@ def find_past(view: View, path: TreePath, version_id: str) -> Version | None:
 
 
 def parse(key: bytes, data: bytes, since: int = 0) -> PastVersion | None:
-    """Return the replaced version that a tombstone keeps; None if its name tells of none.
+    """Return the replaced version in a tombstone, or None if the name is not valid.
 
-    Tombstones of a path are in the order in which their versions ended; ``since`` is when the one
-    before it did.
+    The tombstones of a path are ordered by when their versions ended. ``since`` is the end of the
+    previous version.
     """
     name = _NAME.match(key.rpartition(b"\0")[2].decode("utf-8", "replace"))
     if name is None:
@@ -228,7 +237,7 @@ def parse(key: bytes, data: bytes, since: int = 0) -> PastVersion | None:
 
 
 def dot_in_name(name: bytes) -> Dot | None:
-    """Return the dot of a replaced version by the name of its tombstone; None if it has none."""
+    """Return the dot encoded in the name of a replaced version's tombstone, or None."""
     found = _NAME.match(name.decode("utf-8", "replace"))
     if found is None:
         return None
@@ -237,18 +246,18 @@ def dot_in_name(name: bytes) -> Dot | None:
 
 
 class Bases:
-    """The files that were replaced lately. Only the writer thread uses it.
+    """Recently replaced files, as candidate conflict bases. Used only by the writer thread.
 
-    A version names its base by the hash of the content alone, and the base itself was replaced
-    before anybody knew of a conflict. So the writer remembers small files that were replaced
-    lately. When a conflict arises, its base is kept like a version that was given up
-    (`storage.commit.given_up`): on all nodes, and as long as a deleted file. Each node does that
-    which still remembers the base, and has its bytes: they may have been collected as garbage
-    before the conflict arose.
+    A version identifies its base only by content hash, and the base is replaced before any
+    conflict is known. The writer therefore remembers small files that were replaced recently. When
+    a conflict arises, its base is retained like a discarded version (`storage.commit.given_up`):
+    on all nodes, and for as long as a deleted file. Every node that still remembers the base and
+    has its content does this. The content may have been garbage-collected before the conflict
+    arose.
     """
 
     def __init__(self, touch: Callable[[Collection[Content]], bool]) -> None:
-        """Begin with none; see `SweepGuard.touch`."""
+        """Start empty. For ``touch``, see `SweepGuard.touch`."""
         self._touch = touch
         self._replaced: OrderedDict[tuple[bytes, bytes], Version] = OrderedDict()
 
@@ -275,9 +284,9 @@ class Bases:
 
 
 def _common_base(entry: Entry) -> bytes:
-    """Return the hash of what all live versions were made from; empty when they have no such.
+    """Return the hash of the common base of all live versions, or empty bytes if none.
 
-    What was purged is nobody's base any more.
+    Purged content is never a base.
     """
     if len(entry.versions) == 1 or any(version.is_purge for version in entry.versions):
         return b""

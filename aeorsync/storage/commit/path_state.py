@@ -18,14 +18,15 @@ class State(msgspec.Struct, frozen=True):
     mtime: int = 0
     created: int = 0
     base: bytes = b""
-    # Who wrote it, see `core.dots`; None for who makes the present operation.
+    # The author, see `core.dots`. None means the author of the current operation.
     author: int | None = None
 
 
 def state_of(version: Version, **changes: object) -> State:
     """Return the state of a version, with some fields changed.
 
-    It keeps its author, except that who deletes a path or brings it back is the author of that.
+    The author is preserved, unless the change deletes or restores the path. In that case the
+    author of the current operation is used.
     """
     state = State(
         Kind(version.kind),
@@ -54,5 +55,5 @@ def kind_of(visible: Visible | None) -> int:
 
 
 def is_leaf(sight: Visible | None) -> bool:
-    """Whether what is live at a path is a file or a symlink."""
+    """Whether the live version at a path is a file or a symlink."""
     return sight is not None and sight.winner.kind != Kind.DIRECTORY
