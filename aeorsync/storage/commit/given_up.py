@@ -125,8 +125,8 @@ def tombstones_of_sides(
     """Yield the records that store the sides of a conflict resolved by ``heir``."""
     for side in sides:
         name = f"{heir.id}.{len(sides):x}.{side.id}.{side.stamp:x}.{side.node:x}"
-        place = _place(SETTLED, key, name + ".deleted" * side.deleted)
-        yield place, state_of(side, deleted=True, author=side.author)
+        record_key = _place(SETTLED, key, name + ".deleted" * side.deleted)
+        yield record_key, state_of(side, deleted=True, author=side.author)
 
 
 def tombstone_of_copy(key: bytes, heir: Version, path: TreePath, copy: Version) -> Tombstone:
@@ -141,8 +141,8 @@ def tombstone_of_name(key: bytes, heir: Version, former: Version) -> Tombstone:
 
 def is_kept(find: Callable[[bytes], Entry | None], key: bytes, version: Version) -> bool:
     """Whether a version was rewritten when another version was deleted."""
-    place = _place(SETTLED, key, version.id + _FORMER)
-    return place is not None and find(place) is not None
+    record_key = _place(SETTLED, key, version.id + _FORMER)
+    return record_key is not None and find(record_key) is not None
 
 
 def former_names(
@@ -154,8 +154,8 @@ def former_names(
     """
     name = version.id
     while True:
-        place = _place(SETTLED, key, name + _FORMER)
-        entry = None if place is None else find(place)
+        record_key = _place(SETTLED, key, name + _FORMER)
+        entry = None if record_key is None else find(record_key)
         if entry is None or author not in {None, entry.versions[0].author}:
             return
         name = entry.versions[0].target
@@ -169,8 +169,8 @@ def _link_to(target: str) -> State:
 
 
 def _place(prefix: bytes, key: bytes, name: str) -> bytes | None:
-    place = prefix + key + b"\0" + name.encode()
-    return None if is_system_key(key) or len(place) >= MAX_PATH else place
+    record_key = prefix + key + b"\0" + name.encode()
+    return None if is_system_key(key) or len(record_key) >= MAX_PATH else record_key
 
 
 def is_place(key: bytes) -> bool:
@@ -192,8 +192,8 @@ def sides_inside(
 
     A side that was not discarded has the id of the version that succeeds it.
     """
-    for place, data in kept_inside(view, SETTLED, path):
-        key, _, name = place[len(SETTLED) :].rpartition(b"\0")
+    for record_key, data in kept_inside(view, SETTLED, path):
+        key, _, name = record_key[len(SETTLED) :].rpartition(b"\0")
         heir, _, rest = name.decode().partition(".")
         side = _SIDE.match(rest)
         if side is None or side["deleted"]:
