@@ -116,9 +116,9 @@ def _is_lost(draft: Draft, key: bytes, version: Version, after: Entry) -> bool:
 
     After an hour, a missing version may have been thinned out instead.
     """
-    place = place_of(key, version)
+    record_key = place_of(key, version)
     return (
-        place is not None
+        record_key is not None
         and any(
             _is_made_from(heir, version)
             and draft.now_ms - heir.updated < HOUR_MS
@@ -128,7 +128,7 @@ def _is_lost(draft: Draft, key: bytes, version: Version, after: Entry) -> bool:
             )
             for heir in after.versions
         )
-        and draft.entry(place) is None
+        and draft.entry(record_key) is None
     )
 
 
@@ -144,9 +144,9 @@ def _is_made_from(heir: Version, version: Version) -> bool:
 
 def keep(draft: Draft, key: bytes, version: Version) -> None:
     """Retain a version that the current operation replaces, however briefly it existed."""
-    place = place_of(key, version)
-    if place is not None and not draft.is_edited(place):
-        draft.set_aside(place, state_of(version, deleted=True, author=version.author))
+    record_key = place_of(key, version)
+    if record_key is not None and not draft.is_edited(record_key):
+        draft.set_aside(record_key, state_of(version, deleted=True, author=version.author))
 
 
 def _is_seen(draft: Draft, version: Version) -> bool:
@@ -173,8 +173,8 @@ def _is_in_burst(draft: Draft, key: bytes, version: Version) -> bool:
 def place_of(key: bytes, version: Version) -> bytes | None:
     """Return the tombstone key for a replaced version, or None if the path is too long."""
     name = f"{version.stamp:016x}.{version.node:x}.{version.id}" + ".deleted" * version.deleted
-    place = REPLACED + key + b"\0" + name.encode()
-    return place if len(place) < MAX_PATH else None
+    record_key = REPLACED + key + b"\0" + name.encode()
+    return record_key if len(record_key) < MAX_PATH else None
 
 
 def past_versions(view: View, path: TreePath) -> Iterator[PastVersion]:
@@ -276,9 +276,9 @@ class Bases:
                 draft.bury([tombstone_of(key, base)])
 
     def _remember(self, key: bytes, version: Version) -> None:
-        place = (key, version.content.hash)
-        self._replaced.pop(place, None)
-        self._replaced[place] = version
+        record_key = (key, version.content.hash)
+        self._replaced.pop(record_key, None)
+        self._replaced[record_key] = version
         if len(self._replaced) > _MOST_BASES:
             self._replaced.popitem(last=False)  # a plain dict looks for its first item
 
