@@ -54,6 +54,6 @@ def kind_of(visible: Visible | None) -> int:
     return visible.winner.kind if visible is not None and visible.is_live else 0
 
 
-def is_leaf(sight: Visible | None) -> bool:
+def is_leaf(visible: Visible | None) -> bool:
     """Whether the live version at a path is a file or a symlink."""
-    return sight is not None and sight.winner.kind != Kind.DIRECTORY
+    return visible is not None and visible.winner.kind != Kind.DIRECTORY
