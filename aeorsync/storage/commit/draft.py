@@ -466,7 +466,7 @@ class Draft:
     def edits_apart(self) -> EditsApart:
         """Return the edits of the operation that `begin_apart` started."""
         marks = ConflictMarks(self)
-        looked = ((key, self._look_at(key, entry, marks)) for key, entry in self._open.items())
+        looked = ((key, self._build_edit(key, entry, marks)) for key, entry in self._open.items())
         edits = {key: one for key, one in looked if one is not None}
         return EditsApart(
             entries=self._open,
@@ -520,7 +520,7 @@ class Draft:
             edit = self._ready.get(key)
             if edit is None or edit.entry is not entry:
                 self._conflicts.pop(key, None)
-                edit = self._look_at(key, entry, marks)
+                edit = self._build_edit(key, entry, marks)
                 if edit is None:
                     continue
             home, other = (visible, tombstones) if edit.is_live else (tombstones, visible)
@@ -556,7 +556,7 @@ class Draft:
         )
         return self.made
 
-    def _look_at(self, key: bytes, entry: Entry, marks: "ConflictMarks") -> Edit | None:
+    def _build_edit(self, key: bytes, entry: Entry, marks: "ConflictMarks") -> Edit | None:
         """Return the `Edit` for a new entry, or None if the entry is unchanged."""
         old = self._before(key)
         if old == entry:
