@@ -339,7 +339,7 @@ class Draft:
         self._notice_copied_database(theirs.context)
         for version in theirs.versions:
             self._stamp = hlc.observe(self._stamp, version.stamp)
-        merged = theirs if ours is None else join(*self._part_equal_dots(ours, theirs))
+        merged = theirs if ours is None else join(*self._separate_duplicate_dots(ours, theirs))
         if merged == ours:
             return False
         self._replace(key, ours, merged, via=via if merged == sent else 0)
@@ -431,7 +431,7 @@ class Draft:
         self._incarnation, self._n = new_incarnation(), 0
         self.owns_incarnation = True
 
-    def _part_equal_dots(self, ours: Entry, theirs: Entry) -> tuple[Entry, Entry]:
+    def _separate_duplicate_dots(self, ours: Entry, theirs: Entry) -> tuple[Entry, Entry]:
         """Give one of two different versions with the same dot a new dot, so that both are kept.
 
         Only a copied database makes such dots. The version with the smaller encoding keeps the
