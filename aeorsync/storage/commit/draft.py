@@ -607,11 +607,11 @@ class ConflictMarks:
         elif is_merged and self._is_contested(key, now):
             self.found[key] = True
         if not now.is_live:
-            self._look_above(key, self._above_gone)
+            self._check_ancestors(key, self._above_gone)
         elif is_merged:
-            self._look_above(key, self._above_new)
+            self._check_ancestors(key, self._above_new)
 
-    def _look_above(self, key: bytes, seen: set[bytes]) -> None:
+    def _check_ancestors(self, key: bytes, seen: set[bytes]) -> None:
         """Check all files and symlinks above a path."""
         above = key.rpartition(b"\0")[0]
         while above and above not in seen:
