@@ -53,7 +53,7 @@ class Edit(msgspec.Struct, frozen=True, gc=False):
     has_turned: bool  # whether an existing entry changed between live and deleted
 
 
-class EditsApart(msgspec.Struct, frozen=True):
+class DetachedEdits(msgspec.Struct, frozen=True):
     """The edits that a long operation made on a separate draft."""
 
     entries: dict[bytes, Entry]
@@ -112,7 +112,7 @@ class Draft:
         self.free: list[Dot] = []
         self._open_free: list[Dot] = []
         self._aside: list[bytes] = []
-        self._taken: EditsApart | None = None  # edits adopted by the current operation
+        self._taken: DetachedEdits | None = None  # edits adopted by the current operation
         self._ready: dict[bytes, Edit] = {}
         self._live_leaves: dict[bytes, merkle.Leaf] = {}
         self._dead_leaves: dict[bytes, merkle.Leaf] = {}
@@ -463,12 +463,12 @@ class Draft:
         self.owns_incarnation = True
         self.begin(author)
 
-    def edits_apart(self) -> EditsApart:
+    def edits_apart(self) -> DetachedEdits:
         """Return the edits of the operation that `begin_apart` started."""
         marks = ConflictMarks(self)
         looked = ((key, self._build_edit(key, entry, marks)) for key, entry in self._open.items())
         edits = {key: one for key, one in looked if one is not None}
-        return EditsApart(
+        return DetachedEdits(
             entries=self._open,
             via=self._open_via,
             replaced=self._replaced,
@@ -487,7 +487,7 @@ class Draft:
             ),
         )
 
-    def take_over(self, apart: EditsApart, changed: Collection[bytes]) -> bool:
+    def take_over(self, apart: DetachedEdits, changed: Collection[bytes]) -> bool:
         """Adopt the edits of an operation that ran on another draft, on an earlier head.
 
         ``changed`` holds the keys that commits have changed since that head. Returns False if the

@@ -27,7 +27,7 @@ from aeorsync.errors import AeorError, StaleError, UnavailableError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.commit.draft import Draft, EditsApart
+from aeorsync.storage.commit.draft import Draft, DetachedEdits
 from aeorsync.storage.commit.given_up import is_place
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.commit.past import Bases, keep_replaced
@@ -220,7 +220,7 @@ class Writer:
             try:
                 value = run(draft)
                 keep_replaced(draft, self._keeps_versions_s)
-                apart: EditsApart | None = draft.edits_apart()
+                apart: DetachedEdits | None = draft.edits_apart()
             except AeorError:
                 self._free.append(draft.last_dot)
                 return run
