@@ -56,7 +56,7 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.changes.permissions import has_known
 from aeorsync.storage.changes.resolve import Copy, give_up, keep_both, no_conflict, resolve, undo
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import Settlement, find_settlement
+from aeorsync.storage.commit.given_up import ResolvedConflict, find_settlement
 from aeorsync.storage.repository import Conflict
 from aeorsync.storage.snapshots.history import history
 from aeorsync.wire import limits
@@ -291,7 +291,7 @@ async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision
     unknown = NotFoundError(f"{path} has no conflict that version {version_id:.40} resolved")
     permissions.require(call, path, Op.UPDATE, unknown.message)
 
-    def find() -> Settlement | None:
+    def find() -> ResolvedConflict | None:
         with node.repository.view() as view:
             return find_settlement(view, path, version_id)
 

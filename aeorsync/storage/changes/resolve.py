@@ -21,7 +21,7 @@ from aeorsync.storage.changes.operations import delete_one, make_folder, new_fol
 from aeorsync.storage.changes.permissions import has_known, is_taken, require_move
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import (
-    Settlement,
+    ResolvedConflict,
     tombstone_of,
     tombstone_of_copy,
     tombstones_of_sides,
@@ -192,7 +192,7 @@ def undo(
     draft: Draft,
     path: TreePath,
     version_id: str,
-    settlement: Settlement,
+    settlement: ResolvedConflict,
     access: Access = EVERYTHING,
 ) -> tuple[Version, list[Copy]]:
     """Bring back the conflict that a version resolved, and delete the copies made for that.
@@ -231,7 +231,7 @@ def undo(
     return shown, list(_delete_copies(draft, settlement, access))
 
 
-def _delete_copies(draft: Draft, settlement: Settlement, access: Access) -> Iterator[Copy]:
+def _delete_copies(draft: Draft, settlement: ResolvedConflict, access: Access) -> Iterator[Copy]:
     """Delete the copies that nobody changed, and yield the others that the client may know of."""
     for path, version_id in settlement.copies:
         sight = draft.live(path)

@@ -85,7 +85,7 @@ class PastVersion(msgspec.Struct, frozen=True):
         return max(default, self.since) if self.since < self.until else default
 
 
-class Settlement(msgspec.Struct, frozen=True):
+class ResolvedConflict(msgspec.Struct, frozen=True):
     """A conflict as it was before a version resolved it."""
 
     # The visible versions, with their times, nodes and bases. Their ids are meaningless.
@@ -232,7 +232,7 @@ def kept_inside(view: View, prefix: bytes, path: TreePath) -> Iterator[tuple[byt
     return view.tombstones(TreePath(folder), system=True)
 
 
-def find_settlement(view: View, path: TreePath, version_id: str) -> Settlement | None:
+def find_settlement(view: View, path: TreePath, version_id: str) -> ResolvedConflict | None:
     """Return the conflict that a version resolved, or None if its records are incomplete."""
     sides, copies, count = [], [], 0
     for name, tombstone in _kept(view, SETTLED, path):
@@ -246,7 +246,7 @@ def find_settlement(view: View, path: TreePath, version_id: str) -> Settlement |
         elif rest.startswith(_COPY) and tombstone.target:
             copies.append((TreePath(tombstone.target), rest.removeprefix(_COPY)))
     # Some sides may not have arrived yet, or may already have expired.
-    return Settlement(sides, copies) if sides and len(sides) == count else None
+    return ResolvedConflict(sides, copies) if sides and len(sides) == count else None
 
 
 def _kept(view: View, prefix: bytes, path: TreePath) -> Iterator[tuple[str, Version]]:
