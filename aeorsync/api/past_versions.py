@@ -15,7 +15,7 @@ from aeorsync.errors import UnavailableError
 from aeorsync.runtime import bridge
 from aeorsync.storage.commit import past
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import PastVersion, place_of
+from aeorsync.storage.commit.given_up import PastVersion, discarded_version_key
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.wire.conflicts import Kept
 
@@ -49,7 +49,7 @@ def retained_versions(draft: Draft, path: TreePath, gone: Iterable[Version]) -> 
 
 
 def _is_kept(draft: Draft, key: bytes, version: Version) -> bool:
-    places = past.place_of(key, version), place_of(key, version.id)
+    places = past.place_of(key, version), discarded_version_key(key, version.id)
     return any(place is not None and draft.entry(place) is not None for place in places)
 
 

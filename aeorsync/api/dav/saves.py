@@ -35,7 +35,7 @@ from aeorsync.core.versions import Entry, Kind, Vector, Version, covers
 from aeorsync.errors import DeniedError
 from aeorsync.runtime.bridge import await_result
 from aeorsync.storage.commit.draft import MAX_OPEN_VERSIONS, Draft
-from aeorsync.storage.commit.given_up import place_of, tombstone_of
+from aeorsync.storage.commit.given_up import discarded_version_key, tombstone_of
 from aeorsync.storage.commit.path_state import sight_of, state_of
 from aeorsync.storage.records.dav_reads import (
     MAX_CONTEXT,
@@ -336,7 +336,7 @@ class Client:
 def _kept_versions(draft: Draft, path: TreePath, displaced: Displaced) -> Iterator[Version]:
     """Yield the tombstones that `Client.record_removal` wrote, unless they were purged since."""
     for incarnation, n in displaced.dots:
-        storage_key = place_of(to_key(path), f"{incarnation:x}-{n:x}")
+        storage_key = discarded_version_key(to_key(path), f"{incarnation:x}-{n:x}")
         entry = None if storage_key is None else draft.entry(storage_key)
         if entry is not None and (kept := visible_versions(entry).winner).kind == Kind.FILE:
             yield kept

@@ -94,7 +94,7 @@ class ResolvedConflict(msgspec.Struct, frozen=True):
     copies: list[tuple[TreePath, str]]
 
 
-def place_of(key: bytes, version_id: str) -> bytes | None:
+def discarded_version_key(key: bytes, version_id: str) -> bytes | None:
     """Return the key of the tombstone that stores a discarded version of a path.
 
     Returns None for system records, which are never restored, and if the key would exceed
@@ -116,7 +116,7 @@ def tombstones_of(key: bytes, before: Entry, after: Entry) -> Iterator[Tombstone
 def tombstone_of(key: bytes, version: Version) -> Tombstone:
     """Return the record that stores a discarded version."""
     state = state_of(version, deleted=True, author=version.author)
-    return place_of(key, version.id), state
+    return discarded_version_key(key, version.id), state
 
 
 def tombstones_of_sides(
@@ -198,7 +198,7 @@ def sides_inside(
         side = _SIDE.match(rest)
         if side is None or side["deleted"]:
             continue
-        given_up_as = place_of(key, side["id"])
+        given_up_as = discarded_version_key(key, side["id"])
         is_given_up = given_up_as is not None and view.entry(given_up_as) is not None
         version_id = side["id"] if is_given_up else heir
         if _ID.match(version_id):
