@@ -100,7 +100,7 @@ def discarded_version_key(key: bytes, version_id: str) -> bytes | None:
     Returns None for system records, which are never restored, and if the key would exceed
     `MAX_PATH`.
     """
-    return _place(GIVEN_UP, key, version_id)
+    return _record_key(GIVEN_UP, key, version_id)
 
 
 def tombstones_of(key: bytes, before: Entry, after: Entry) -> Iterator[Tombstone]:
@@ -125,23 +125,23 @@ def tombstones_of_sides(
     """Yield the records that store the sides of a conflict resolved by ``heir``."""
     for side in sides:
         name = f"{heir.id}.{len(sides):x}.{side.id}.{side.stamp:x}.{side.node:x}"
-        record_key = _place(SETTLED, key, name + ".deleted" * side.deleted)
+        record_key = _record_key(SETTLED, key, name + ".deleted" * side.deleted)
         yield record_key, state_of(side, deleted=True, author=side.author)
 
 
 def tombstone_of_copy(key: bytes, heir: Version, path: TreePath, copy: Version) -> Tombstone:
     """Return the record that locates a copy made when ``heir`` resolved a conflict."""
-    return _place(SETTLED, key, f"{heir.id}.{_COPY}{copy.id}"), _link_to(path)
+    return _record_key(SETTLED, key, f"{heir.id}.{_COPY}{copy.id}"), _link_to(path)
 
 
 def tombstone_of_name(key: bytes, heir: Version, former: Version) -> Tombstone:
     """Return the record that identifies ``heir`` as a rewrite of ``former``."""
-    return _place(SETTLED, key, heir.id + _FORMER), _link_to(former.id)
+    return _record_key(SETTLED, key, heir.id + _FORMER), _link_to(former.id)
 
 
 def is_kept(find: Callable[[bytes], Entry | None], key: bytes, version: Version) -> bool:
     """Whether a version was rewritten when another version was deleted."""
-    record_key = _place(SETTLED, key, version.id + _FORMER)
+    record_key = _record_key(SETTLED, key, version.id + _FORMER)
     return record_key is not None and find(record_key) is not None
 
 
@@ -154,7 +154,7 @@ def former_names(
     """
     name = version.id
     while True:
-        record_key = _place(SETTLED, key, name + _FORMER)
+        record_key = _record_key(SETTLED, key, name + _FORMER)
         entry = None if record_key is None else find(record_key)
         if entry is None or author not in {None, entry.versions[0].author}:
             return
@@ -168,7 +168,7 @@ def _link_to(target: str) -> State:
     return State(kind=Kind.SYMLINK, deleted=True, content=content, target=target)
 
 
-def _place(prefix: bytes, key: bytes, name: str) -> bytes | None:
+def _record_key(prefix: bytes, key: bytes, name: str) -> bytes | None:
     record_key = prefix + key + b"\0" + name.encode()
     return None if is_system_key(key) or len(record_key) >= MAX_PATH else record_key
 
