@@ -17,7 +17,7 @@ from aeorsync.core.tree.diff import diff
 from aeorsync.core.versions import Content, Entry, Kind
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import is_place
+from aeorsync.storage.commit.given_up import is_history_key
 from aeorsync.storage.commit.tree_retention import TreeRetention
 from aeorsync.storage.content.assembly import Known, Plan, Taken, compose
 from aeorsync.storage.content.files import LostChunks, lacking, store_chunks
@@ -230,7 +230,7 @@ class Repository(PlainRepository):
 
     def _join(self, draft: Draft, items: Sequence[tuple[bytes, Entry]], via: int) -> Applied:
         # Given-up versions come first; otherwise this node would write tombstones for them, too.
-        ordered = sorted(items, key=lambda item: not is_place(item[0]))
+        ordered = sorted(items, key=lambda item: not is_history_key(item[0]))
         changed = [key for key, entry in ordered if draft.merge(key, entry, via)]
         sights = [(key, visible_versions(entry)) for key in changed if (entry := draft.entry(key))]
         conflicts = sum(

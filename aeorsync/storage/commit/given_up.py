@@ -173,7 +173,7 @@ def _record_key(prefix: bytes, key: bytes, name: str) -> bytes | None:
     return None if is_system_key(key) or len(record_key) >= MAX_PATH else record_key
 
 
-def is_place(key: bytes) -> bool:
+def is_history_key(key: bytes) -> bool:
     """Whether a key belongs to a history record of a path."""
     return key.startswith(OF_PATHS)
 

@@ -28,7 +28,7 @@ from typing import TypeVar
 from aeorsync.core.versions import Content, Entry, Kind
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.given_up import is_place
+from aeorsync.storage.commit.given_up import is_history_key
 from aeorsync.storage.content.borrowed import Keeping
 from aeorsync.storage.content.files import FileReader, Peeking, lacking
 from aeorsync.storage.store.base import Store
@@ -113,7 +113,7 @@ class SweepGuard:
             return
         named, replaced = set[Content](), set[Content]()
         for key, before, after in draft.edits():
-            if is_place(key):
+            if is_history_key(key):
                 continue  # the past has no new names, and what is thinned out may go
             old, new = _files(before), _files(after)
             # If the last limit was lifted, other nodes may not have all files yet.

@@ -28,7 +28,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.draft import Draft, DetachedEdits
-from aeorsync.storage.commit.given_up import is_place
+from aeorsync.storage.commit.given_up import is_history_key
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.commit.past import Bases, keep_replaced
 from aeorsync.storage.commit.sweep_guard import SweepGuard
@@ -364,7 +364,7 @@ class Writer:
         records = [
             change
             for change in system
-            if not (is_place(change.key) or change.key.startswith(_DAV_READS))
+            if not (is_history_key(change.key) or change.key.startswith(_DAV_READS))
         ]
         for inside, follower in self._followers if records else ():
             if some := [change for change in records if change.key.startswith(inside)]:

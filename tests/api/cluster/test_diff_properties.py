@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from aeorsync.cluster import feed
 from aeorsync.cluster.feed import ReaderFilter
-from aeorsync.storage.commit.given_up import is_place
+from aeorsync.storage.commit.given_up import is_history_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
 from aeorsync.wire import limits
@@ -102,7 +102,7 @@ def test_nothing_that_came_from_a_node_goes_back_to_it(history: list[Operation],
         # Only what is not the source's very own state is told to it.
         assert everything(target)[key] != everything(source).get(key)
         # What it overrules of ours is kept, which is news to the source.
-        assert key in ours or is_place(key)
+        assert key in ours or is_history_key(key)
     source.close()
     target.close()
 
