@@ -22,7 +22,7 @@ Refusal: TypeAlias = Callable[[TreePath], str | None]
 """Returns the reason why a file may not be changed, or None. Called by the writer thread."""
 
 
-def takes_all(_: TreePath) -> None:
+def allow_all(_: TreePath) -> None:
     """Allow changes to every file."""
 
 
@@ -66,7 +66,7 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
     """The author, checks and stored response that accompany a change."""
 
     author: int = NOBODY  # see `core.dots`
-    refusal: Refusal = takes_all  # returns why the author may not change a file
+    refusal: Refusal = allow_all  # returns why the author may not change a file
     witness: Witness | None = None  # observes the change and may reject it before the commit
     answer: KeptAnswer | None = None  # stored in the same commit
     # Returns whether `refusal` currently treats all files alike, so that one check suffices.
@@ -80,7 +80,7 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
 
         Raises `ReadOnlyError` if a file may not be changed. Its ``path`` is the first such file.
         """
-        if self.refusal is not takes_all:
+        if self.refusal is not allow_all:
             files = (from_key(key) for key in draft.edited if not is_system_key(key))
             for path in islice(files, 1 if self.is_alike and self.is_alike() else None):
                 if reason := self.refusal(path):
