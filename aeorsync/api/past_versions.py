@@ -49,7 +49,7 @@ def retained_versions(draft: Draft, path: TreePath, gone: Iterable[Version]) -> 
 
 
 def _is_kept(draft: Draft, key: bytes, version: Version) -> bool:
-    places = past.place_of(key, version), discarded_version_key(key, version.id)
+    places = past.replaced_version_key(key, version), discarded_version_key(key, version.id)
     return any(place is not None and draft.entry(place) is not None for place in places)
 
 

@@ -84,7 +84,7 @@ def keep_replaced(draft: Draft, keeps_s: Callable[[TreePath], int]) -> None:
 
     ``keeps_s`` returns the retention period in seconds for the replaced versions of a path.
     """
-    arrivals = ArrivalRecorder(draft, lambda key, old: draft.is_edited(place_of(key, old) or b""))
+    arrivals = ArrivalRecorder(draft, lambda key, old: draft.is_edited(replaced_version_key(key, old) or b""))
     for key, before, after in draft.edits(0):
         if is_system_key(key) or (before is not None and is_purged(before, after)):
             continue
@@ -103,7 +103,7 @@ def _to_keep(draft: Draft, key: bytes, before: Entry, after: Entry) -> list[Vers
         lost = [
             old for old in replaced_versions(before, after) if _is_lost(draft, key, old, after)
         ]
-        return lost + [old for old in hidden if draft.entry(place_of(key, old) or b"") is None]
+        return lost + [old for old in hidden if draft.entry(replaced_version_key(key, old) or b"") is None]
     return [
         old
         for old in (*ended(before, after), *hidden)
@@ -116,7 +116,7 @@ def _is_lost(draft: Draft, key: bytes, version: Version, after: Entry) -> bool:
 
     After an hour, a missing version may have been thinned out instead.
     """
-    record_key = place_of(key, version)
+    record_key = replaced_version_key(key, version)
     return (
         record_key is not None
         and any(
@@ -144,7 +144,7 @@ def _is_made_from(heir: Version, version: Version) -> bool:
 
 def keep(draft: Draft, key: bytes, version: Version) -> None:
     """Retain a version that the current operation replaces, however briefly it existed."""
-    record_key = place_of(key, version)
+    record_key = replaced_version_key(key, version)
     if record_key is not None and not draft.is_edited(record_key):
         draft.set_aside(record_key, state_of(version, deleted=True, author=version.author))
 
@@ -170,7 +170,7 @@ def _is_in_burst(draft: Draft, key: bytes, version: Version) -> bool:
     return next(islice(kept, MAX_PER_MINUTE - 1, None), None) is not None
 
 
-def place_of(key: bytes, version: Version) -> bytes | None:
+def replaced_version_key(key: bytes, version: Version) -> bytes | None:
     """Return the tombstone key for a replaced version, or None if the path is too long."""
     name = f"{version.stamp:016x}.{version.node:x}.{version.id}" + ".deleted" * version.deleted
     record_key = REPLACED + key + b"\0" + name.encode()

@@ -29,7 +29,7 @@ _OLDER_NS: Final = 60 * 1_000_000_000
 """How much earlier a file's date must become for it to count as backdated."""
 _COARSE_SIZE_BITS: Final = 16
 _STAMP: Final = b"%016x"
-"""How the name of a replaced version begins; see `past.place_of`."""
+"""How the name of a replaced version begins; see `past.replaced_version_key`."""
 _LAST_DOT: Final = (2**64 - 1, 2**64 - 1)
 
 _Row: TypeAlias = tuple[bytes, bytes]

@@ -16,7 +16,7 @@ from aeorsync.storage.commit.past import (
     SHORTEST_MS,
     find_past,
     past_versions,
-    place_of,
+    replaced_version_key,
 )
 from aeorsync.storage.identities import first_head
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
@@ -168,7 +168,7 @@ def test_what_a_peer_has_kept_already_is_kept_anew_by_who_saves_over_it(
     first = save(node, clock, b"one")
     exchange(node, other)
     put(node, "/f", b"two")
-    place = place_of(to_key("/f"), first)
+    place = replaced_version_key(to_key("/f"), first)
     with node.view() as view:  # the cycle breaks off before the edit
         other.apply([(place, view.entry(place))], 7).result()
     clock.now += 29 * DAY_MS

@@ -16,7 +16,7 @@ from aeorsync.core.paths import parse, to_key
 from aeorsync.errors import NotFoundError, UnavailableError
 from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.purge import has_any
-from aeorsync.storage.commit.past import past_versions, place_of
+from aeorsync.storage.commit.past import past_versions, replaced_version_key
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.maintenance.purging import HELP_MS, Purging
 from aeorsync.storage.records.members import Members
@@ -203,7 +203,7 @@ def test_an_edit_that_has_not_arrived_is_not_among_what_is_purged(
     first = put(node, "/f", SECRET)
     exchange(node, other)
     clock.now += 10_000
-    edit, place = put(node, "/f", b"a boat"), place_of(b"f", first)
+    edit, place = put(node, "/f", b"a boat"), replaced_version_key(b"f", first)
     with node.view() as view:
         other.apply([(place, view.entry(place))], 7).result(30)
     assert first.n <= survey(other, "/f").seen[first.incarnation] < edit.n
@@ -216,7 +216,7 @@ def test_a_version_that_the_purge_had_not_seen_stays_also_if_two_have_kept_it(
     pull(here, there)
     clock.now += 5000
     put(here, "/docs/new", b"two")
-    place = place_of(to_key("/docs/new"), unseen)
+    place = replaced_version_key(to_key("/docs/new"), unseen)
     with here.view() as view:
         there.apply([(place, view.entry(place))], 7).result()
     put(there, "/docs/new", b"three")
