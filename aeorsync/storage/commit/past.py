@@ -73,7 +73,7 @@ DELETED_MARK: Final = b".deleted"
 """The name suffix of a version that was a deletion."""
 MAX_BASE: Final = 1 << 20
 """Maximum size in bytes of a file remembered as a base. Users merge only text files."""
-_MOST_BASES: Final = 10_000
+_MAX_BASES: Final = 10_000
 
 
 def keep_replaced(draft: Draft, keeps_s: Callable[[TreePath], int]) -> None:
@@ -263,7 +263,7 @@ class Bases:
 
     def keep(self, draft: Draft) -> None:
         """Keep the bases of the conflicts that the current operation causes."""
-        for key, before, after in draft.edits(_MOST_BASES):
+        for key, before, after in draft.edits(_MAX_BASES):
             if before is None or is_system_key(key):
                 continue
             for version in before.versions:
@@ -279,7 +279,7 @@ class Bases:
         record_key = (key, version.content.hash)
         self._replaced.pop(record_key, None)
         self._replaced[record_key] = version
-        if len(self._replaced) > _MOST_BASES:
+        if len(self._replaced) > _MAX_BASES:
             self._replaced.popitem(last=False)  # a plain dict looks for its first item
 
 
