@@ -20,7 +20,7 @@ from aeorsync.errors import DeniedError
 from aeorsync.storage.changes.permissions import require_move
 from aeorsync.storage.changes.resolve import give_up
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import sight_of, state_of
+from aeorsync.storage.commit.path_state import live_versions, state_of
 from aeorsync.storage.records.dav_reads import Entries
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
@@ -61,12 +61,12 @@ class _UsedNames:
     folder: TreePath
 
     def __contains__(self, name: object) -> bool:
-        return sight_of(self.entries.entry(to_key(join(self.folder, str(name))))) is not None
+        return live_versions(self.entries.entry(to_key(join(self.folder, str(name))))) is not None
 
 
 def copies_of(repository: Repository, entries: Entries, path: TreePath) -> list[ConflictCopy]:
     """Return the conflict copies of the file at a path."""
-    visible = sight_of(entries.entry(to_key(path)))
+    visible = live_versions(entries.entry(to_key(path)))
     if visible is None or visible.winner.kind != Kind.FILE:
         return []
     folder, name = parent(path), paths.name(path)

@@ -36,7 +36,7 @@ from aeorsync.errors import DeniedError
 from aeorsync.runtime.bridge import await_result
 from aeorsync.storage.commit.draft import MAX_OPEN_VERSIONS, Draft
 from aeorsync.storage.commit.given_up import discarded_version_key, tombstone_of
-from aeorsync.storage.commit.path_state import sight_of, state_of
+from aeorsync.storage.commit.path_state import live_versions, state_of
 from aeorsync.storage.records.dav_reads import (
     MAX_CONTEXT,
     Displaced,
@@ -127,7 +127,7 @@ class Client:
         With ``names_etag``, the request names the ETag of the current content.
         """
         entry = self._entries.entry(to_key(path))
-        visible = sight_of(entry)
+        visible = live_versions(entry)
         if entry is None or visible is None:
             return None
         read = self._last(path)
@@ -275,7 +275,7 @@ class Client:
 
     def _source(self, path: TreePath, *, names_etag: bool) -> Source | None:
         entry, read = self._entries.entry(to_key(path)), self._last(path)
-        visible = sight_of(entry)
+        visible = live_versions(entry)
         if entry is None or visible is None or visible.winner.kind != Kind.FILE:
             return None
         if read is None or not self._call.caller.access.may_know(path):

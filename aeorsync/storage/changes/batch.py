@@ -37,7 +37,7 @@ from aeorsync.storage.changes.operations import (
 from aeorsync.storage.changes.permissions import has_known, require_new, require_put
 from aeorsync.storage.commit import confirmations
 from aeorsync.storage.commit.draft import MAX_OPEN_VERSIONS, Draft
-from aeorsync.storage.commit.path_state import sight_of
+from aeorsync.storage.commit.path_state import live_versions
 
 
 class Put(msgspec.Struct, frozen=True, gc=False):
@@ -141,7 +141,7 @@ def _delete(draft: Draft, batch: Batch, change: Delete) -> Done:
             raise missing(path)
         entry = draft.entry(to_key(path))
         base = known_by_now(draft, path, change.base, deletes=True)
-        sight = sight_of(entry)
+        sight = live_versions(entry)
         if entry is None or sight is None or is_gone(draft, path, entry, base):
             # The deleted version is gone, or was replaced by one that the client has not seen.
             _refuse_not_arrived(batch, entry, change)
@@ -243,7 +243,7 @@ def _put(
         version = create_file(draft, key, state, change.base, has_folder=has_folder)
         return Done(path, version, is_alone=True)
     entry, base = draft.entry(key), known_by_now(draft, path, change.base)
-    sight = sight_of(entry)
+    sight = live_versions(entry)
     losers_before = 0 if sight is None else len(sight.losers)
     if batch.refuses and (is_again or stated(entry, sight, base, state.is_stated_by) is None):
         _refuse_unseen(batch, sight, base, path)

@@ -38,7 +38,7 @@ from aeorsync.storage.changes.permissions import (
     within,
 )
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import State, is_leaf, sight_of, state_of
+from aeorsync.storage.commit.path_state import State, is_leaf, live_versions, state_of
 from aeorsync.storage.tree.move_records import Move
 from aeorsync.storage.tree.views import View
 
@@ -107,7 +107,7 @@ def put_file(
     if key and conditions.if_match is None and draft.is_free(key):
         return create_file(draft, key, file, conditions.base, has_folder=has_folder)
     entry = check(draft, path, conditions)
-    old = sight_of(entry)
+    old = live_versions(entry)
     _refuse_folder(draft, path, old)
     base = known_by_now(draft, path, conditions.base)
     again = stated(entry, old, base, file.is_stated_by)
@@ -153,7 +153,7 @@ def put_link(
 ) -> Version:
     """Create or replace a symlink; if it already has this state, change nothing."""
     entry = check(draft, path, conditions)
-    old = sight_of(entry)
+    old = live_versions(entry)
     _refuse_folder(draft, path, old)
     base = known_by_now(draft, path, conditions.base)
     again = stated(entry, old, base, link.is_stated_by)
@@ -539,7 +539,7 @@ def deleted_with(view: View, path: TreePath) -> list[Deleted]:
     Of a folder that is there, it is what was deleted with the one before it.
     """
     entry = view.entry(to_key(path))
-    deleted = last_of(entry) if entry is not None and sight_of(entry) is None else None
+    deleted = last_of(entry) if entry is not None and live_versions(entry) is None else None
     own = [] if deleted is None or deleted.is_purge else [(path, deleted)]
     sight = view.sight(path)
     times = [version.updated for _, version in _inside(view, path)]

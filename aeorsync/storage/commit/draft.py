@@ -28,7 +28,7 @@ from aeorsync.core.versions import (
 )
 from aeorsync.errors import BadRequestError, ConflictError
 from aeorsync.storage.commit.given_up import Tombstone, tombstones_of
-from aeorsync.storage.commit.path_state import State, kind_of, sight_of, state_of
+from aeorsync.storage.commit.path_state import State, kind_of, live_versions, state_of
 from aeorsync.storage.identities import new_incarnation
 from aeorsync.storage.store.base import Change, Commit
 from aeorsync.storage.tree.views import NodeCache, View, below, is_system_key, is_within
@@ -202,7 +202,7 @@ class Draft:
 
     def live(self, path: TreePath) -> Visible | None:
         """Return the versions that readers will see at a path; None unless it is live."""
-        return sight_of(self.entry(to_key(path)))
+        return live_versions(self.entry(to_key(path)))
 
     def inside(self, path: TreePath) -> list[bytes]:
         """Return the keys of all live entries below a path, in tree order."""
@@ -616,7 +616,7 @@ class ConflictMarks:
         above = key.rpartition(b"\0")[0]
         while above and above not in seen:
             seen.add(above)
-            sight = sight_of(self._draft.entry(above))
+            sight = live_versions(self._draft.entry(above))
             if sight is not None and sight.winner.kind != Kind.DIRECTORY:
                 self.found[above] = self._is_contested(above, sight)
             above = above.rpartition(b"\0")[0]

@@ -84,7 +84,9 @@ def keep_replaced(draft: Draft, keeps_s: Callable[[TreePath], int]) -> None:
 
     ``keeps_s`` returns the retention period in seconds for the replaced versions of a path.
     """
-    arrivals = ArrivalRecorder(draft, lambda key, old: draft.is_edited(replaced_version_key(key, old) or b""))
+    arrivals = ArrivalRecorder(
+        draft, lambda key, old: draft.is_edited(replaced_version_key(key, old) or b"")
+    )
     for key, before, after in draft.edits(0):
         if is_system_key(key) or (before is not None and is_purged(before, after)):
             continue
@@ -103,7 +105,9 @@ def _to_keep(draft: Draft, key: bytes, before: Entry, after: Entry) -> list[Vers
         lost = [
             old for old in replaced_versions(before, after) if _is_lost(draft, key, old, after)
         ]
-        return lost + [old for old in hidden if draft.entry(replaced_version_key(key, old) or b"") is None]
+        return lost + [
+            old for old in hidden if draft.entry(replaced_version_key(key, old) or b"") is None
+        ]
     return [
         old
         for old in (*ended(before, after), *hidden)

@@ -43,7 +43,7 @@ def state_of(version: Version, **changes: object) -> State:
     return msgspec.structs.replace(state, **changes) if changes else state
 
 
-def sight_of(entry: Entry | None) -> Visible | None:
+def live_versions(entry: Entry | None) -> Visible | None:
     """Return the versions of an entry that readers see; None unless it is live."""
     visible = None if entry is None else visible_versions(entry)
     return visible if visible is not None and visible.is_live else None

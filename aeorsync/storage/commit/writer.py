@@ -27,7 +27,7 @@ from aeorsync.errors import AeorError, StaleError, UnavailableError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.commit.draft import Draft, DetachedEdits
+from aeorsync.storage.commit.draft import DetachedEdits, Draft
 from aeorsync.storage.commit.given_up import is_history_key
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.commit.past import Bases, keep_replaced

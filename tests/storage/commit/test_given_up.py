@@ -16,9 +16,9 @@ from aeorsync.storage.changes.resolve import resolve
 from aeorsync.storage.chunk_access import DAY_MS
 from aeorsync.storage.commit import past
 from aeorsync.storage.commit.given_up import (
+    discarded_version_key,
     find_settlement,
     given_up_at,
-    discarded_version_key,
     tombstones_of_sides,
 )
 from aeorsync.storage.commit.past import MAX_BASE
@@ -109,7 +109,11 @@ def test_a_link_takes_all_the_past_of_a_path_where_it_takes_the_path(
 ) -> None:
     key, version = to_key("/d/plan"), put(node, "/d/plan", b"text")
     sides = dict(tombstones_of_sides(key, version, [version]))
-    for place in (discarded_version_key(key, "1f-1"), past.replaced_version_key(key, version), *sides):
+    for place in (
+        discarded_version_key(key, "1f-1"),
+        past.replaced_version_key(key, version),
+        *sides,
+    ):
         assert is_wanted(Filter.parse([included]), place) is passes
 
 
