@@ -154,7 +154,7 @@ def test_an_edit_with_unchanged_timestamps_is_not_overwritten(home: Person, ther
 
 
 @pytest.mark.parametrize("habit", ["late=0"])
-def test_an_edit_that_left_no_date_is_not_deleted(home: Person, there: Person) -> None:
+def test_an_edit_with_unchanged_timestamps_is_not_deleted(home: Person, there: Person) -> None:
     edit_without_a_date(there)
     home.move("vault", "moved")
     sync(home, there, home)
