@@ -79,7 +79,7 @@ def test_a_read_only_key_downloads_everything_and_reports_each_local_file(
     ]
 
 
-def test_who_may_only_read_and_edits_a_conflict_copy_hears_of_it_and_keeps_it(
+def test_an_edited_conflict_copy_is_reported_and_kept_with_a_read_only_key(
     a: Person, b: Person
 ) -> None:
     contend(a, b)
