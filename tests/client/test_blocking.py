@@ -23,7 +23,7 @@ def public(kind: type) -> set[str]:
     return {name for name in dir(kind) if not name.startswith("_")}
 
 
-def test_every_method_of_the_one_is_one_of_the_other() -> None:
+def test_blocking_and_async_clients_have_the_same_methods() -> None:
     plumbing = {"beside", "is_private", "patiently_open", "rest"}
     assert public(AsyncClient) - plumbing == public(Client)
     for name in public(Client) - {"address", "close", "private"}:
@@ -44,7 +44,7 @@ def test_closing_twice_is_harmless(node: NodeProcess) -> None:
     client.close()
 
 
-def test_a_program_loads_the_client_when_it_asks_and_may_forget_to_close_it(
+def test_client_is_imported_lazily_and_need_not_be_closed(
     node: NodeProcess,
 ) -> None:
     program = "import aeorsync, sys; assert 'httpx' not in sys.modules; "
@@ -73,7 +73,7 @@ def test_a_forked_process_goes_on_with_the_client(client: Client, folder: str) -
     assert client.read(f"{folder}/child") == b"before"
 
 
-def test_who_is_told_of_progress_may_use_the_client(
+def test_a_progress_callback_may_use_the_client(
     client: Client, folder: str, tmp_path: Path
 ) -> None:
     body = os.urandom(1_500_000)
@@ -95,7 +95,7 @@ def test_who_is_told_of_progress_may_use_the_client(
         client.put(f"{folder}/big2", os.urandom(1_500_000), progress=fail)
 
 
-def test_open_files_and_streams_keep_no_call_waiting(client: Client, folder: str) -> None:
+def test_open_files_and_streams_do_not_block_other_calls(client: Client, folder: str) -> None:
     client.put(f"{folder}/big", os.urandom(8_000_000))
     with ExitStack() as held:
         for _ in range(20):
@@ -107,7 +107,7 @@ def test_open_files_and_streams_keep_no_call_waiting(client: Client, folder: str
         assert client.exists(f"{folder}/big")
 
 
-def test_what_people_hand_over_is_taken_or_named(
+def test_common_argument_types_are_accepted_and_invalid_ones_reported(
     node: NodeProcess, client: Client, folder: str, tmp_path: Path
 ) -> None:
     client.put(f"{folder}/a", b"text")
@@ -121,12 +121,12 @@ def test_what_people_hand_over_is_taken_or_named(
         Client(f"localhost:{node.port}", node.key)
 
 
-def test_one_text_is_one_path(client: Client, folder: str) -> None:
+def test_a_single_string_is_treated_as_one_path(client: Client, folder: str) -> None:
     client.put(f"{folder}/a", b"a")
     assert client.copy(f"{folder}/a", f"{folder}/b").copied == [f"{folder}/b/a"]
 
 
-def test_a_path_with_dots_leads_nowhere_else(client: Client, folder: str) -> None:
+def test_a_path_with_dot_components_is_not_normalized_to_another_path(client: Client, folder: str) -> None:
     client.put(f"{folder}/a/b", b"b")
     client.snapshot("kept")
     for dots in ("..", ".", "x/../..", "../../../versions/snapshots/kept"):
