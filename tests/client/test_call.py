@@ -64,28 +64,28 @@ def stale() -> httpx.Response:
     return answer(409, b'{"error":"moved","code":"STALE"}')
 
 
-def test_a_server_that_answered_before_is_waited_for() -> None:
+def test_requests_are_retried_if_the_server_has_responded_before() -> None:
     fault = httpx.ConnectError("refused")
     server = Server(fault, answer(503, b"{}"), answer(200, b'{"n":1}'))
     assert second_call(server) == {"n": 1}
     assert len(server.requests) == 4
 
 
-def test_one_that_never_answered_is_not() -> None:
+def test_requests_are_not_retried_if_the_server_never_responded() -> None:
     server = Server(httpx.ConnectError("refused"), answer(200, GOOD))
     with pytest.raises(UnavailableError):
         run(client_to(server).call("GET", "/x"))
     assert len(server.requests) == 1
 
 
-def test_what_may_have_been_done_is_not_done_again_by_who_remembers_nothing() -> None:
+def test_non_idempotent_request_is_not_retried_without_server_deduplication() -> None:
     server = Server(httpx.ReadError("reset"), answer(200, GOOD))
     with pytest.raises(UnavailableError):
         second_call(server, "PATCH", {})
     assert [one.url.path for one in server.requests] == ["/x", "/x", "/blobs/config"]
 
 
-def test_who_remembers_is_asked_again_under_the_same_id() -> None:
+def test_retry_reuses_the_request_id_if_the_server_deduplicates() -> None:
     config = answer(200, b'{"remembers":true}')
     server = Server(httpx.ReadError("reset"), config, answer(200, b'{"n":1}'))
     assert second_call(server, "PATCH", {}) == {"n": 1}
@@ -95,13 +95,13 @@ def test_who_remembers_is_asked_again_under_the_same_id() -> None:
     assert "x-aeorsync-repeat" in again.headers
 
 
-def test_what_was_refused_because_the_tree_moved_is_asked_again() -> None:
+def test_a_stale_error_is_retried() -> None:
     server = Server(stale(), stale(), answer(200, GOOD))
     assert run(client_to(server).call("POST", "/x", {})) == {}
 
 
 @pytest.mark.parametrize("status", [301, 400, 404, 405, 410, 418, 500, 501, 507])
-def test_a_status_that_does_not_pass_is_told_at_once(status: int) -> None:
+def test_a_permanent_error_status_is_raised_immediately(status: int) -> None:
     server = Server(answer(status, b"{}"), answer(200, GOOD))
     with pytest.raises(AeorError) as caught:
         second_call(server)
@@ -110,13 +110,13 @@ def test_a_status_that_does_not_pass_is_told_at_once(status: int) -> None:
 
 
 @pytest.mark.parametrize("status", [408, 429, 502, 503, 504])
-def test_one_that_passes_is_waited_for(status: int) -> None:
+def test_a_transient_error_status_is_retried(status: int) -> None:
     busy = answer(status, b"{}", **{"Retry-After": "0"})
     server = Server(busy, busy, answer(200, b'{"n":1}'))
     assert second_call(server) == {"n": 1}
 
 
-def test_a_server_that_names_a_time_is_left_alone_until_then() -> None:
+def test_retry_after_is_respected() -> None:
     server = Server(answer(503, b"{}", **{"Retry-After": "60"}))
     with pytest.raises(UnavailableError):
         second_call(server)
@@ -137,7 +137,7 @@ def test_a_login_page_is_no_file_and_no_folder() -> None:
             run(call(client_to(server)))  # type: ignore[arg-type]
 
 
-def test_no_more_patience_than_was_given() -> None:
+def test_retries_stop_at_the_retry_timeout() -> None:
     for told, error in [
         (stale(), StaleError),
         (answer(429, b"{}", **{"Retry-After": "60"}), RateLimitedError),
@@ -155,7 +155,7 @@ def test_refusals_of_one_status_are_told_apart_by_their_codes_and_name_a_path() 
         assert (caught.value.path, caught.value.told) == ("/a", "no")
 
 
-def test_who_may_come_at_once_makes_a_pause_all_the_same() -> None:
+def test_retry_after_zero_still_backs_off() -> None:
     pauses = Backoff()
     assert all(pauses.next(RateLimitedError("busy", 0)) > 0 for _ in range(9))
 
