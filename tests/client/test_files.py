@@ -55,7 +55,7 @@ def test_the_beginning_of_a_short_file_is_all_of_it(
 
 
 @pytest.mark.parametrize("size", [10, MIDDLE])
-def test_a_file_keeps_its_time_and_its_bit(
+def test_a_file_keeps_its_mtime_and_executable_bit(
     client: Client, folder: str, tmp_path: Path, size: int
 ) -> None:
     file = write(tmp_path / "a", os.urandom(size))
@@ -134,7 +134,7 @@ def test_only_what_the_server_lacks_is_sent(
     assert 0 < sum(chunk.size for chunk in sent) < 1_000_000
 
 
-def test_an_upload_goes_on_where_it_broke(
+def test_an_interrupted_upload_resumes(
     client: Client, folder: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     body = os.urandom(40_000_000)
@@ -179,7 +179,7 @@ def test_a_file_that_changes_while_it_is_read_is_not_stored(
     assert not client.exists(f"{folder}/a")
 
 
-def test_progress_is_told(client: Client, folder: str, tmp_path: Path) -> None:
+def test_progress_is_reported(client: Client, folder: str, tmp_path: Path) -> None:
     put: list[tuple[int, int | None]] = []
     got: list[tuple[int, int | None]] = []
     file = write(tmp_path / "a", os.urandom(LONG))
@@ -195,7 +195,7 @@ def temps(folder: Path) -> list[Path]:
     return [path for path in folder.iterdir() if path.name.startswith(TEMP_PREFIX)]
 
 
-def test_a_download_that_was_interrupted_goes_on_and_a_wrong_part_is_thrown_away(
+def test_an_interrupted_download_resumes_and_a_corrupt_part_is_discarded(
     client: Client, folder: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     body = os.urandom(LONG)
@@ -235,7 +235,7 @@ def test_a_download_that_was_interrupted_goes_on_and_a_wrong_part_is_thrown_away
     assert (tmp_path / "b").read_bytes() == body
 
 
-def test_what_is_there_is_not_replaced_unless_asked(
+def test_an_existing_local_file_is_replaced_only_with_overwrite(
     client: Client, folder: str, tmp_path: Path
 ) -> None:
     client.put(f"{folder}/a", b"new")
@@ -280,7 +280,7 @@ async def test_a_download_that_is_cancelled_at_once_keeps_the_earlier_part_and_n
 
 
 @pytest.mark.parametrize("number", [float("nan"), float("inf")])
-def test_a_number_that_json_lacks_deletes_no_member(
+def test_infinity_or_nan_in_a_patch_deletes_no_member(
     client: Client, folder: str, number: float
 ) -> None:
     path = f"{folder}/prices.json"
