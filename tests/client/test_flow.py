@@ -39,7 +39,7 @@ def test_a_cancelled_wait_loses_nothing_and_ends_nothing() -> None:
     assert run(main()) == [1, 2, 3]
 
 
-def test_closing_ends_who_waits() -> None:
+def test_closing_the_iterator_wakes_a_waiting_task() -> None:
     async def main() -> None:
         source = Source()
         flow = Flow(source.batches())
@@ -53,7 +53,7 @@ def test_closing_ends_who_waits() -> None:
     run(main())
 
 
-def test_what_is_forgotten_is_closed() -> None:
+def test_an_abandoned_iterator_is_closed() -> None:
     async def main() -> None:
         source = Source()
         flow = Flow(source.batches())
