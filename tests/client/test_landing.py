@@ -55,7 +55,7 @@ def sentinel(tmp_path: Path) -> Path:
     return made
 
 
-def test_a_file_of_somebody_else_under_the_name_of_ours_is_not_written_to(
+def test_a_temporary_file_of_another_user_is_not_written_to(
     tmp_path: Path, sentinel: Path
 ) -> None:
     """Class A: a hard link, or a link, that waits where a download will be written."""
@@ -104,7 +104,7 @@ def test_a_link_at_the_goal_is_replaced_and_not_followed(tmp_path: Path, sentine
     assert sentinel.read_text() == "sentinel"
 
 
-def test_more_bytes_than_were_told_are_not_written(tmp_path: Path) -> None:
+def test_bytes_beyond_the_announced_size_are_not_written(tmp_path: Path) -> None:
     """Class E, F: a body without end."""
     to = tmp_path / "a"
     with PartialDownload(to, entry(), overwrite=False) as part:
@@ -118,7 +118,7 @@ def test_more_bytes_than_were_told_are_not_written(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("number", [1 << 62, 1 << 63, -(1 << 63) - 1, 1 << 80])
-def test_a_time_that_cannot_be_is_not_set(tmp_path: Path, number: int) -> None:
+def test_an_out_of_range_mtime_is_not_set(tmp_path: Path, number: int) -> None:
     """Class E: numbers that no disk can hold."""
     fetch(tmp_path / "a", entry(mtime_ns=number))
     assert abs((tmp_path / "a").stat().st_mtime - time.time()) < 600
@@ -146,12 +146,12 @@ def get(folder: Path, *, force: bool = False, **changes: object) -> dict[str, st
 
 
 @pytest.mark.parametrize("target", ["", "a\0b", "x" * 5000])
-def test_a_link_that_no_disk_can_hold_is_told(tmp_path: Path, target: str) -> None:
+def test_an_invalid_symlink_target_is_reported(tmp_path: Path, target: str) -> None:
     """Class G: targets."""
     assert [*get(tmp_path / "in", symlinks_added=[a_link("/l", target)])] == ["/l"]
 
 
-def test_no_name_that_a_server_tells_leads_out_of_the_folder(
+def test_no_name_from_the_server_escapes_the_destination_folder(
     tmp_path: Path, sentinel: Path
 ) -> None:
     """Class B: tarfile CVE-2007-4559, Actual Sync CVE-2026-3089."""
