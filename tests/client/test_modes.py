@@ -39,6 +39,6 @@ def test_events_tell_modes_too(client: Client, folder: str, http: httpx.Client) 
     assert (entry["path"], entry["mode"]) == (f"{folder}/a", "640")
 
 
-def test_what_an_older_server_does_not_tell_is_not_made_up() -> None:
+def test_mode_is_none_if_an_older_server_omits_it() -> None:
     row = {"path": "/a", "name": "a", "entry_type": 2, "executable": True}
     assert msgspec.convert(row, Entry).mode is None
