@@ -60,7 +60,7 @@ def test_archives_are_read_where_they_are(client: Client, folder: str) -> None:
         assert tar.extractfile("3.bin").read() == parts["3.bin"]  # type: ignore[union-attr]
 
 
-def test_any_place_can_be_read_in_any_order(client: Client, folder: str, tmp_path: Path) -> None:
+def test_reader_can_seek_to_any_offset_in_any_order(client: Client, folder: str, tmp_path: Path) -> None:
     body = os.urandom(3_000_000)
     client.put(f"{folder}/a", body)
     file = client.open(f"{folder}/a")
@@ -85,7 +85,7 @@ def test_any_place_can_be_read_in_any_order(client: Client, folder: str, tmp_pat
         assert part.read() == body[1_010:2_000]
 
 
-def test_no_place_is_read_of_another_version(client: Client, folder: str) -> None:
+def test_seeking_never_reads_from_another_version(client: Client, folder: str) -> None:
     client.put(f"{folder}/a", os.urandom(3_000_000))
     with client.open(f"{folder}/a") as file:
         assert file.read(10)
