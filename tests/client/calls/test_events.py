@@ -42,7 +42,7 @@ def test_the_last_events_can_come_first(client: Client, folder: str) -> None:
         assert paths([next(events)]) == [f"{folder}/new"]
 
 
-def test_who_asks_for_some_kinds_is_told_that_events_were_missed(
+def test_reset_event_is_delivered_regardless_of_the_kinds_filter(
     client: Client, folder: str
 ) -> None:
     kinds = ["connected", "entries_created"]
@@ -52,7 +52,7 @@ def test_who_asks_for_some_kinds_is_told_that_events_were_missed(
         assert next(events).kind == "reset"
 
 
-def test_what_happens_while_the_server_is_away_is_told_when_it_is_back(tmp_path: Path) -> None:
+def test_missed_events_are_delivered_after_reconnecting(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "data") as node, Client(node.url, node.key) as client:
         events = client.events(["entries_created", "connected"], prefix="/f")
         next(events)
