@@ -22,13 +22,13 @@ def test_a_link_for_a_quarter_of_an_hour_saves_the_file_under_its_name(
 
 
 @pytest.mark.parametrize("life", [{"minutes": 0}, {"minutes": 10**9}, {"minutes": 5, "days": 1}])
-def test_a_life_that_makes_no_sense_makes_no_key(client: Client, life: dict[str, int]) -> None:
+def test_an_invalid_lifetime_creates_no_key(client: Client, life: dict[str, int]) -> None:
     with pytest.raises(BadRequestError, match="minutes"):
         client.make_key("senseless", **life)
     assert "senseless" not in {one.label for one in tuple(client.keys())}
 
 
-def test_a_rule_for_a_folder_alone_is_told_with_the_one_that_was_meant(client: Client) -> None:
+def test_a_rule_that_matches_only_a_folder_gets_a_warning_with_a_suggestion(client: Client) -> None:
     alone, inside = {"/docs": "-r--l---"}, {"/docs/**": "-r--l---"}
     [warning] = client.make_key(rules=[alone]).warnings
     assert warning.endswith("needs /docs/**")
