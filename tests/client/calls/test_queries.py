@@ -43,7 +43,7 @@ def test_files_are_found_whatever_the_size_of_pages(
         names(type="dir")
 
 
-def test_what_changes_is_told_and_can_be_gone_on_with(
+def test_watch_reports_changes_and_can_be_resumed(
     client: Client, http: httpx.Client, full: str
 ) -> None:
     with_all = client.watch(full, glob="*.txt")
