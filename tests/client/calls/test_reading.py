@@ -29,7 +29,7 @@ async def all_of(client: AsyncClient, path: str = "/a", **part: int) -> bytes:
         return b"".join([piece async for piece in download])
 
 
-def test_a_path_says_what_it_is(client: Client, http: httpx.Client, folder: str) -> None:
+def test_stat_returns_the_metadata_of_a_path(client: Client, http: httpx.Client, folder: str) -> None:
     fields = {"X-AeorSync-Mtime": "1700000000000.000001", "X-AeorSync-Mode": "755"}
     http.put(f"/files{folder}/a%20b", content=b"hello", headers=fields).raise_for_status()
     http.put(f"/links{folder}/l", json={"target": "a b"}).raise_for_status()
@@ -152,13 +152,13 @@ def test_a_file_that_changed_while_it_was_read_is_not_put_together_from_two() ->
         run(all_of(broken_client(Changing(b"x" * 5_000, after=1_000))))
 
 
-def test_bytes_that_are_not_the_files_are_an_error() -> None:
+def test_content_that_does_not_match_its_hash_is_an_error() -> None:
     server = Breaking(b"right", after=100, sent=b"wrong")
     with pytest.raises(CorruptError, match="/a"):
         run(all_of(broken_client(server)))
 
 
-def test_a_connection_that_brings_nothing_any_more_is_given_up_at_last() -> None:
+def test_a_download_without_progress_eventually_fails() -> None:
     server = Breaking(b"x" * 10, after=0)
     with pytest.raises(UnavailableError):
         run(all_of(broken_client(server)))
@@ -168,7 +168,7 @@ def test_a_connection_that_brings_nothing_any_more_is_given_up_at_last() -> None
 HEAD = b"HTTP/1.1 200 OK\r\nX-AeorDB-Type: file\r\nX-AeorDB-Size: 6\r\nContent-Length: 6\r\n\r\n"
 
 
-async def test_a_part_is_the_right_one_where_something_on_the_way_sends_the_whole() -> None:
+async def test_a_range_is_correct_if_a_proxy_sends_the_whole_file() -> None:
     async with listening(Server(HEAD + b"abcdef")) as port:
         assert await all_of(AsyncClient(f"http://127.0.0.1:{port}"), start=2, stop=5) == b"cde"
 
