@@ -65,7 +65,7 @@ def test_an_asynchronous_program_puts_what_it_awaits(node: NodeProcess, tmp_path
     run(main())
 
 
-async def test_who_waits_for_a_source_that_is_slow_or_silent_can_leave(node: NodeProcess) -> None:
+async def test_waiting_for_a_slow_or_silent_source_can_be_cancelled(node: NodeProcess) -> None:
     async def never() -> AsyncIterator[bytes]:
         yield b"a"
         await asyncio.Event().wait()
@@ -109,7 +109,7 @@ class Waiting(io.RawIOBase):
     ],
     ids=["text file", "texts", "numbers", "gap", "empty pipe", "object", "number", "nothing"],
 )
-def test_what_is_no_bytes_is_named(client: Client, source: object, text: str) -> None:
+def test_a_source_that_is_not_bytes_is_rejected_with_its_type(client: Client, source: object, text: str) -> None:
     with pytest.raises(TypeError, match=re.escape(text)):
         client.put("/wrong", source)  # type: ignore[arg-type]
     assert not client.exists("/wrong")
