@@ -64,7 +64,7 @@ def test_what_stays_is_listed_once_whatever_others_do_meanwhile(
 
 
 @pytest.mark.parametrize("depth", [0, -1])
-def test_a_server_that_knows_no_names_is_asked_by_numbers(
+def test_an_older_server_is_paged_by_offset(
     client: Client, full: str, monkeypatch: pytest.MonkeyPatch, depth: int
 ) -> None:
     def told(after: str | None) -> list[str]:
@@ -209,7 +209,7 @@ def test_changes_are_tried_in_a_fork(client: Client, folder: str) -> None:
     assert name not in [fork.name for fork in client.forks()]
 
 
-def test_the_server_tells_of_itself(client: Client) -> None:
+def test_the_server_reports_its_health_and_status(client: Client) -> None:
     assert client.health()["status"] in {"healthy", "degraded", "unhealthy"}
     assert client.status()["node_id"]
     assert client.trigger()["peers_synced"] == 0
