@@ -113,7 +113,7 @@ def test_the_end_of_a_long_file_is_read_without_the_rest(node, diary, folder):
 
 
 @pytest.mark.parametrize("many", [0, 100])
-def test_listings_tell_what_the_seals_say(diary, folder, monkeypatch, many):
+def test_listings_show_the_metadata_from_authenticated_headers(diary, folder, monkeypatch, many):
     monkeypatch.setattr(reading, "_BULK_THRESHOLD", many)
     long = "é" * 127 + "x"
     diary.put(f"{folder}/{long}/{long}", b"12345", mtime_ns=7_000_000)
@@ -189,7 +189,7 @@ def test_what_is_in_the_way_stays(diary, folder):
     assert contents(diary) == {"d": None, "d/a": b"b"}
 
 
-def test_what_a_node_cannot_do_is_refused_and_sends_nothing(node, diary, folder):
+def test_unsupported_calls_are_rejected_and_send_nothing(node, diary, folder):
     path = f"{diary.root}/a"
     with Relay(node.port) as wire, Client(wire.url, node.key) as far:
         there = far.private(folder, passphrase="sesame")
@@ -293,7 +293,7 @@ def test_a_moment_before_the_folder_was_made_deletes_nothing(client, folder):
     assert contents(diary) == {"a": b"a"}
 
 
-def test_conflicts_are_shown_in_plain_and_settled(diary, folder):
+def test_conflicts_are_decrypted_and_can_be_resolved(diary, folder):
     for name in "abcd":
         base = diary.put(f"{folder}/{name}", b"base").etag
         diary.put(f"{folder}/{name}", b"one", base=base)
