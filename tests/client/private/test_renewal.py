@@ -46,7 +46,7 @@ def beside(client, root):
     return sorted(one.path[len(root) :] for one in client.list("/") if one.path.startswith(root))
 
 
-def test_all_goes_along_and_only_new_passphrases_open_it(node, client, diary, folder):
+def test_renewal_copies_everything_and_only_new_passphrases_unlock_it(node, client, diary, folder):
     diary.put(f"{folder}/d/long", Random(1).randbytes(5_000_000), mtime_ns=5, executable=True)
     diary.put(f"{folder}/{'n' * 255}", b"")
     diary.mkdir(f"{folder}/empty")
@@ -93,7 +93,7 @@ def test_after_a_crash_before_any_write_doing_it_again_finishes_it(node, client,
     assert limit > 6
 
 
-def test_writes_that_come_meanwhile_go_along(node, client, diary, folder, monkeypatch):
+def test_concurrent_writes_are_copied_during_renewal(node, client, diary, folder, monkeypatch):
     for name in ("edited", "deleted", "late"):
         diary.put(f"{folder}/{name}", b"old")
     moves = count()
@@ -149,7 +149,7 @@ def test_another_folder_in_its_place_is_not_taken_for_the_renewed_one(node, clie
 
 
 @pytest.mark.parametrize("move", [0, 1])
-def test_a_deleted_file_that_a_node_puts_back_does_not_go_along(node, client, folder, move):
+def test_a_replayed_deleted_file_is_not_copied_during_renewal(node, client, folder, move):
     folder += f"-{move}"
     client.make_private(folder, passphrase="sesame")
     diary = client.private(folder, passphrase="sesame")
