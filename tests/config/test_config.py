@@ -51,7 +51,7 @@ def written(folder: Path, text: str) -> str:
     return str(file)
 
 
-def test_nothing_told_means_the_documented_defaults() -> None:
+def test_unset_settings_have_the_documented_defaults() -> None:
     assert told() == Settings(
         data=Path("data.aeorsync"),
         auth=AuthMode.SELF,
@@ -133,7 +133,7 @@ def test_every_key_of_a_full_file_is_taken(tmp_path: Path) -> None:
     )
 
 
-def test_peers_may_be_one_comma_text_and_one_named_twice_is_one(tmp_path: Path) -> None:
+def test_peers_may_be_a_comma_separated_string_and_are_deduplicated(tmp_path: Path) -> None:
     file = written(tmp_path, '[cluster]\npeers = "http://b:1, http://a:1,http://b:1/,,"\n')
     assert told(config=file).peers == ("http://b:1", "http://a:1")
 
@@ -254,7 +254,7 @@ NOT_MEANT = {
 
 
 @pytest.mark.parametrize("name", NOT_MEANT)
-def test_what_cannot_be_meant_is_refused_by_its_flag_never_guessed(name: str) -> None:
+def test_an_invalid_value_is_rejected_with_its_flag(name: str) -> None:
     flag = next(setting.flag for setting in SETTINGS if setting.name == name)
     reason, texts = NOT_MEANT[name]
     for text in texts:
@@ -262,7 +262,7 @@ def test_what_cannot_be_meant_is_refused_by_its_flag_never_guessed(name: str) ->
         assert (message.startswith(flag), reason in message, message.isprintable()) == (True,) * 3
 
 
-def test_an_unknown_auth_mode_is_told_the_known_ones() -> None:
+def test_the_error_for_an_unknown_auth_mode_lists_the_valid_ones() -> None:
     message = refusal({"AEORSYNC_AUTH": "nope"})
     assert message.startswith("AEORSYNC_AUTH: 'nope'")
     for word in ["self", "./", "disabled", "false", "null", "no", "0", "file://"]:
@@ -456,7 +456,7 @@ def test_proxies_are_addresses_or_networks() -> None:
     assert settings.trusted_proxies == ("127.0.0.1/32", "::1/128", "10.0.0.0/8")
 
 
-def test_a_misspelt_variable_is_told_and_those_of_others_are_not() -> None:
+def test_a_misspelled_variable_gets_a_warning_and_unrelated_ones_do_not() -> None:
     told = list(
         misspelled_variable_warnings(
             {"AEORSYNC_DATABASE": "x", "AEORSYNC_PORT": "1", "AEORSYNC_HOME": "y"}
