@@ -10,7 +10,7 @@ from aeorsync.config.xdg import app_directory as home_of
 from aeorsync.errors import StartupError
 
 
-def test_nothing_told_means_the_default_port_of_this_machine_and_no_key() -> None:
+def test_default_target_is_localhost_without_a_key() -> None:
     assert target(None, None, {}) == Target(DEFAULT_URL, None)
 
 
@@ -40,7 +40,7 @@ def test_a_key_is_never_shown() -> None:
     assert "secret" not in str(refusal.value)
 
 
-def test_the_authorities_that_nodes_believe_are_believed_by_commands_too() -> None:
+def test_commands_trust_the_same_ca_file_as_nodes() -> None:
     assert target(None, None, {"AEORSYNC_CLUSTER_CA": "ca.pem"}).cluster_ca == Path("ca.pem")
     assert target(None, None, {"AEORSYNC_CLUSTER_CA": ""}).cluster_ca is None
 
@@ -53,7 +53,7 @@ def stored(tmp_path: Path, name: str, url: str, key: str | None) -> None:
     Profiles.find(home(tmp_path)).save(Profile(name, url, key))
 
 
-def test_what_was_stored_at_login_is_used_when_nothing_else_is_told(tmp_path: Path) -> None:
+def test_the_stored_login_is_the_default_target(tmp_path: Path) -> None:
     stored(tmp_path, "default", "http://a:1", "k1")
     stored(tmp_path, "work", "http://b:2", "k2")
     assert target(None, None, home(tmp_path)) == Target("http://a:1", "k1")
@@ -100,7 +100,7 @@ def test_only_their_owner_can_read_stored_keys(tmp_path: Path) -> None:
         profiles.all()
 
 
-def test_a_file_of_profiles_that_is_none_is_refused_without_repeating_it(tmp_path: Path) -> None:
+def test_a_malformed_profiles_file_is_rejected_without_quoting_it(tmp_path: Path) -> None:
     stored(tmp_path, "default", "http://a:1", "k")
     file = tmp_path / "aeorsync" / "profiles.json"
     file.write_text('{"profiles": {"default": {"url": 7, "key": "secret"')
@@ -129,7 +129,7 @@ def test_profiles_are_forgotten_one_by_one_and_their_names_are_plain(tmp_path: P
             profiles.save(Profile(name, "http://a:1", "k"))
 
 
-def test_who_has_no_home_has_no_profiles() -> None:
+def test_a_user_without_a_home_folder_has_no_profiles() -> None:
     assert Profiles.find({}).all() == []
     assert Profiles.find({"HOME": "/h", "XDG_CONFIG_HOME": "rel"}).file == Path(
         "/h/.config/aeorsync/profiles.json"
