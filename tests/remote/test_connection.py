@@ -57,7 +57,7 @@ def call(
         (301, FailedError),
     ],
 )
-def test_a_refusal_is_the_error_of_its_status_with_the_peers_words(
+def test_an_error_response_raises_the_error_for_its_status_with_its_message(
     status: int, error: type[AeorError]
 ) -> None:
     with pytest.raises(error, match=r"http://peer answered .*: not today") as caught:
@@ -94,7 +94,7 @@ def test_a_peers_words_are_bounded_and_fit_to_be_shown(body: bytes, shown: str) 
         ("javascript://x", "Moved Permanently, says a web page"),
     ],
 )
-def test_who_sends_callers_on_is_not_followed_and_says_where_to(location: str, shown: str) -> None:
+def test_a_redirect_is_not_followed_and_its_target_is_reported(location: str, shown: str) -> None:
     with pytest.raises(FailedError) as caught:
         call(answer(301, b"<html>301</html>", Location=location))
     assert shown in caught.value.message
@@ -109,7 +109,7 @@ def test_an_answer_that_does_not_end_is_cut_off(status: int, words: str, most: i
 
 
 @pytest.mark.parametrize(("wait", "seconds"), [("7", 7), ("later", 60), ("9" * 30, 60), ("", 1)])
-def test_a_wait_is_read_from_the_refusal_and_bounded(wait: str, seconds: int) -> None:
+def test_retry_after_is_parsed_and_bounded(wait: str, seconds: int) -> None:
     with pytest.raises(RateLimitedError) as caught:
         call(answer(429, b"", **{"Retry-After": wait}))
     assert caught.value.retry_after == seconds
@@ -141,7 +141,7 @@ async def test_a_connection_closed_here_leads_nowhere_also_while_an_answer_is_aw
             await way.call("GET", "/x")
 
 
-def test_a_peer_that_drips_runs_into_the_deadline() -> None:
+def test_a_peer_that_sends_slowly_hits_the_deadline() -> None:
     async def drip() -> AsyncIterator[bytes]:
         while True:
             await asyncio.sleep(0.005)
@@ -151,7 +151,7 @@ def test_a_peer_that_drips_runs_into_the_deadline() -> None:
         call(httpx.Response(200, stream=Body(drip())), deadline_s=0.05)
 
 
-def test_an_address_that_is_none_is_a_bad_request() -> None:
+def test_an_invalid_address_is_a_bad_request() -> None:
     with pytest.raises(BadRequestError):
         Connection("http://[::1")
 
