@@ -85,7 +85,7 @@ async def test_a_head_without_end_is_cut_off(sign: bytes) -> None:
 @pytest.mark.parametrize(
     "field", [b"", b"Content-Length: %d\r\n" % (1 << 40)], ids=["open", "long"]
 )
-async def test_who_reads_slowly_is_not_sent_more_than_fits_and_gets_large_pieces(
+async def test_a_slow_reader_gets_backpressure_and_large_pieces(
     field: bytes,
 ) -> None:
     flood = Flood(field + b"\r\n", bytes(MIB))
@@ -101,13 +101,13 @@ async def test_who_reads_slowly_is_not_sent_more_than_fits_and_gets_large_pieces
     assert max(sizes) <= http1.MAX_BUFFERED + MIB
 
 
-async def test_of_a_question_for_the_head_no_body_is_awaited() -> None:
+async def test_no_body_is_awaited_for_a_head_request() -> None:
     async with serving(Server(HEAD)) as way, way.exchange(Request("HEAD", "/")) as answer:
         assert [piece async for piece in answer.pieces] == []
         assert answer.headers["Content-Length"] == str(len(BODY))
 
 
-async def test_a_field_never_becomes_two() -> None:
+async def test_line_breaks_in_a_header_are_rejected() -> None:
     async with serving(Server(OK)) as way:
         with pytest.raises(UnavailableError):
             await way.call("GET", "/", content_type="text/plain\r\nX: y")
