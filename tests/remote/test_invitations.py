@@ -30,7 +30,7 @@ def labels(here: Running) -> list[str | None]:
     return [record.label for record in here.node.accounts.all()]
 
 
-def test_a_lost_answer_costs_no_code(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_lost_response_does_not_use_up_the_code(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     real, lost = invitations._post, list[str]()
 
     async def losing(connection: Any, path: str, *rest: Any) -> Any:
@@ -50,7 +50,7 @@ def test_a_lost_answer_costs_no_code(tmp_path: Path, monkeypatch: pytest.MonkeyP
     talk(tmp_path, conversation)
 
 
-def test_what_is_wrong_is_said_to_a_person(tmp_path: Path) -> None:
+def test_failures_have_user_readable_messages(tmp_path: Path) -> None:
     async def refusal(node: Served, text: str) -> str:
         with pytest.raises(UnauthorizedError) as caught:
             await invitations.redeem_invitation(node.url, Code.parse(text), LAPTOP)
