@@ -74,7 +74,7 @@ def watched(
 
 
 @pytest.mark.parametrize(("method", "body"), [("GET", b""), ("POST", b"{}")])
-async def test_what_is_asked_on_a_connection_that_went_dead_is_asked_on_a_new_one(
+async def test_a_request_on_a_dead_connection_is_retried_on_a_new_one(
     method: str, body: bytes
 ) -> None:
     async with watched(server := Signing(first_goes_mute=True)) as way:
@@ -84,7 +84,7 @@ async def test_what_is_asked_on_a_connection_that_went_dead_is_asked_on_a_new_on
     assert (len(server.asked), server.connections) == (5, 2)
 
 
-async def test_what_may_not_be_asked_twice_ends_when_its_connection_is_dead() -> None:
+async def test_a_non_retryable_request_fails_when_its_connection_is_dead() -> None:
     async with watched(server := Signing(first_goes_mute=True)) as way:
         await way.call("POST", "/", b"{}")
         with pytest.raises(UnavailableError):
@@ -94,14 +94,14 @@ async def test_what_may_not_be_asked_twice_ends_when_its_connection_is_dead() ->
     assert len(server.asked) == 3
 
 
-async def test_a_server_that_thinks_for_long_is_asked_once() -> None:
+async def test_a_request_to_a_slow_server_is_sent_only_once() -> None:
     async with watched(server := Signing(think_s=0.7)) as way:
         await way.call("GET", "/")
         await way.call("POST", "/", b"{}")
     assert server.asked == [b"get", b"post"]
 
 
-async def test_a_proxy_that_refuses_to_give_signs_is_asked_without() -> None:
+async def test_expect_continue_is_dropped_if_a_proxy_rejects_it() -> None:
     async with watched(
         server := Server(b"HTTP/1.1 417 No\r\nContent-Length: 0\r\n\r\n", OK), LivenessTimeouts()
     ) as way:
@@ -151,7 +151,7 @@ async def test_no_connection_outlives_a_sleep_of_the_machine() -> None:
     assert server.connections == 3
 
 
-async def test_a_stream_that_is_late_with_its_pulse_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_stream_with_an_overdue_heartbeat_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     async def stream(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if (await reader.readuntil(b"\r\n\r\n")).startswith(b"OPTIONS"):
             writer.write(OK)
