@@ -69,7 +69,7 @@ def test_a_page_is_read_however_it_is_cut(size: int) -> None:
     assert page.end == DiffEnd("c", more=False, root_hash="00")
 
 
-def test_a_question_says_where_we_stand_and_who_we_are() -> None:
+def test_a_diff_request_carries_the_cursor_and_the_node_id() -> None:
     peer = Peer(HEADER, END)
     run(peer.remote.diff("mark", ["/a/**"], 9))
     assert peer.heard == {"cursor": "mark", "paths": ["/a/**"], "node_id": 9}
@@ -110,7 +110,7 @@ def test_a_page_of_too_many_frames_is_cut_off(
         Peer(HEADER, frame * (10_000 // limits.FRAME_COST + 1), END).page()
 
 
-def test_a_peer_may_give_up_half_way_and_say_why() -> None:
+def test_a_peer_may_abort_a_response_with_a_reason() -> None:
     failure = encode(Kind.ERROR, pack({"error": "the disk is gone", "code": "X"}))
     with pytest.raises(UnavailableError, match="aborted the response: the disk is gone"):
         Peer(HEADER, ENTRIES, failure).page()
@@ -242,7 +242,7 @@ def test_a_broken_compression_is_refused(body: bytes) -> None:
         zipping(body).page()
 
 
-def test_a_bomb_costs_no_more_memory_than_a_page(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_decompression_bomb_uses_no_more_memory_than_a_page(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(calls, "MAX_PAGE_BYTES", 1_000_000)
     peer = zipping(gzip.compress(HEADER + encode(Kind.ENTRIES, bytes(500_000)) * 60, 1))
     tracemalloc.start()
@@ -254,7 +254,7 @@ def test_a_bomb_costs_no_more_memory_than_a_page(monkeypatch: pytest.MonkeyPatch
         tracemalloc.stop()
 
 
-def test_what_comes_in_is_paid_for_as_it_came_over_the_network() -> None:
+def test_the_throttle_counts_bytes_as_transferred() -> None:
     paid: list[int] = []
 
     class Till(Throttle):
