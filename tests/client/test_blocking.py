@@ -126,7 +126,9 @@ def test_a_single_string_is_treated_as_one_path(client: Client, folder: str) -> 
     assert client.copy(f"{folder}/a", f"{folder}/b").copied == [f"{folder}/b/a"]
 
 
-def test_a_path_with_dot_components_is_not_normalized_to_another_path(client: Client, folder: str) -> None:
+def test_a_path_with_dot_components_is_not_normalized_to_another_path(
+    client: Client, folder: str
+) -> None:
     client.put(f"{folder}/a/b", b"b")
     client.snapshot("kept")
     for dots in ("..", ".", "x/../..", "../../../versions/snapshots/kept"):

@@ -60,7 +60,9 @@ def test_archives_are_read_where_they_are(client: Client, folder: str) -> None:
         assert tar.extractfile("3.bin").read() == parts["3.bin"]  # type: ignore[union-attr]
 
 
-def test_reader_can_seek_to_any_offset_in_any_order(client: Client, folder: str, tmp_path: Path) -> None:
+def test_reader_can_seek_to_any_offset_in_any_order(
+    client: Client, folder: str, tmp_path: Path
+) -> None:
     body = os.urandom(3_000_000)
     client.put(f"{folder}/a", body)
     file = client.open(f"{folder}/a")

@@ -30,7 +30,9 @@ def labels(here: Running) -> list[str | None]:
     return [record.label for record in here.node.accounts.all()]
 
 
-def test_a_lost_response_does_not_use_up_the_code(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_lost_response_does_not_use_up_the_code(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     real, lost = invitations._post, list[str]()
 
     async def losing(connection: Any, path: str, *rest: Any) -> Any:

@@ -242,7 +242,9 @@ def test_a_broken_compression_is_refused(body: bytes) -> None:
         zipping(body).page()
 
 
-def test_a_decompression_bomb_uses_no_more_memory_than_a_page(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_decompression_bomb_uses_no_more_memory_than_a_page(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(calls, "MAX_PAGE_BYTES", 1_000_000)
     peer = zipping(gzip.compress(HEADER + encode(Kind.ENTRIES, bytes(500_000)) * 60, 1))
     tracemalloc.start()

@@ -51,7 +51,7 @@ def test_variables_mean_what_they_mean_to_curl(
         ("nas.example", "10.0.0.0/99", False),
     ],
 )
-def test_who_is_reached_without(host: str, spared: str, is_spared: bool) -> None:  # noqa: FBT001
+def test_no_proxy_variable_exempts_matching_hosts(host: str, spared: str, is_spared: bool) -> None:  # noqa: FBT001
     for name in ("no_proxy", "NO_PROXY"):
         proxy = proxy_for(f"http://{host}:1", {"http_proxy": "http://p:1", name: spared})
         assert (proxy is None) == is_spared
@@ -63,7 +63,7 @@ def test_no_proxy_is_asked_for_this_very_machine(host: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["socks4://p", "https://p", "http://", "http://p:x"])
-def test_what_cannot_be_used_is_named_with_a_way_out(text: str) -> None:
+def test_an_unusable_proxy_is_reported_with_advice(text: str) -> None:
     with pytest.raises(BadRequestError, match=r"all_proxy names no proxy.*NO_PROXY"):
         proxy_for(HTTP, {"all_proxy": text})
 

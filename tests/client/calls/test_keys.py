@@ -28,7 +28,9 @@ def test_an_invalid_lifetime_creates_no_key(client: Client, life: dict[str, int]
     assert "senseless" not in {one.label for one in tuple(client.keys())}
 
 
-def test_a_rule_that_matches_only_a_folder_gets_a_warning_with_a_suggestion(client: Client) -> None:
+def test_a_rule_that_matches_only_a_folder_gets_a_warning_with_a_suggestion(
+    client: Client,
+) -> None:
     alone, inside = {"/docs": "-r--l---"}, {"/docs/**": "-r--l---"}
     [warning] = client.make_key(rules=[alone]).warnings
     assert warning.endswith("needs /docs/**")

@@ -29,7 +29,9 @@ async def all_of(client: AsyncClient, path: str = "/a", **part: int) -> bytes:
         return b"".join([piece async for piece in download])
 
 
-def test_stat_returns_the_metadata_of_a_path(client: Client, http: httpx.Client, folder: str) -> None:
+def test_stat_returns_the_metadata_of_a_path(
+    client: Client, http: httpx.Client, folder: str
+) -> None:
     fields = {"X-AeorSync-Mtime": "1700000000000.000001", "X-AeorSync-Mode": "755"}
     http.put(f"/files{folder}/a%20b", content=b"hello", headers=fields).raise_for_status()
     http.put(f"/links{folder}/l", json={"target": "a b"}).raise_for_status()

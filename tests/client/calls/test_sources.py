@@ -109,7 +109,9 @@ class Waiting(io.RawIOBase):
     ],
     ids=["text file", "texts", "numbers", "gap", "empty pipe", "object", "number", "nothing"],
 )
-def test_a_source_that_is_not_bytes_is_rejected_with_its_type(client: Client, source: object, text: str) -> None:
+def test_a_source_that_is_not_bytes_is_rejected_with_its_type(
+    client: Client, source: object, text: str
+) -> None:
     with pytest.raises(TypeError, match=re.escape(text)):
         client.put("/wrong", source)  # type: ignore[arg-type]
     assert not client.exists("/wrong")
