@@ -1,1 +1,1 @@
-"""The operations on paths that clients ask for. Each checks and edits the draft of a commit."""
+"""The path operations that clients request. Each checks and edits the draft of a commit."""

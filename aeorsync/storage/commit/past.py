@@ -284,7 +284,7 @@ class Bases:
         self._replaced.pop(record_key, None)
         self._replaced[record_key] = version
         if len(self._replaced) > _MAX_BASES:
-            self._replaced.popitem(last=False)  # a plain dict looks for its first item
+            self._replaced.popitem(last=False)  # a plain dict would scan for its first item
 
 
 def _common_base(entry: Entry) -> bytes:

@@ -1,13 +1,14 @@
-"""The layout of records that say something about a range of versions in one directory.
+"""The layout of records that describe a range of versions in one directory.
 
-A record is only ever a tombstone, so it replicates and expires like any deletion. It lies among
-the forks because older nodes keep it there without reading it:
+A record is always a tombstone, so it replicates and expires like any deletion. It is stored under
+``forks/`` because older nodes retain entries there without reading them:
 
     /.aeordb-system/forks/settled/<directory>/<kind>.<incarnation>-<last n>
 
-It covers the versions directly in that directory whose dots range from the number in its target to
-the one in its name. So renaming or deleting a directory adds one record for all of its files.
-Entries of the root use their own path instead: the filters of a link do not apply to the root.
+A record covers the versions directly in that directory whose dots range from the number in its
+target to the number in its name. Renaming or deleting a directory therefore adds one record for
+all of its files. Entries in the root use their own path instead, because peer filters do not apply
+to the root.
 """
 
 from typing import Final, NamedTuple
@@ -58,10 +59,10 @@ def record_state(first: Dot, *, executable: bool = False, mtime: int = 0) -> Sta
 
 
 def next_ranges(tombstones: Finder, start: bytes) -> list[StoredRange]:
-    """Return the versions of the first record that ends at or after the record key ``start``.
+    """Return the versions of the first record that ends at or after the key ``start``.
 
-    Only records of the same kind, directory and incarnation count. A range may begin after
-    ``start``.
+    Only records of the same kind, directory and incarnation are considered. A returned range may
+    begin after ``start``.
     """
     found, prefix = tombstones.first(start), start[:-_DIGITS]
     if found is None or found[:-_DIGITS] != prefix:

@@ -1,9 +1,9 @@
 """Relates the versions of a path before a change to those after it.
 
-No state leaves a path unrecorded. It goes on in a new version (its *heir*: a deletion, or the same
-state with another date), is kept as a side of a resolved conflict (`storage.commit.given_up`), or
-is kept as a replaced version (`storage.commit.past`). An heir inherits the time at which the state
-arrived (`storage.commit.arrivals`).
+Every state that leaves a path is recorded in one of three ways. It continues in a new version (its
+*heir*: a deletion, or the same state with another date), is retained as a side of a resolved
+conflict (`storage.commit.given_up`), or is retained as a replaced version (`storage.commit.past`).
+An heir inherits the arrival time of the state (`storage.commit.arrivals`).
 """
 
 from collections.abc import Callable, Iterator
@@ -29,7 +29,7 @@ from aeorsync.storage.commit.draft import Draft
 
 
 def ended(before: Entry, after: Entry) -> list[Version]:
-    """Return the versions that a local change ends, and that have to be kept as replaced."""
+    """Return the versions that a local change supersedes and that must be retained."""
     if len(before.versions) == len(after.versions) == 1:
         [old], [new] = before.versions, after.versions
         if _holds_same(old, new):
@@ -67,14 +67,14 @@ class ArrivalRecorder:
     """Writes the arrival records of the current operation of a draft."""
 
     def __init__(self, draft: Draft, is_kept: Callable[[bytes, Version], bool]) -> None:
-        """``is_kept`` says whether the operation keeps a version of a path as replaced."""
+        """``is_kept`` returns whether the operation retains a version as replaced."""
         self._draft = draft
         self._is_kept = is_kept
         self._stored = Arrivals(draft.view)
         self._new: list[NewVersion] = []
 
     def note(self, key: bytes, before: Entry | None, after: Entry) -> None:
-        """Note a local change of a path."""
+        """Record a local change to a path."""
         old = () if before is None else before.versions
         is_first = all(one.is_purge for one in old)
         for new in after.versions:
@@ -83,7 +83,7 @@ class ArrivalRecorder:
                 arrival = inherited or Arrival(self._written_ms(new), is_first)
                 self._new.append((key, new.dot, arrival if _is_due(new, arrival, old) else None))
         if before is not None and (len(old) > 1 or old[0].updated > self._draft.stamp_ms):
-            # A record of its own for each: the dots between them belong to other operations.
+            # Write separate records, because the dots in between belong to other operations.
             for version in self._undated(key, before, after):
                 self._write([version])
 
@@ -97,7 +97,7 @@ class ArrivalRecorder:
             self._draft.set_aside(place, state)
 
     def _written_ms(self, version: Version) -> int:
-        """Return when a new version is written; its stamp may be that of an earlier one."""
+        """Return the write time of a new version, which may reuse an earlier stamp."""
         if version.deleted or self._is_fresh(version):
             return version.updated
         return self._draft.stamp_ms
@@ -108,27 +108,27 @@ class ArrivalRecorder:
     def _inherited(
         self, key: bytes, before: Entry | None, after: Entry, new: Version
     ) -> Arrival | None:
-        """Return the arrival of the state that a new version continues; None if it is no heir."""
+        """Return the arrival that a new version inherits, or None if it is not an heir."""
         if before is None:
             return None
         old = _predecessor(before, new)
         if old is None:
             return None
         if new.deleted:
-            # A deletion that is back in a conflict has its old stamp, and ends nothing.
+            # A deletion restored into a conflict has its old stamp and supersedes nothing.
             is_rewritten = len(after.versions) > 1 and not self._is_fresh(new)
             return None if is_rewritten else self._earliest(key, before, old)
         if self._is_kept(key, old):
             return None  # that record ends where the new version begins
         arrival = self._earliest(key, before, old)
-        # A version from the future is written again once the clock is right.
+        # A version dated in the future is rewritten once the clock is correct.
         return arrival._replace(when_ms=min(arrival.when_ms, self._draft.stamp_ms))
 
     def _undated(self, key: bytes, before: Entry, after: Entry) -> Iterator[NewVersion]:
-        """Yield the replaced versions whose stamps will not say when they arrived.
+        """Yield the replaced versions whose stamps will not show their arrival time.
 
-        The state of one may have arrived earlier, in a concurrent version. And a stamp is cut to
-        the time of the replacement, which is earlier if the clock has gone back.
+        A state may have arrived earlier, in a concurrent version. A stamp is also clamped to the
+        time of the replacement, which is earlier if the clock has moved backward.
         """
         sight = visible_versions(before)
         for old in (sight.winner, *sight.losers):
@@ -150,7 +150,7 @@ class ArrivalRecorder:
         return self._stored.find(key, version.dot) or self._pending(key, version)
 
     def _pending(self, key: bytes, version: Version) -> Arrival | None:
-        """Return what an earlier operation of the same commit has recorded."""
+        """Return the arrival recorded by an earlier operation of the same commit."""
         if not self._draft.operations:
             return None
         entry = self._draft.entry(record_key(key, version.dot))
@@ -161,14 +161,14 @@ def _is_due(version: Version, arrival: Arrival, before: tuple[Version, ...]) -> 
     """Whether a new version needs a record."""
     if arrival.when_ms != default_arrival(version, is_deletion=version.deleted):
         return True
-    # What was created elsewhere could pass for the edit of a version that is no longer kept.
+    # A file created elsewhere could be mistaken for an edit of an expired version.
     is_moved_in = arrival.is_first and version.created < arrival.when_ms
     # Readers assume that a deleted version came after all others, which is wrong in a conflict.
     return is_moved_in or (version.deleted and len(before) > 1)
 
 
 def _predecessor(before: Entry, new: Version) -> Version | None:
-    """Return the version whose heir a new one is; what ends a conflict continues no side."""
+    """Return the version that ``new`` is the heir of. A conflict resolution has none."""
     if len(before.versions) == 1:
         [old] = before.versions
         is_heir = not old.deleted and _holds_same(new, old) and covers(new.vector, old.dot)

@@ -1,24 +1,27 @@
-"""Sees to it that garbage collection takes no chunks that a commit relies on.
+"""Prevents garbage collection from removing chunks that a commit depends on.
 
-A client asks which chunks of a file are held, uploads the others, then commits. Garbage collection
-may run in between and sweep a held chunk that no file uses yet. A version with missing chunks must
-never be acknowledged. So after the first sweep of this process, the writer thread checks the
-chunks of each operation's new files again; no sweep can run at the same time.
+A client queries which chunks of a file are stored, uploads the others, then commits. Garbage
+collection may run in between and sweep a stored chunk that no file references yet. A version with
+missing chunks must never be acknowledged. After the first sweep of this process, the writer thread
+therefore rechecks the chunks of each operation's new files. No sweep can run during that check.
 
 Two kinds of files need no check:
-- *Proven* files: their upload began after the last sweep had ended.
-- Files that the operation took from the tree (a rename, a copy). They were in use, so no sweep
-  took their chunks. If one is missing, it was damaged, which is no reason to refuse a rename.
-  Deleted files do not count: their chunks may be gone, or were never stored here.
 
-Where folders limit their copies, a file can get a new name on a node that does not have its bytes:
-somebody moves or copies it, or a peer tells of it. That is not refused, but `look_after` keeps
-two things from happening:
+- *Proven* files, whose upload began after the last sweep had ended.
+- Files that the operation took from the tree (a rename or copy). They were in use, so no sweep
+  removed their chunks. A missing chunk indicates damage, which is no reason to reject a rename.
+  Deleted files are not exempt, because their chunks may be gone or may never have been stored
+  here.
 
-- Nobody fetches the bytes although they belong here. So the node notes that it owes them.
-- The nodes that have the bytes throw them away since nothing refers to them any more, before they
-  hear of the new name. So what a commit replaces counts as touched, and stays for a day, unless
-  the disk is full. What it deletes can be brought back, and stays longer.
+In folders with a limited number of copies, a file can get a new name on a node that lacks its
+content, through a move, a copy or replication. The change is accepted, and
+`protect_placed_content` prevents two problems:
+
+- The content belongs on this node but is never fetched. To prevent this, the node records that it
+  has content to fetch.
+- The nodes that have the content remove it as unreferenced before they receive the new name. To
+  prevent this, content that a commit replaces is touched and remains for a day, unless the disk is
+  full. Deleted content can be restored, and remains longer.
 """
 
 from collections.abc import Callable, Collection
@@ -38,7 +41,10 @@ _MAX_PROVEN = 4096
 
 
 class SweepGuard:
-    """Checks the chunks of new files. Any thread may call `prove`, only the writer the rest."""
+    """Checks the chunks of new files.
+
+    Any thread may call `prove`. Only the writer thread may call the other methods.
+    """
 
     def __init__(self, store: Store, placement: Callable[[], Keeping]) -> None:
         self._store = store
@@ -51,7 +57,7 @@ class SweepGuard:
         self._proven: dict[Content, int] = {}
 
     def prove(self) -> Callable[[Content], None]:
-        """Note that an upload begins; return the function to call with the finished content."""
+        """Register the start of an upload, and return a callback for the finished content."""
         began = self._sweeps
 
         def ended(content: Content) -> None:
@@ -61,10 +67,10 @@ class SweepGuard:
         return ended
 
     def sweep(self, work: Callable[[], T]) -> T:
-        """Run ``work``, which removes chunks; check every operation from now on.
+        """Run ``work``, which removes chunks, and check every operation from now on.
 
-        No file is proven afterwards, even if it failed. Nor is an upload that began meanwhile: it
-        may have been told that a chunk is held which the sweep then removed.
+        No file is proven afterward, even if ``work`` failed. Neither is an upload that began
+        during the sweep, because it may rely on a chunk that the sweep then removed.
         """
         self._looks_twice = True
         try:
@@ -74,9 +80,9 @@ class SweepGuard:
             self._proven.clear()
 
     def check(self, draft: Draft) -> None:
-        """Check that all chunks of the current operation's new files are held.
+        """Check that all chunks of the current operation's new files are stored.
 
-        Raises `UnavailableError` if some were swept since they were stored or said to be held.
+        Raises `UnavailableError` if any were swept after being uploaded or reported as present.
         """
         if not self._looks_twice:
             return
@@ -98,14 +104,14 @@ class SweepGuard:
                 self._proven.pop(content, None)
 
     def touch(self, contents: Collection[Content]) -> bool:
-        """Keep the chunks of some files for a while, and return whether all of them are held."""
+        """Protect the chunks of files temporarily, and return whether all are stored."""
         try:
             return not lacking(self._store.touch, self._reader, contents)[0]
         except CorruptError:
             return False
 
     def look_after(self, draft: Draft) -> None:
-        """Look after the files that the current operation names or replaces."""
+        """Protect the content of the files that the current operation adds or replaces."""
         placement = self._placement()
         is_limited = placement.is_limited
         self._was_limited |= is_limited
@@ -114,7 +120,7 @@ class SweepGuard:
         named, replaced = set[Content](), set[Content]()
         for key, before, after in draft.edits():
             if is_history_key(key):
-                continue  # the past has no new names, and what is thinned out may go
+                continue  # history adds no names, and thinned versions may be removed
             old, new = _files(before), _files(after)
             # If the last limit was lifted, other nodes may not have all files yet.
             if placement.is_limited_at(key) or not is_limited:

@@ -27,20 +27,23 @@ from aeorsync.storage.tree.views import NodeCache, View
 
 EVERYTHING = (1 << 63) - 1
 _WHOLE = Notes("whole trees", FLAG)
-"""Roots of trees whose nodes are all here. It saves checking again."""
+"""Roots of trees whose nodes are all stored locally. Avoids repeating the check."""
 COMPLETE = Notes("past trees", FLAG)
-"""Roots whose files are all here, too; see `cluster.snapshot_trees`."""
+"""Roots of trees whose files are all stored locally too. See `cluster.snapshot_trees`."""
 LOST = Notes("lost trees", FLAG)
-"""Roots that were complete, and have missing or damaged parts since."""
+"""Roots of trees that were complete but now have missing or damaged parts."""
 
 
 class TreeRetention:
-    """Sets which tree nodes a repository keeps. The writer thread calls `heard` and `update`."""
+    """Controls which tree nodes a repository retains.
+
+    The writer thread calls `on_changes` and `update`.
+    """
 
     def __init__(
         self, store: Store, cache: NodeCache, reader: FileReader, again: Callable[[], object]
     ) -> None:
-        """Start without a limit; ``again`` makes the writer thread call `update` soon."""
+        """Start without a limit. ``again`` schedules `update` on the writer thread."""
         self._store = store
         self._cache = cache
         self._reader = reader
@@ -52,7 +55,7 @@ class TreeRetention:
         self._store.keep_until(EVERYTHING)
 
     def heard(self, rows: list[Change]) -> None:
-        """Keep everything and `update` again, if a commit changed which trees records name."""
+        """Retain all nodes and schedule `update` if a commit changed the referenced trees."""
         if any(is_record_key(row.key) and self._names_others(row) for row in rows):
             try:
                 self.keep_everything()
@@ -60,16 +63,16 @@ class TreeRetention:
                 self._again()
 
     def _names_others(self, row: Change) -> bool:
-        """Whether a record is new or gone, or names other trees than before (after a purge).
+        """Whether a record was added or removed, or references other trees (after a purge).
 
-        Every write to a fork writes its record again, so that alone means nothing.
+        Every write to a fork rewrites its record, so a rewrite alone is not significant.
         """
         if bool(row.was) != bool(row.now):
             return True
         try:
             data = merkle.get(self._store.head().root, self._cache.read, row.key)
         except AeorError:
-            return True  # nobody knows, so everything is kept
+            return True  # unknown, so retain everything
         trees = None if data is None else read_trees(row.key, data, self._reader.read)
         return trees is None or not self._named.issuperset(trees)
 
@@ -95,7 +98,7 @@ class TreeRetention:
             self.keep_everything()
 
     def doubt(self, root: bytes) -> None:
-        """Record that a complete tree is damaged, so that it is checked and fetched again."""
+        """Mark a complete tree as damaged, so that it is checked and fetched again."""
         if COMPLETE.at(root.hex()).read(self._store):
             LOST.at(root.hex()).write(self._store, value=True)
         for kind in (_WHOLE, COMPLETE):
@@ -103,7 +106,7 @@ class TreeRetention:
         self._again()
 
     def is_whole(self, trees: tuple[bytes, bytes]) -> bool:
-        """Whether every node of a live tree and of its tombstones is here."""
+        """Whether every node of a live tree and of its tombstone tree is stored locally."""
         with self._cache.view() as view:
             return all(
                 root == EMPTY or _WHOLE.at(root.hex()).read(self._store) or self._walk(here, root)
@@ -119,8 +122,8 @@ class TreeRetention:
         return True
 
     def _walk(self, here: bytes, root: bytes) -> bool:
-        """Whether all nodes can be read that a tree does not share with the current tree."""
-        stored = NodeCache(self._store, 0)  # the common one may have nodes that the store lost
+        """Whether all nodes that a tree does not share with the current tree are readable."""
+        stored = NodeCache(self._store, 0)  # the shared cache may hold nodes the store lost
         try:
             for _ in diff(here, root, self._cache.read, stored.read):
                 pass

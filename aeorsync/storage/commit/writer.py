@@ -1,13 +1,14 @@
-"""Group commit: the writer thread turns many waiting operations into one durable commit.
+"""Group commit: the writer thread turns many queued operations into one durable commit.
 
 1. Callers queue operations and get a future for each.
-2. Where several processes share the store, the writer thread takes the turn, and tells the
-   listeners what the others did.
-3. It takes all waiting operations (at most `_GROUP`) and runs each on one shared draft. An
+2. If several processes share the store, the writer thread acquires the write lock and notifies the
+   listeners of the other processes' commits.
+3. The thread takes all queued operations (at most `_GROUP`) and runs each on one shared draft. An
    operation that raises leaves no edits, and only its own future fails.
-4. It commits the draft once, calls the listeners, then resolves the futures.
+4. The thread commits the draft once, calls the listeners, then resolves the futures.
 
-Who only has to know what other processes did does not wait for that (`Writer.catch_up`).
+A caller that only needs the commits of other processes does not wait for these steps
+(`Writer.catch_up`).
 """
 
 import queue
@@ -42,9 +43,9 @@ T = TypeVar("T")
 Follower: TypeAlias = Callable[[list[Change]], None]
 
 _GROUP = 512
-"""Operations one commit takes at most."""
+"""Maximum number of operations in one commit."""
 _PAGE = 10_000
-"""Changes of other processes that listeners are told of at a time."""
+"""Maximum number of changes by other processes passed to listeners at a time."""
 _DAV_READS: Final = to_key(DAV_READS) + b"\0"
 """Prefix of records that change with each WebDAV write, and that no follower depends on."""
 _log = get_logger(__name__)
@@ -91,18 +92,18 @@ class KnowledgeBook:
         self._minted: dict[int, int] = {}
 
     def doubt(self) -> None:
-        """Have the local records read again, since another process may have written them."""
+        """Invalidate the cached local records, which another process may have written."""
         self._doubts += 1
 
     @contextmanager
     def _read(self) -> Iterator[None]:
-        """Lock what is known, having read it if need be."""
+        """Lock the cached knowledge, reloading it if necessary."""
         with self._lock:
             doubts = self._doubts
             if self._answered != doubts:
                 self._learnt = _LEARNT.read(self._store) or {}
                 self._minted = {int(name, 16): n for name, n in _MINTED.all(self._store).items()}
-                # The records may speak of commits that came since this process heard of any.
+                # The records may refer to commits that this process has not seen yet.
                 self._store.learn()
                 self._answered = doubts
             yield
@@ -132,7 +133,7 @@ class KnowledgeBook:
 
 
 class Writer:
-    """Runs and commits all operations, in a thread of its own; nothing else commits."""
+    """Runs and commits all operations in a dedicated thread. No other code commits."""
 
     def __init__(
         self,
@@ -155,8 +156,8 @@ class Writer:
         self._listeners: list[Callable[[Committed], None]] = []
         self._followers: list[tuple[tuple[bytes, ...], Follower]] = []
         self._store_followers: list[Follower] = []
-        # Listeners know all changes up to here. They are called by one thread at a time: by the
-        # writer's while it has the turn, else by who has this lock.
+        # Listeners have received all changes up to this number. One thread calls them at a time:
+        # the writer thread while it holds the write lock, otherwise the holder of `_notify_lock`.
         self._heard = store.head().seq
         self._telling = threading.Condition()
         self._has_turn = False
@@ -171,10 +172,10 @@ class Writer:
         self._listeners = [*self._listeners, listener]
 
     def follow(self, follower: Follower, *folders: TreePath) -> None:
-        """Call ``follower`` with each commit's changes of records in folders of the system.
+        """Call ``follower`` with each commit's changes to records in the given system folders.
 
-        That comes before any `listen`: who hears of a commit finds what the records say now. And
-        before its author gets an answer. It must not block.
+        Followers run before `listen` callbacks, so listeners see the current records. They also
+        run before the commit's author gets a response. A follower must not block.
         """
         inside = tuple(to_key(folder) + b"\0" for folder in folders)
         self._followers = [*self._followers, (inside, follower)]
@@ -204,16 +205,16 @@ class Writer:
         return future
 
     def run_apart(self, run: Callable[[Draft], T], by: Intent = OURS) -> Callable[[Draft], T]:
-        """Run a long operation while others are committed; return one that only adds its edits.
+        """Run a long operation outside the writer, and return an operation that adds its edits.
 
-        What others change meanwhile is fine, unless the operation relied on it: then the returned
-        one runs it again. It does so as well if the operation is refused here: another process may
-        have carried out the same request, which only the commit finds out. Blocking; safe from any
-        thread.
+        Other operations are committed in the meantime. If they change anything that the long
+        operation depended on, the returned operation runs it again. It also runs again if it was
+        rejected here, because another process may have executed the same request, which only the
+        commit can detect. Blocking and thread-safe.
         """
         last: Dot | None = None
         with suppress(IndexError):
-            last = self._free.pop()  # before the head is taken, which has to have all its dots
+            last = self._free.pop()  # before reading the head, which must contain its dots
         with self._cache.view() as view:
             head, draft = view.head, self._draft(view)
             draft.begin_apart(by.author, last)
@@ -232,19 +233,19 @@ class Writer:
                 if changed is not None and draft.take_over(apart, changed):
                     return value
                 self._free.append(apart.ended[-1])
-                apart = None  # for good: another operation may go on with its incarnation
+                apart = None  # permanently: another operation may reuse its incarnation
             return run(draft)
 
         return operation
 
     def _changed_since(self, old: Head, new: Head) -> set[bytes] | None:
-        """Return the keys that were changed between two heads; None if they are very many."""
+        """Return the keys changed between two heads, or None if there are too many."""
         rows = self._store.changes(old.seq, _PAGE)
         is_whole = new.seq == old.seq or (bool(rows) and rows[0].seq == old.seq + 1)
         return {row.key for row in rows} if is_whole and new.seq - old.seq <= len(rows) else None
 
     def dry_run(self, run: Callable[[Draft], object], by: Intent = OURS) -> None:
-        """Raise what an operation would raise now, and change nothing. Blocking."""
+        """Raise any error that an operation would raise now, but change nothing. Blocking."""
         self.catch_up()
         with self._cache.view() as view:
             draft = self._draft(view)
@@ -253,14 +254,14 @@ class Writer:
             by.check(draft)
 
     def catch_up(self) -> None:
-        """Learn what other processes have committed; return when all listeners know it. Blocking.
+        """Load the commits of other processes and wait until all listeners have received them.
 
-        Raises `UnavailableError` if the store does not answer.
+        Blocking. Raises `UnavailableError` if the store does not respond.
         """
         self._store.learn()
         if not self._knows_all():
             with self._telling:
-                # The writer tells in a moment what it has just committed.
+                # The writer thread is about to announce its latest commit.
                 self._telling.wait_for(lambda: not self._has_turn or self._knows_all())
                 self._hear_others()
 
@@ -311,7 +312,8 @@ class Writer:
         try:
             while True:
                 with suppress(StaleError), self._store.turn(), self._leading():
-                    # Not before: more operations come while other processes have the turn.
+                    # Take the group only now, since more operations arrive while waiting for the
+                    # lock.
                     group = group or self._take_group()
                     results = self._attempt(group)
                     break
@@ -319,7 +321,7 @@ class Writer:
             for operation in group or self._take_group():
                 operation.future.set_exception(error)
             return
-        # Where nothing changed, the state was there before, so it is in the feed up to here.
+        # If nothing changed, the state already existed, so the feed has it up to here.
         seq = self._store.head().seq
         for witness in {one.by.witness for one in group if one.by.witness is not None}:
             witness.note(seq)
@@ -331,7 +333,7 @@ class Writer:
 
     @contextmanager
     def _leading(self) -> Iterator[None]:
-        """Hear what others committed; until the block ends, only this thread calls listeners."""
+        """Announce other processes' commits, then reserve the listeners for this thread."""
         with self._telling:
             self._hear_others()
             self._has_turn = True
@@ -346,9 +348,9 @@ class Writer:
         return self._heard == self._store.head().seq
 
     def _hear_others(self) -> None:
-        """Tell the listeners what other processes committed to the same store."""
+        """Notify the listeners of commits that other processes made to the same store."""
         head = self._store.head()
-        # If the store has lost commits, its feed goes on from here.
+        # If the store has lost commits, its feed continues from here.
         self._heard = min(self._heard, head.seq)
         if self._heard < head.seq:
             self.knowledge.doubt()
@@ -377,10 +379,10 @@ class Writer:
         self._heard = committed.head.seq
 
     def _attempt(self, group: list[_Operation]) -> list[tuple[Any, Exception | None]]:
-        """Run a group on a new draft, commit it and tell the listeners.
+        """Run a group on a new draft, commit it and notify the listeners.
 
-        Returns a value or an error for each operation. Raises `StaleError` if the head has moved;
-        nothing was changed.
+        Returns a value or an error for each operation. Raises `StaleError`, with nothing changed,
+        if the head has moved.
         """
         began = self._wall.monotonic()
         with self._cache.view() as view:
@@ -409,7 +411,7 @@ class Writer:
         return Draft(view, self._wall.now_ms(), self._store.own_incarnation)
 
     def _answers_before(self, group: list[_Operation]) -> dict[bytes, bytes]:
-        """Return the answers that other processes may have given since each was looked for."""
+        """Return the responses that other processes may have stored since the first lookup."""
         names = [one.by.answer.name for one in group if one.by.answer is not None]
         return self._store.answers(names) if names and self._store.is_shared else {}
 
