@@ -36,13 +36,13 @@ def ended(before: Entry, after: Entry) -> list[Version]:
             return [old] if old.deleted and not new.deleted and not old.is_purge else []
         return [] if old.is_purge or discarded_versions(before, after) else [old]
     found = replaced_versions(before, after)
-    sight = visible_versions(before)
+    visible = visible_versions(before)
     sides = [side for _, some in conflict_resolutions(before, after) for side in some]
     heirs = [one for one in after.versions if one not in before.versions]
     for old in before.versions:
         if old in found or old in after.versions or old.is_purge:
             continue
-        is_visible = old == sight.winner or old in sight.losers
+        is_visible = old == visible.winner or old in visible.losers
         goes_on = old in sides or any(_predecessor(before, new) == old for new in heirs)
         if old.deleted or (is_visible and not goes_on):
             found.append(old)
@@ -130,8 +130,8 @@ class ArrivalRecorder:
         A state may have arrived earlier, in a concurrent version. A stamp is also clamped to the
         time of the replacement, which is earlier if the clock has moved backward.
         """
-        sight = visible_versions(before)
-        for old in (sight.winner, *sight.losers):
+        visible = visible_versions(before)
+        for old in (visible.winner, *visible.losers):
             if not (old.deleted or old in after.versions or self._recorded(key, old)):
                 arrival = self._earliest(key, before, old)
                 is_cut = old.updated > self._draft.stamp_ms and self._is_kept(key, old)
@@ -173,8 +173,8 @@ def _predecessor(before: Entry, new: Version) -> Version | None:
         [old] = before.versions
         is_heir = not old.deleted and _holds_same(new, old) and covers(new.vector, old.dot)
         return old if is_heir else None
-    sight = visible_versions(before)
-    seen = [old for old in (sight.winner, *sight.losers) if covers(new.vector, old.dot)]
+    visible = visible_versions(before)
+    seen = [old for old in (visible.winner, *visible.losers) if covers(new.vector, old.dot)]
     if len(seen) > 1 and not new.deleted:
         return None
     return next((old for old in seen if not old.deleted and _holds_same(new, old)), None)
