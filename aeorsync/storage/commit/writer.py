@@ -442,8 +442,8 @@ class Writer:
         return value, None
 
 
-def _call(hear: Callable[[T], None], news: T) -> None:
+def _call(callback: Callable[[T], None], event: T) -> None:
     try:
-        hear(news)
+        callback(event)
     except Exception as error:  # noqa: BLE001 - the commit is durable; call the others
         _log.error("a commit was not heard everywhere", reason=str(error))
