@@ -110,7 +110,7 @@ class SweepGuard:
         except CorruptError:
             return False
 
-    def look_after(self, draft: Draft) -> None:
+    def protect_placed_content(self, draft: Draft) -> None:
         """Protect the content of the files that the current operation adds or replaces."""
         placement = self._placement()
         is_limited = placement.is_limited

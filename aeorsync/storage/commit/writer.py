@@ -430,7 +430,7 @@ class Writer:
             value = operation.run(draft)
             by.check(draft)
             self.sweep_guard.check(draft)
-            self.sweep_guard.look_after(draft)
+            self.sweep_guard.protect_placed_content(draft)
             self._bases.keep(draft)
             keep_replaced(draft, self._keeps_versions_s)
             if by.answer is not None:
