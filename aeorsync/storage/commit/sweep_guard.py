@@ -52,7 +52,7 @@ class SweepGuard:
         self._was_limited = False
         self._reader = FileReader(Peeking(store))
         # Sweeps of other processes are not counted here.
-        self._looks_twice = store.is_shared
+        self._must_recheck = store.is_shared
         self._sweeps = 0
         self._proven: dict[Content, int] = {}
 
@@ -61,7 +61,7 @@ class SweepGuard:
         began = self._sweeps
 
         def ended(content: Content) -> None:
-            if self._looks_twice and not self._store.is_shared:
+            if self._must_recheck and not self._store.is_shared:
                 self._proven[content] = began
 
         return ended
@@ -72,7 +72,7 @@ class SweepGuard:
         No file is proven afterward, even if ``work`` failed. Neither is an upload that began
         during the sweep, because it may rely on a chunk that the sweep then removed.
         """
-        self._looks_twice = True
+        self._must_recheck = True
         try:
             return work()
         finally:
@@ -84,7 +84,7 @@ class SweepGuard:
 
         Raises `UnavailableError` if any were swept after being uploaded or reported as present.
         """
-        if not self._looks_twice:
+        if not self._must_recheck:
             return
         brought = {
             version.content
