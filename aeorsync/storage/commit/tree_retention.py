@@ -56,13 +56,13 @@ class TreeRetention:
 
     def heard(self, rows: list[Change]) -> None:
         """Retain all nodes and schedule `update` if a commit changed the referenced trees."""
-        if any(is_record_key(row.key) and self._names_others(row) for row in rows):
+        if any(is_record_key(row.key) and self._changes_referenced_trees(row) for row in rows):
             try:
                 self.keep_everything()
             finally:
                 self._again()
 
-    def _names_others(self, row: Change) -> bool:
+    def _changes_referenced_trees(self, row: Change) -> bool:
         """Whether a record was added or removed, or references other trees (after a purge).
 
         Every write to a fork rewrites its record, so a rewrite alone is not significant.
