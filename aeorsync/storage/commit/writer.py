@@ -158,7 +158,7 @@ class Writer:
         self._store_followers: list[Follower] = []
         # Listeners have received all changes up to this number. One thread calls them at a time:
         # the writer thread while it holds the write lock, otherwise the holder of `_notify_lock`.
-        self._heard = store.head().seq
+        self._notified_seq = store.head().seq
         self._telling = threading.Condition()
         self._has_turn = False
         self._is_closed = False
@@ -345,17 +345,17 @@ class Writer:
                 self._telling.notify_all()
 
     def _knows_all(self) -> bool:
-        return self._heard == self._store.head().seq
+        return self._notified_seq == self._store.head().seq
 
     def _hear_others(self) -> None:
         """Notify the listeners of commits that other processes made to the same store."""
         head = self._store.head()
         # If the store has lost commits, its feed continues from here.
-        self._heard = min(self._heard, head.seq)
-        if self._heard < head.seq:
+        self._notified_seq = min(self._notified_seq, head.seq)
+        if self._notified_seq < head.seq:
             self.knowledge.doubt()
-        while self._heard < head.seq:
-            rows = tuple(self._store.changes(self._heard, _PAGE))
+        while self._notified_seq < head.seq:
+            rows = tuple(self._store.changes(self._notified_seq, _PAGE))
             if not rows:
                 break
             last = rows[-1].seq
@@ -376,7 +376,7 @@ class Writer:
                 _call(follower, stores)
         for listener in self._listeners:
             _call(listener, committed)
-        self._heard = committed.head.seq
+        self._notified_seq = committed.head.seq
 
     def _attempt(self, group: list[_Operation]) -> list[tuple[Any, Exception | None]]:
         """Run a group on a new draft, commit it and notify the listeners.
