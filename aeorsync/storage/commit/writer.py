@@ -159,7 +159,7 @@ class Writer:
         # Listeners have received all changes up to this number. One thread calls them at a time:
         # the writer thread while it holds the write lock, otherwise the holder of `_notify_lock`.
         self._notified_seq = store.head().seq
-        self._telling = threading.Condition()
+        self._notify_lock = threading.Condition()
         self._has_turn = False
         self._is_closed = False
         self._close_lock = threading.Lock()
@@ -260,9 +260,9 @@ class Writer:
         """
         self._store.learn()
         if not self._knows_all():
-            with self._telling:
+            with self._notify_lock:
                 # The writer thread is about to announce its latest commit.
-                self._telling.wait_for(lambda: not self._has_turn or self._knows_all())
+                self._notify_lock.wait_for(lambda: not self._has_turn or self._knows_all())
                 self._hear_others()
 
     @property
@@ -334,15 +334,15 @@ class Writer:
     @contextmanager
     def _leading(self) -> Iterator[None]:
         """Announce other processes' commits, then reserve the listeners for this thread."""
-        with self._telling:
+        with self._notify_lock:
             self._hear_others()
             self._has_turn = True
         try:
             yield
         finally:
-            with self._telling:
+            with self._notify_lock:
                 self._has_turn = False
-                self._telling.notify_all()
+                self._notify_lock.notify_all()
 
     def _knows_all(self) -> bool:
         return self._notified_seq == self._store.head().seq
