@@ -160,7 +160,7 @@ class Writer:
         # the writer thread while it holds the write lock, otherwise the holder of `_notify_lock`.
         self._notified_seq = store.head().seq
         self._notify_lock = threading.Condition()
-        self._has_turn = False
+        self._holds_write_lock = False
         self._is_closed = False
         self._close_lock = threading.Lock()
         pool = threads.worker_pool()
@@ -262,7 +262,7 @@ class Writer:
         if not self._knows_all():
             with self._notify_lock:
                 # The writer thread is about to announce its latest commit.
-                self._notify_lock.wait_for(lambda: not self._has_turn or self._knows_all())
+                self._notify_lock.wait_for(lambda: not self._holds_write_lock or self._knows_all())
                 self._hear_others()
 
     @property
@@ -336,12 +336,12 @@ class Writer:
         """Announce other processes' commits, then reserve the listeners for this thread."""
         with self._notify_lock:
             self._hear_others()
-            self._has_turn = True
+            self._holds_write_lock = True
         try:
             yield
         finally:
             with self._notify_lock:
-                self._has_turn = False
+                self._holds_write_lock = False
                 self._notify_lock.notify_all()
 
     def _knows_all(self) -> bool:

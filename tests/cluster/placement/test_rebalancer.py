@@ -132,7 +132,7 @@ async def test_file_that_arrives_without_content_during_a_scan_stays_owed(
 
     def write_first(space: str, name: str, value: bytes | None) -> None:
         if name == "owed" and value is None:
-            is_in_commit = writer._has_turn
+            is_in_commit = writer._holds_write_lock
             write()
             if not is_in_commit:
                 written[0].result(30)
