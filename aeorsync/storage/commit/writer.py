@@ -359,9 +359,9 @@ class Writer:
             if not rows:
                 break
             last = rows[-1].seq
-            self._tell(Committed(msgspec.structs.replace(head, seq=last), rows))
+            self._notify(Committed(msgspec.structs.replace(head, seq=last), rows))
 
-    def _tell(self, committed: Committed) -> None:
+    def _notify(self, committed: Committed) -> None:
         system = (change for change in committed.changes if is_system_key(change.key))
         records = [
             change
@@ -404,7 +404,7 @@ class Writer:
         self._free += draft.free
         if commit.changes:
             seconds = self._wall.monotonic() - began
-            self._tell(Committed(commit.after, tuple(commit.changes), seconds))
+            self._notify(Committed(commit.after, tuple(commit.changes), seconds))
         return results
 
     def _draft(self, view: View) -> Draft:
