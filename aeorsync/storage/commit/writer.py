@@ -263,7 +263,7 @@ class Writer:
             with self._notify_lock:
                 # The writer thread is about to announce its latest commit.
                 self._notify_lock.wait_for(lambda: not self._holds_write_lock or self._knows_all())
-                self._hear_others()
+                self._notify_external_commits()
 
     @property
     def waiting(self) -> int:
@@ -335,7 +335,7 @@ class Writer:
     def _leading(self) -> Iterator[None]:
         """Announce other processes' commits, then reserve the listeners for this thread."""
         with self._notify_lock:
-            self._hear_others()
+            self._notify_external_commits()
             self._holds_write_lock = True
         try:
             yield
@@ -347,7 +347,7 @@ class Writer:
     def _knows_all(self) -> bool:
         return self._notified_seq == self._store.head().seq
 
-    def _hear_others(self) -> None:
+    def _notify_external_commits(self) -> None:
         """Notify the listeners of commits that other processes made to the same store."""
         head = self._store.head()
         # If the store has lost commits, its feed continues from here.
