@@ -259,10 +259,10 @@ class Writer:
         Blocking. Raises `UnavailableError` if the store does not respond.
         """
         self._store.learn()
-        if not self._knows_all():
+        if not self._is_caught_up():
             with self._notify_lock:
                 # The writer thread is about to announce its latest commit.
-                self._notify_lock.wait_for(lambda: not self._holds_write_lock or self._knows_all())
+                self._notify_lock.wait_for(lambda: not self._holds_write_lock or self._is_caught_up())
                 self._notify_external_commits()
 
     @property
@@ -344,7 +344,7 @@ class Writer:
                 self._holds_write_lock = False
                 self._notify_lock.notify_all()
 
-    def _knows_all(self) -> bool:
+    def _is_caught_up(self) -> bool:
         return self._notified_seq == self._store.head().seq
 
     def _notify_external_commits(self) -> None:
