@@ -52,7 +52,7 @@ from aeorsync.storage.commit.given_up import (
     tombstone_of,
 )
 from aeorsync.storage.commit.path_state import state_of
-from aeorsync.storage.commit.succession import ArrivalRecorder, ended, overruled_now
+from aeorsync.storage.commit.succession import ArrivalRecorder, superseded_versions, overruled_now
 from aeorsync.storage.tree.snapshot_records import REPLACED
 from aeorsync.storage.tree.views import View, is_system_key
 
@@ -110,7 +110,7 @@ def _to_keep(draft: Draft, key: bytes, before: Entry, after: Entry) -> list[Vers
         ]
     return [
         old
-        for old in (*ended(before, after), *hidden)
+        for old in (*superseded_versions(before, after), *hidden)
         if _is_seen(draft, old) or not _is_in_burst(draft, key, old)
     ]
 

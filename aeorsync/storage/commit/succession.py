@@ -28,7 +28,7 @@ from aeorsync.storage.commit.arrivals import (
 from aeorsync.storage.commit.draft import Draft
 
 
-def ended(before: Entry, after: Entry) -> list[Version]:
+def superseded_versions(before: Entry, after: Entry) -> list[Version]:
     """Return the versions that a local change supersedes and that must be retained."""
     if len(before.versions) == len(after.versions) == 1:
         [old], [new] = before.versions, after.versions
