@@ -52,7 +52,7 @@ from aeorsync.storage.commit.given_up import (
     tombstone_of,
 )
 from aeorsync.storage.commit.path_state import state_of
-from aeorsync.storage.commit.succession import ArrivalRecorder, superseded_versions, overruled_now
+from aeorsync.storage.commit.succession import ArrivalRecorder, superseded_versions, newly_hidden_versions
 from aeorsync.storage.tree.snapshot_records import REPLACED
 from aeorsync.storage.tree.views import View, is_system_key
 
@@ -100,7 +100,7 @@ def keep_replaced(draft: Draft, keeps_s: Callable[[TreePath], int]) -> None:
 
 def _to_keep(draft: Draft, key: bytes, before: Entry, after: Entry) -> list[Version]:
     """Return the versions that a change supersedes and that this node must retain."""
-    hidden = overruled_now(before, after)
+    hidden = newly_hidden_versions(before, after)
     if key in draft.told:
         lost = [
             old for old in replaced_versions(before, after) if _is_lost(draft, key, old, after)

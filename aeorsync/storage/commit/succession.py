@@ -49,7 +49,7 @@ def superseded_versions(before: Entry, after: Entry) -> list[Version]:
     return found
 
 
-def overruled_now(before: Entry, after: Entry) -> list[Version]:
+def newly_hidden_versions(before: Entry, after: Entry) -> list[Version]:
     """Return the versions that stay in an entry, but that a change hides; see `core.merge`."""
     if len(after.versions) == 1:
         return []
