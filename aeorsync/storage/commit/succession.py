@@ -81,7 +81,7 @@ class ArrivalRecorder:
             if new not in old:
                 inherited = self._inherited(key, before, after, new)
                 arrival = inherited or Arrival(self._written_ms(new), is_first)
-                self._new.append((key, new.dot, arrival if _is_due(new, arrival, old) else None))
+                self._new.append((key, new.dot, arrival if _needs_record(new, arrival, old) else None))
         if before is not None and (len(old) > 1 or old[0].updated > self._draft.stamp_ms):
             # Write separate records, because the dots in between belong to other operations.
             for version in self._undated(key, before, after):
@@ -157,7 +157,7 @@ class ArrivalRecorder:
         return None if entry is None else arrival_in(entry.versions[0])
 
 
-def _is_due(version: Version, arrival: Arrival, before: tuple[Version, ...]) -> bool:
+def _needs_record(version: Version, arrival: Arrival, before: tuple[Version, ...]) -> bool:
     """Whether a new version needs a record."""
     if arrival.when_ms != default_arrival(version, is_deletion=version.deleted):
         return True
