@@ -52,7 +52,11 @@ from aeorsync.storage.commit.given_up import (
     tombstone_of,
 )
 from aeorsync.storage.commit.path_state import state_of
-from aeorsync.storage.commit.succession import ArrivalRecorder, superseded_versions, newly_hidden_versions
+from aeorsync.storage.commit.succession import (
+    ArrivalRecorder,
+    newly_hidden_versions,
+    superseded_versions,
+)
 from aeorsync.storage.tree.snapshot_records import REPLACED
 from aeorsync.storage.tree.views import View, is_system_key
 

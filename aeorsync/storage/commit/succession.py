@@ -32,7 +32,7 @@ def superseded_versions(before: Entry, after: Entry) -> list[Version]:
     """Return the versions that a local change supersedes and that must be retained."""
     if len(before.versions) == len(after.versions) == 1:
         [old], [new] = before.versions, after.versions
-        if _holds_same(old, new):
+        if _has_same_state(old, new):
             return [old] if old.deleted and not new.deleted and not old.is_purge else []
         return [] if old.is_purge or discarded_versions(before, after) else [old]
     found = replaced_versions(before, after)
@@ -81,7 +81,9 @@ class ArrivalRecorder:
             if new not in old:
                 inherited = self._inherited(key, before, after, new)
                 arrival = inherited or Arrival(self._written_ms(new), is_first)
-                self._new.append((key, new.dot, arrival if _needs_record(new, arrival, old) else None))
+                self._new.append(
+                    (key, new.dot, arrival if _needs_record(new, arrival, old) else None)
+                )
         if before is not None and (len(old) > 1 or old[0].updated > self._draft.stamp_ms):
             # Write separate records, because the dots in between belong to other operations.
             for version in self._undated(key, before, after):
@@ -171,16 +173,16 @@ def _predecessor(before: Entry, new: Version) -> Version | None:
     """Return the version that ``new`` is the heir of. A conflict resolution has none."""
     if len(before.versions) == 1:
         [old] = before.versions
-        is_heir = not old.deleted and _holds_same(new, old) and covers(new.vector, old.dot)
+        is_heir = not old.deleted and _has_same_state(new, old) and covers(new.vector, old.dot)
         return old if is_heir else None
     visible = visible_versions(before)
     seen = [old for old in (visible.winner, *visible.losers) if covers(new.vector, old.dot)]
     if len(seen) > 1 and not new.deleted:
         return None
-    return next((old for old in seen if not old.deleted and _holds_same(new, old)), None)
+    return next((old for old in seen if not old.deleted and _has_same_state(new, old)), None)
 
 
-def _holds_same(one: Version, other: Version) -> bool:
+def _has_same_state(one: Version, other: Version) -> bool:
     """Whether two versions hold the same state, live or deleted."""
     return (
         one.content.hash == other.content.hash

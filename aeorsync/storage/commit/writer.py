@@ -262,7 +262,9 @@ class Writer:
         if not self._is_caught_up():
             with self._notify_lock:
                 # The writer thread is about to announce its latest commit.
-                self._notify_lock.wait_for(lambda: not self._holds_write_lock or self._is_caught_up())
+                self._notify_lock.wait_for(
+                    lambda: not self._holds_write_lock or self._is_caught_up()
+                )
                 self._notify_external_commits()
 
     @property
