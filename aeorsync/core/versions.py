@@ -30,7 +30,7 @@ from aeorsync.core.hlc import MAX_STAMP, TICK_BITS
 from aeorsync.errors import UNREADABLE, BadRequestError
 
 Dot: TypeAlias = tuple[int, int]
-"""(incarnation u64, n >= 1): names one version for ever."""
+"""(incarnation u64, n >= 1): the permanent identifier of a version."""
 
 Vector: TypeAlias = tuple[tuple[int, int], ...]
 """(incarnation, highest n seen), strictly sorted by incarnation."""
@@ -42,12 +42,12 @@ MAX_REFS = 64
 MAX_DEPTH = 4
 MAX_SIZE = 1 << 62
 MAX_TIME = MAX_SIZE - 1
-"""Most nanoseconds from the Unix epoch to a modification time: from 1823 to 2116."""
+"""Maximum nanoseconds between the Unix epoch and a modification time: years 1823 to 2116."""
 MAX_TARGET = 4096
 MAX_CONTENT_TYPE = 255
 MAX_VECTOR = 4096
 MAX_VERSIONS = 4096
-"""Concurrent versions one entry may hold; a client may pile up 64 on each node."""
+"""Maximum concurrent versions in an entry. A client may accumulate 64 on each node."""
 _U64 = 1 << 64
 NO_BYTES = content_hash(b"")
 """Content hash of an empty file."""
@@ -84,16 +84,15 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
     deleted: bool
     content: Content  # bytes of a file; hash of the target for a symlink; empty for a directory
     target: str  # where a symlink points, verbatim; empty otherwise
-    # Media type of a file, empty when unknown, followed by the read permissions that were taken
-    # away (`modes`).
+    # Media type of a file (empty if unknown), followed by any removed read permissions (`modes`).
     content_type: str
     executable: bool  # the one mode bit that matters
     mtime: int  # nanoseconds since the Unix epoch as the writer stated, may be negative
-    created: int  # milliseconds since the Unix epoch when the path first came to be
+    created: int  # creation time of the path, in milliseconds since the Unix epoch
     stamp: int  # Hybrid logical clock: `wall_ms << 16 | tick`. Ranks concurrent versions only.
     node: int  # id of the accepting node; breaks ties and is shown to people
     incarnation: int  # first half of the dot
-    n: int  # second half of the dot; says also who wrote it (`core.dots`)
+    n: int  # second half of the dot; also encodes the author (`core.dots`)
     vector: Vector = ()  # what the writer had seen, without this version's own dot
     base: bytes = b""  # content hash this was edited from; empty for a new path
 
@@ -109,12 +108,12 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def is_reopened(self) -> bool:
-        """Whether all may read it because someone changed its mode, see `modes`."""
+        """Whether a mode change made the file readable by everyone again. See `modes`."""
         return modes.has_mark(self.content_type) and not self.closed
 
     @property
     def mode(self) -> int:
-        """The permission bits for a copy, as every answer tells them."""
+        """The permission bits for a local copy, as reported in every response."""
         return modes.permission_bits(
             self.content_type, self.executable or self.kind == Kind.DIRECTORY
         )
@@ -148,11 +147,11 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def is_purge(self) -> bool:
-        """Whether it was written to leave no trace of what was there (`storage.changes.purge`).
+        """Whether this version purges the earlier content of the path (`storage.changes.purge`).
 
-        Nodes that do not know this take it for the deletion of a folder, which has nothing to keep
-        but its name. Other such deletions have no base; because of this one, they keep nothing of
-        what it replaced.
+        Nodes that predate purging treat it as the deletion of a directory, which has no content to
+        retain. Ordinary directory deletions have no base. Because a purge has a base, those nodes
+        retain nothing of the versions that it replaced.
         """
         return self.deleted and self.kind == Kind.DIRECTORY and self.base == NO_BYTES
 
@@ -184,11 +183,12 @@ class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def changed(self) -> int | None:
-        """Seconds from the Unix epoch to the first second in which readers see only this state.
+        """The first Unix second in which readers see only this state.
 
-        A version that replaced another counts from the next full second on: within the second of
-        the change, a reader may still have read the older version. None for several versions: a
-        conflict that is back, since its resolving was undone, has the times of before.
+        A version that replaced another counts from the next full second, because a reader may
+        still have read the older version within the second of the change. The result is None for
+        several versions, because a conflict that reappears after its resolution was undone has its
+        old times.
         """
         if len(self.versions) > 1:
             return None
@@ -201,14 +201,14 @@ class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 def nearest_time(ns: int) -> int:
-    """Return ``ns``, nanoseconds since the Unix epoch, brought into the range that is allowed."""
+    """Clamp ``ns``, nanoseconds since the Unix epoch, to the allowed range."""
     return max(-MAX_TIME, min(MAX_TIME, ns))
 
 
 def covers(vector: Vector, dot: Dot) -> bool:
     """Whether ``vector`` has seen the version that ``dot`` names."""
     incarnation, n = dot
-    # No generator: joining and checking ask this more often than anything else.
+    # Avoid a generator, because this is the most frequent call in joining and validation.
     for seen, upto in vector:  # noqa: SIM110
         if seen == incarnation and upto >= n:
             return True
@@ -235,7 +235,7 @@ def encode_entry(entry: Entry) -> bytes:
 
 
 def decode_entry(data: bytes) -> Entry:
-    """Decode what `encode_entry` wrote, unchecked: only for bytes that this node stored itself."""
+    """Decode the output of `encode_entry` without validation. Use only for locally stored data."""
     return _entry_decoder.decode(data)
 
 
@@ -257,7 +257,7 @@ def parse_entry(data: bytes) -> Entry:
 
 
 def _check_beside(versions: tuple[Version, ...]) -> None:
-    """Check the rules for versions that share one entry."""
+    """Check the rules that apply between the versions of one entry."""
     dots = [version.dot for version in versions]
     if dots != sorted(set(dots)):
         raise BadRequestError("the versions of an entry are not strictly sorted by dot")
@@ -267,7 +267,7 @@ def _check_beside(versions: tuple[Version, ...]) -> None:
 
 
 def check_version(version: Version) -> None:
-    """Check every rule that a single version must keep."""
+    """Check all rules that apply to a single version."""
     problem = (
         _number_problem(version)
         or _text_problem(version)

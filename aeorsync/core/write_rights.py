@@ -1,18 +1,19 @@
-"""Says as globs where a node may change files, given the policies of folders.
+"""Expresses as globs where a node may change files, given the folder policies.
 
-Links know filters: which paths another node is given, and which are taken from it. Where a node
-may not write, nothing is taken from it, and it gives nothing. So its right to write is a filter,
-and cursors, trees, repair and knowledge treat it like any other.
+Peer connections have filters that select the paths sent to and accepted from another node. Where a
+node may not write, it sends nothing and nothing is accepted from it. Its write permission is
+therefore a filter, and cursors, trees, repair and knowledge treat it like any other filter.
 
-A path passes a filter if it matches the first of two lists of globs and not the second. That is
-enough for folders closed inside open ones, opened inside those, and closed once more:
+A path passes a filter if it matches the first of two glob lists and not the second. That is enough
+for four levels of alternating access:
 
-    open      /               everybody
+    open      /               all nodes
     closed    /photos         only the node "nas"
-    open      /photos/inbox   everybody
+    open      /photos/inbox   all nodes
     closed    /photos/inbox/x only the node "nas"
 
-What would be open inside the last stays closed, and nobody can make such policies (`check`).
+An open folder inside the last level would stay closed, so `check_writer_policies` rejects such
+policies.
 """
 
 from collections.abc import Callable, Iterable
@@ -42,7 +43,7 @@ def writable(table: PolicyTable, node_id: int) -> Filters:
 
 
 def check(table: PolicyTable) -> None:
-    """Check that every node can be told where it may write."""
+    """Check that the write permissions of every node can be expressed as globs."""
     named = chain.from_iterable(policy.writers or () for policy in table.all.values())
     for node_id in {0, *named}:
         layers = _layers(table, node_id)
@@ -57,7 +58,7 @@ def check(table: PolicyTable) -> None:
 
 
 def both(one: Filters, other: Filters) -> Filters:
-    """Return the filter that lets pass what both let pass; nothing, if globs cannot say that."""
+    """Return the intersection of two filters, or no paths if globs cannot express it."""
     ours, theirs = one[0] or (), other[0] or ()
     excluded = (*(one[1] or ()), *(other[1] or ()))
     if ours and theirs and ours != theirs:
@@ -72,9 +73,10 @@ def both(one: Filters, other: Filters) -> Filters:
 
 
 def _layers(table: PolicyTable, node_id: int) -> dict[int, list[TreePath]]:
-    """Return the folders at which the right of a node changes, by how often it did so above them.
+    """Return the folders at which a node's write permission changes, grouped by nesting level.
 
-    Odd layers are open, even ones closed; the root is in layer 0 if it is closed, else in none.
+    Odd layers are open and even layers are closed. The root is in layer 0 if it is closed, and in
+    no layer otherwise.
     """
     layers: dict[int, list[TreePath]] = {}
     known: list[tuple[TreePath, int]] = []
@@ -144,5 +146,5 @@ def _without_commas(glob: str) -> str:
 
 def _checked(included: tuple[str, ...], excluded: tuple[str, ...]) -> Filters:
     excluded = tuple(dict.fromkeys(excluded))
-    Filter.parse(included, excluded)  # refuses too many, and too long ones
+    Filter.parse(included, excluded)  # rejects too many or too long globs
     return (included or None, excluded or None)

@@ -1,23 +1,23 @@
-"""Decides what a caller may do at a path, by ordered rules.
+"""Decides by ordered rules which operations a caller may perform on a path.
 
     [{"/assets/**": "-r--l---"}, {"**": "--------"}]
 
-A rule is a glob and eight flags, each its letter or ``-``:
+A rule consists of a glob and eight flags. Each flag is its letter or ``-``:
 
     c create    r read    u update    d delete    l list    i invoke    f functions    y configure
 
-*The first rule whose glob matches a path decides about it*; a path that none matches is denied. A
-caller who is denied gets the same answer as for a path where nothing is.
+*The first rule whose glob matches a path applies.* A path that matches no rule is denied. A denied
+caller gets the same response as for a path that does not exist.
 
-The folders above an allowed path can be listed, but show only their allowed children: ``/`` in the
-example above. The order counts here as well: a rule that matches and denies such a folder hides it
-when it stands before the rule that allows the path below.
+The ancestors of an allowed path, such as ``/`` in the example, can be listed but show only their
+allowed children. Order matters here too: a rule that matches and denies an ancestor hides it if
+that rule precedes the rule that allows the path below.
 
-Several lists may bind one caller: those of the user, of the key, and of the key it was made with.
-Then all of them have to allow.
+Several rule lists may apply to one caller: those of the user, of the key, and of the key that
+created it. All lists must allow an operation.
 
-A rule matches both Unicode forms of a name. A rule for a private folder also decides about its
-store, unless a rule names the store itself (`core.protection`).
+A rule matches both Unicode forms of a name. A rule for a private folder also applies to its store,
+unless a rule names the store itself (`core.protection`).
 """
 
 import re
@@ -43,11 +43,11 @@ from aeorsync.errors import BadRequestError, NotFoundError
 LETTERS = "crudlify"
 MAX_RULES = 100
 _SLOW = 256
-"""Weight of rules from which on a path takes several times as long to judge as to list."""
+"""Rule weight above which checking a path takes several times as long as listing it."""
 _MATCH = 16
-"""Weight of holding a path against a glob at all; see `Glob.weight`."""
+"""Base cost of matching a path against a glob. See `Glob.weight`."""
 _MAX_STORES = 8
-"""Most names ending in ``.private`` in a path that rules allow; each takes a pass over them."""
+"""Maximum ``.private`` names in an allowed path. Each costs one pass over the rules."""
 _ALL = "**"
 _READING = "-r--l---"
 
@@ -89,7 +89,7 @@ class _Rule:
         return rule
 
     def matches(self, path: str, nfc_path: str) -> bool:
-        """Whether the rule decides about ``path``, as it is or in its composed form."""
+        """Whether the rule applies to ``path``, in its given or its composed form."""
         found = self._matches_exactly(path)
         if (self.in_nfc is None and path == nfc_path) or found is not self.glob.is_negated:
             return found
@@ -133,12 +133,12 @@ class _Rule:
 class Rules:
     """An ordered list of rules.
 
-    A listing asks several things about each path, one path after the other, and each of up to 100
-    globs takes microseconds. So the last answer is kept.
+    A listing makes several consecutive checks for each path, and each of up to 100 globs takes
+    microseconds. The last result is therefore cached.
     """
 
     rules: tuple[_Rule, ...]
-    # All answers, where they are kept (`Access.remembering`).
+    # A cache of all results, if enabled (`Access.with_cache`).
     known: dict[str, frozenset[Op]] | None = field(default=None, repr=False, compare=False)
     # The private folders whose stores these rules open (`Access.with_private_folders`).
     private_roots: frozenset[TreePath] = frozenset()
@@ -149,7 +149,7 @@ class Rules:
 
     @classmethod
     def parse(cls, pairs: Iterable[tuple[str, str]]) -> "Rules":
-        """Return the rules that pairs of a glob and its flags spell."""
+        """Parse rules from pairs of a glob and its flags."""
         rules = tuple(_Rule.parse(glob, permitted) for glob, permitted in pairs)
         if len(rules) > MAX_RULES:
             raise BadRequestError(f"there are more than {MAX_RULES} rules")
@@ -177,7 +177,8 @@ class Rules:
             # `/diary/**` shows the marker file, as it would show a directory.
             inside = (one.flags for one in self._before(rule) if one.is_about(path))
             return flags | (next(inside, flags) & _SEEING)
-        # A store that a caller creates inside another one must not lead out of that one's rules.
+        # A store that a caller creates inside another store must not escape the outer store's
+        # rules.
         for number, (root, rest) in enumerate(enclosing_stores(path)):
             if number == _MAX_STORES:
                 return frozenset()
@@ -234,7 +235,10 @@ class Rules:
         return Rules(self.rules, private_roots=opened) if opened else self
 
     def _states_access_to(self, store: TreePath) -> bool:
-        """Whether rules name a store or grant a part of it; then they open no more than that."""
+        """Whether rules name a store or grant part of it.
+
+        If so, they grant nothing beyond that.
+        """
         return any(
             rule.is_within(store) if rule.flags else rule.is_about(store) for rule in self.rules
         )
@@ -251,21 +255,21 @@ class Rules:
 class Access:
     """The access of one caller: several lists of rules together."""
 
-    # Lists of rules, all of which have to allow; without any, everything is allowed.
+    # Rule lists that must all allow an operation. Without any list, everything is allowed.
     layers: tuple[Rules, ...] = ()
     is_nobody: bool = False  # whether nothing is allowed, because the user was granted nothing
 
     @classmethod
     def of(cls, layers: Iterable[Sequence[tuple[str, str]]]) -> "Access":
-        """Return the access that lists of (glob, flags) allow together; empty ones do not bind."""
+        """Return the intersection of lists of (glob, flags). Empty lists impose no restriction."""
         return cls(tuple(Rules.parse(layer) for layer in layers if layer))
 
     @classmethod
     def reading(cls, included: Sequence[str], excluded: Sequence[str]) -> "Access":
-        """Return an access that only allows reading, of paths chosen by globs.
+        """Return read-only access to the paths selected by globs.
 
-        No ``included`` means all paths; ``excluded`` wins over it. As in the filter of a link, a
-        glob for a private folder says nothing about its store.
+        An empty ``included`` means all paths. ``excluded`` takes precedence. As in the filter of a
+        peer connection, a glob for a private folder does not apply to its store.
         """
         pairs = [(glob, "-" * len(LETTERS)) for glob in excluded]
         pairs += [(glob, _READING) for glob in included or (_ALL,)]
@@ -273,16 +277,16 @@ class Access:
 
     @property
     def is_everything(self) -> bool:
-        """Whether no rule binds the caller."""
+        """Whether no rule restricts the caller."""
         return not self.layers and not self.is_nobody
 
     @property
     def is_slow(self) -> bool:
-        """Whether the rules may take long for each path, so that even a short listing is long."""
+        """Whether the rules are expensive enough to make even a short listing slow."""
         return sum(rule.weight for rules in self.layers for rule in rules.rules) > _SLOW
 
     def remembering(self) -> "Access":
-        """Return the same access for one request; it holds each path against the rules once."""
+        """Return a copy for one request that evaluates the rules only once for each path."""
         return Access(tuple(replace(one, known={}) for one in self.layers), self.is_nobody)
 
     def with_private_folders(self, has_store: Callable[[TreePath], bool]) -> "Access":
@@ -312,7 +316,7 @@ class Access:
         return not self.is_nobody and all(rules.may_enter(path) for rules in self.layers)
 
     def may_know(self, path: str) -> bool:
-        """Whether the caller may learn that something is at ``path``."""
+        """Whether the caller may learn that ``path`` exists."""
         return self.may(path, Op.READ) or self.may(path, Op.LIST)
 
     def bounds(self, op: Op) -> list[str]:
@@ -332,12 +336,12 @@ class Access:
         return any(is_inside(folder, one) or is_inside(one, folder) for one in bounds)
 
     def may_inside(self, folder: TreePath, op: Op) -> bool:
-        """Whether ``op`` may be allowed for something in a folder; if in doubt, yes."""
+        """Whether ``op`` may be allowed for any path in a folder. True if uncertain."""
         return not self.is_nobody and all(rules.may_inside(folder, op) for rules in self.layers)
 
     @property
     def stated(self) -> list[list[dict[str, str]]]:
-        """The lists of rules as keys have them: each a glob and its flags."""
+        """The rule lists in the format of API keys: each rule maps a glob to its flags."""
         return [
             [{rule.glob.text: print_flags(rule.flags)} for rule in rules.rules]
             for rules in self.layers
@@ -345,7 +349,7 @@ class Access:
 
     @property
     def digest(self) -> bytes:
-        """32 bytes that are equal for equal rules; tells answers under different rules apart."""
+        """A 32-byte hash of the rules, which distinguishes responses under different rules."""
         hasher = blake3(b"nobody" if self.is_nobody else b"")
         for rules in self.layers:
             hasher.update(b"\1" if rules.covers_stores else b"\4")
@@ -369,7 +373,7 @@ NOTHING = Access(is_nobody=True)
 
 
 def missing(path: str) -> NotFoundError:
-    """Return the error for a path where nothing is, and for one the caller may not know of."""
+    """Return the error for a path that does not exist or is hidden from the caller."""
     return NotFoundError(f"not found: {path}")
 
 
@@ -391,9 +395,9 @@ def print_flags(ops: Collection[Op]) -> str:
 
 
 def rules_inside(names: Iterable[str], flags: str) -> list[tuple[str, str]]:
-    """Return the rules for a file or folder and everything in it.
+    """Return the rules for a file or folder and all its contents.
 
-    ``names`` are those on the way there from the root.
+    ``names`` are the components of its path.
     """
     glob = "".join(f"/{escape(name)}" for name in names)
     return [(glob, flags), (f"{glob}/**", flags)] if glob else [(_ALL, flags)]

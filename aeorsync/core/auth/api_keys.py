@@ -46,14 +46,17 @@ Digest = Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{64}\Z")]
 
 
 class ApiKey(msgspec.Struct, frozen=True):
-    """A key as its holder has it."""
+    """An API key as presented by its holder."""
 
     half: str  # first 16 hex digits of the key's UUID; two keys may share them
     text: str  # all of it; a secret
 
     @classmethod
     def parse(cls, text: str) -> "ApiKey":
-        """Return the key with this text; a malformed one gets the same `refusal` as any other."""
+        """Parse a key.
+
+        A malformed key raises the same `invalid_key_error` as any other bad key.
+        """
         if not (form := _FORM.match(text)):
             raise refusal()
         return cls(half=form[1], text=text)
@@ -71,7 +74,7 @@ def make(key_id: UUID, secret: bytes) -> str:
 
 
 def digest(text: str) -> bytes:
-    """Return the 32 bytes a record keeps instead of the key ``text``."""
+    """Return the 32-byte digest that a record stores instead of the key ``text``."""
     return blake3(text.encode(), derive_key_context=_CONTEXT).digest()
 
 
@@ -81,7 +84,7 @@ def secret_of(text: str) -> bytes:
 
 
 def refusal() -> UnauthorizedError:
-    """Return the one error for a malformed, unknown and wrong key."""
+    """Return the error shared by malformed, unknown and wrong keys."""
     return UnauthorizedError("Invalid API key")
 
 
@@ -109,13 +112,13 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
     label: str | None = None
     # Rules in order, of which the first match decides; empty for no restriction.
     rules: tuple[KeyRule, ...] = ()
-    # Further lists of rules, all of which have to allow, too. They come from the keys it was made
-    # with.
+    # Additional rule lists, inherited from the keys that created this key. All must allow an
+    # operation.
     bounds: tuple[tuple[KeyRule, ...], ...] = ()
-    # The key it was made with; None when that is not known, or there was none.
+    # The key that created this key, or None if there was none or it is unknown.
     made_by: UUID | None = None
-    # Whether only the rules of its user limited the key it was made with. Such a key may do
-    # nothing once the user has no rules.
+    # Whether the creating key was limited only by its user's rules. If so, this key allows nothing
+    # once the user has no rules.
     leans_on_user: bool = False
     public_link: PublicLink | None = None  # what makes it a public link; None for other keys
 
@@ -134,7 +137,7 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.json.encode(self)
 
     def is_opened_by(self, key: ApiKey) -> bool:
-        """Whether ``key`` is the key of this record; takes equally long for every wrong key."""
+        """Whether ``key`` matches this record. The comparison takes constant time."""
         return hmac.compare_digest(digest(key.text), bytes.fromhex(self.key_hash))
 
     def usable(self, now_ms: int) -> bool:
@@ -142,7 +145,7 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
         return not self.is_revoked and now_ms < self.expires_at
 
     def linking(self, link: PublicLink) -> "KeyRecord":
-        """Return the record of a public link, whose rules always follow from what it shows.
+        """Return the record of a public link, with rules derived from the path that it shares.
 
         Raises `BadRequestError` if the path is too long for a rule.
         """
@@ -177,11 +180,11 @@ def read_record(kind: type[T], body: bytes, what: str) -> T:
 
 
 def join_records(versions: Sequence[KeyRecord]) -> KeyRecord:
-    """Return the record that is valid after several nodes changed one at once.
+    """Merge versions of a key record that several nodes changed concurrently.
 
-    ``versions`` begins with the winner. Restrictions of every version stay valid: a revocation,
-    rules, an earlier expiry. The rules of a public link restrict nothing beyond what it shows, so
-    after moves on several nodes only those of the winner count.
+    ``versions`` begins with the winner. The restrictions of every version stay in force: a
+    revocation, rules, an earlier expiry. The rules of a public link only describe the path that it
+    shares, so after moves on several nodes only the winner's rules apply.
     """
     shown = versions[0]
     if len(versions) == 1:
@@ -207,7 +210,7 @@ _MAX_SHOWN = 100
 
 
 def read_rules(stated: Sequence[Mapping[str, str]]) -> tuple[KeyRule, ...]:
-    """Return the rules that a request states, in order."""
+    """Validate and return the rules of a request, in order."""
     if len(stated) > MAX_RULES:
         raise BadRequestError(f"there are more than {MAX_RULES} rules")
     rules = tuple(_read(number, rule) for number, rule in enumerate(stated, 1))

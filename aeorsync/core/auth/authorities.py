@@ -1,4 +1,4 @@
-"""Returns the certificate authority of a cluster; made when it is first needed."""
+"""Creates the certificate authority of a cluster on first use."""
 
 from functools import lru_cache
 from typing import TYPE_CHECKING
@@ -11,8 +11,8 @@ if TYPE_CHECKING:
 
 @lru_cache(4)
 def authority_of(key: SigningKey) -> "Authority":
-    """Return the authority of the cluster with this signing key."""
-    # It takes long to load, and nodes that use no HTTPS never need it.
+    """Return the certificate authority of the cluster with this signing key."""
+    # The import is slow, and nodes without HTTPS never need it.
     from aeorsync.core.auth.certificates import Authority  # noqa: PLC0415
 
     return Authority(key)

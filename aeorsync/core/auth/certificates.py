@@ -1,10 +1,10 @@
-"""Derives a cluster's certificate authority from its signing key, and signs what nodes show.
+"""Derives a cluster's certificate authority from its signing key and issues certificates.
 
-Every member has the signing key, so every member is the authority: joining hands over nothing new.
-Signatures are made without random numbers (RFC 6979), so the certificate of the authority is the
-same, byte for byte, wherever it is made, and has one fingerprint.
+Every member has the signing key, so every member can act as the certificate authority (CA) and
+joining transfers no additional secret. Signatures are deterministic (RFC 6979), so every node
+creates a byte-identical CA certificate with the same fingerprint.
 
-Keys are ECDSA on P-256: browsers refuse Ed25519, which signs the tokens of the cluster.
+Keys are ECDSA on P-256, because browsers reject Ed25519, which signs the cluster's tokens.
 """
 
 import ipaddress
@@ -36,10 +36,9 @@ from aeorsync.errors import BadRequestError
 KEY_SIZE: Final = 32
 """Secret bytes from which the key of a node's certificate is made."""
 LIFE: Final = timedelta(days=365)
-"""From the first to the last moment at which a certificate is valid."""
+"""The validity period of a certificate."""
 BACKDATED: Final = timedelta(days=30)
-"""A certificate is valid from so long before it was signed: clocks of clients may be behind, or
-that of the node ahead."""
+"""How long before signing a certificate becomes valid, to tolerate clock skew."""
 _FROM: Final = datetime(2026, 1, 1, tzinfo=UTC)
 _UNTIL: Final = datetime(2076, 1, 1, tzinfo=UTC)
 _LAUNCH: Final = datetime.fromtimestamp(EARLIEST_MS // 1000, UTC)
@@ -51,14 +50,14 @@ _DAY_S: Final = 86_400
 
 @dataclass(frozen=True, slots=True)
 class NodeCertificate:
-    """What a node shows to clients and peers."""
+    """The TLS certificate that a node presents to clients and peers."""
 
-    # Its private key, its certificate and that of the authority; a secret.
+    # The private key, the node certificate and the CA certificate. This is a secret.
     pem: bytes = field(repr=False)
     serial: Serial  # see `core.auth.serials`
     names: frozenset[str]  # host names and addresses it is valid for
     valid_from: datetime  # the first moment at which it is valid
-    valid_until: datetime  # the last one
+    valid_until: datetime  # the last moment at which it is valid
 
     def has(self, names: Iterable[str]) -> bool:
         """Whether it is valid for all names and addresses that a certificate can have."""
@@ -74,9 +73,9 @@ class Authority:
     """The certificate authority of one cluster."""
 
     def __init__(self, key: SigningKey) -> None:
-        """Derive it from the signing key of the cluster.
+        """Derive the certificate authority from the signing key of the cluster.
 
-        Raises `BadRequestError` if the installed OpenSSL cannot sign without random numbers.
+        Raises `BadRequestError` if the installed OpenSSL cannot sign deterministically.
         """
         context = "aeorsync 2026 certificate authority"
         self._key = _key(blake3(key.seed, derive_key_context=context).digest(48))
@@ -93,9 +92,9 @@ class Authority:
             .add_extension(_usage(signs_certificates=True), critical=True)
         )
         self._certificate = self._sign(draft)
-        # Its certificate in PEM form; public.
+        # The public CA certificate in PEM format.
         self.certificate = self._certificate.public_bytes(Encoding.PEM).decode()
-        self.fingerprint = fingerprint(self.certificate)  # by which people tell it from others
+        self.fingerprint = fingerprint(self.certificate)  # lets users identify the CA
 
     def issue(
         self,
@@ -105,12 +104,12 @@ class Authority:
         now: datetime,
         revoked_until: int = 0,
     ) -> NodeCertificate:
-        """Sign the first certificate of a node.
+        """Issue the first certificate of a node.
 
-        Its key is made of ``secret``, `KEY_SIZE` random bytes that were drawn ``now``. Clients
-        reach it by ``names``; those that no certificate can have are left out. Keys of this node
-        are revoked up to the second ``revoked_until``, so the new one counts as made after it,
-        whichever clock is wrong.
+        The private key is derived from ``secret``, `KEY_SIZE` random bytes generated at ``now``.
+        ``names`` are the names by which clients reach the node. Names that a certificate cannot
+        contain are omitted. The node's keys are revoked up to the second ``revoked_until``, so the
+        new key is dated after that second even if a clock is wrong.
         """
         at = _seconds(now)
         return self._issued(
@@ -120,16 +119,17 @@ class Authority:
     def renew(
         self, shown: NodeCertificate, names: Iterable[str], now: datetime
     ) -> NodeCertificate:
-        """Sign a certificate anew, for the same key and for further names."""
+        """Renew a certificate with the same key, adding ``names``."""
         key = load_pem_private_key(shown.pem, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
             raise BadRequestError("the certificate has a key of another kind")
         at = _seconds(now)
-        # Browsers refuse two certificates of one serial. So several in one second count on, unless
-        # the clock was set back.
+        # Browsers reject two certificates with the same serial. Renewals within one second
+        # therefore increment it, unless the clock was set back.
         if 0 <= shown.serial.signed - at < _DAY_S:
             at = shown.serial.signed + 1
-        # Names by which callers reached the node are known only to the certificate after a start.
+        # After a restart, only the certificate records the names by which callers reached the
+        # node.
         return self._issued(key, shown.serial._replace(signed=at), (*names, *shown.names), now)
 
     def read(self, pem: bytes) -> NodeCertificate:
@@ -140,7 +140,7 @@ class Authority:
         certificate = x509.load_pem_x509_certificate(pem)
         try:
             certificate.verify_directly_issued_by(self._certificate)
-        except Exception as error:  # the library names no common class for what may be wrong
+        except Exception as error:  # the library has no common exception class
             raise ValueError("another authority signed this certificate") from error
         key = load_pem_private_key(pem, None)
         if key.public_key() != certificate.public_key():
@@ -234,13 +234,13 @@ def _printable(names: Iterable[str]) -> list[x509.GeneralName]:
 
 
 def _general(name: str) -> x509.GeneralName | None:
-    """Return a host name or address as certificates have it; None if they cannot have it."""
+    """Convert a host name or address to an X.509 name. Return None if that is impossible."""
     try:
         return x509.IPAddress(ipaddress.ip_address(name.partition("%")[0]))
     except ValueError:
         pass
     try:
-        # Names with other letters as browsers look them up, which Python's own codec does not do.
+        # Encode non-ASCII names as browsers do, which differs from Python's own codec.
         plain = name if name.isascii() else idna.encode(name, uts46=True).decode()
         return x509.DNSName(plain.encode("idna").decode()) if name else None
     except ValueError:

@@ -1,8 +1,8 @@
-"""Lets two machines agree on a secret when both know a short code (SPAKE2).
+"""Lets two machines that know the same short code agree on a secret (SPAKE2).
 
-Each sends one message, in which nothing can be tested against guessed words: who does not know the
-code learns only from an answer to what was sealed with the wrong secret, once for each exchange.
-One call takes some 40 ms of pure Python, so a node makes it in a thread.
+Each side sends one message, which cannot be used to test guesses offline. An attacker without the
+code learns only from the response to data encrypted with the wrong secret, which allows one guess
+per exchange. One call takes about 40 ms of pure Python, so a node runs it in a thread.
 """
 
 from collections.abc import Callable
@@ -25,7 +25,7 @@ Randomness = Callable[[int], bytes]
 
 
 class Secret:
-    """What both sides know after an exchange, if both had the same code: a key for each way."""
+    """The shared secret of an exchange with matching codes: one key for each direction."""
 
     def __init__(self, common: bytes, *, is_host: bool, random: Randomness) -> None:
         keys = [blake3(common, derive_key_context=way).digest() for way in (_TO_HOST, _TO_GUEST)]
@@ -35,14 +35,14 @@ class Secret:
         self._random = random
 
     def seal(self, plain: bytes) -> bytes:
-        """Return a message that only the other side can open."""
+        """Encrypt a message that only the other side can decrypt."""
         return bytes(self._ours.encrypt(plain, self._random(SecretBox.NONCE_SIZE)))
 
     def open(self, sealed: bytes) -> bytes | None:
-        """Return what the other side sealed; None if it had another code."""
+        """Decrypt a message from the other side. Return None if it used a different code."""
         try:
             return self._theirs.decrypt(sealed)
-        except (CryptoError, ValueError):  # wrong, or too short to be anything
+        except (CryptoError, ValueError):  # wrong key, or too short
             return None
 
 
@@ -50,9 +50,10 @@ class Exchange:
     """One side of an exchange; it is used once."""
 
     def __init__(self, code: Code, *, is_host: bool, random: Randomness) -> None:
-        """Begin.
+        """Start an exchange.
 
-        ``is_host`` says whether this side made the code; ``random`` draws so many random bytes.
+        ``is_host`` is true if this side created the code. ``random`` returns the given number of
+        random bytes.
         """
         # Imported here: it computes tables for 170 ms, and is needed for codes alone.
         from spake2 import SPAKE2_A, SPAKE2_B  # type: ignore[import-untyped]  # noqa: PLC0415
@@ -64,7 +65,7 @@ class Exchange:
         self.message: bytes = self._side.start()  # for the other side
 
     def agree(self, message: bytes) -> Secret:
-        """Return the secret that follows from the message of the other side."""
+        """Derive the shared secret from the other side's message."""
         if len(message) != MESSAGE_SIZE:
             raise BadRequestError(f"the message of an exchange has {MESSAGE_SIZE} bytes")
         try:
