@@ -215,11 +215,11 @@ def covers(vector: Vector, dot: Dot) -> bool:
     return False
 
 
-def is_sound_vector(vector: Vector, most: int) -> bool:
-    """Whether a vector from a peer is strictly sorted, in range, and no longer than ``most``."""
+def is_sound_vector(vector: Vector, max_length: int) -> bool:
+    """Whether a vector from a peer is strictly sorted, in range, and no longer than ``max_length``."""
     members = [incarnation for incarnation, _ in vector]
     return (
-        len(members) <= most
+        len(members) <= max_length
         and members == sorted(set(members))
         and all(0 < i < _U64 and 0 < n < _U64 for i, n in vector)
     )
