@@ -123,7 +123,7 @@ async def commit(call: Call) -> Json[CommitReply]:
                 caller.owner, caller.access, denied
             )
         # The writer thread checks each path again and blocks other writes, so cache the results.
-        caller = replace(caller, access=caller.access.remembering())
+        caller = replace(caller, access=caller.access.with_cache())
         checking = partial(to_batch, node, caller, request, chunks, denied)
         changes = await (call.run_queued if caller.access.is_slow else bridge.run)(checking)
         stated = await bridge.run(_origins, node, request) if request.origins else []

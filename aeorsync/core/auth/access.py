@@ -285,7 +285,7 @@ class Access:
         """Whether the rules are expensive enough to make even a short listing slow."""
         return sum(rule.weight for rules in self.layers for rule in rules.rules) > _SLOW
 
-    def remembering(self) -> "Access":
+    def with_cache(self) -> "Access":
         """Return a copy for one request that evaluates the rules only once for each path."""
         return Access(tuple(replace(one, known={}) for one in self.layers), self.is_nobody)
 
