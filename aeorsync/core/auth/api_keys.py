@@ -136,7 +136,7 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
         """Return the record as JSON; equal records have equal bytes."""
         return msgspec.json.encode(self)
 
-    def is_opened_by(self, key: ApiKey) -> bool:
+    def matches_key(self, key: ApiKey) -> bool:
         """Whether ``key`` matches this record. The comparison takes constant time."""
         return hmac.compare_digest(digest(key.text), bytes.fromhex(self.key_hash))
 

@@ -73,7 +73,7 @@ class Accounts:
         key = ApiKey.parse(text)
         half = f"{key.half[:8]}-{key.half[8:12]}-{key.half[12:]}"
         for record in (*self._given, *(found for _, found in self._keys.all(half))):
-            if record.is_opened_by(key):
+            if record.matches_key(key):
                 return record
         return None
 
