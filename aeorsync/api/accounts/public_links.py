@@ -138,7 +138,7 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
         downloads=request.downloads,
         space=request.space or USUAL_SPACE,
     )
-    record = msgspec.structs.replace(record, label=record.label or title).linking(link)
+    record = msgspec.structs.replace(record, label=record.label or title).with_public_link(link)
     may_write = request.hand_in or call.caller.access.may(path, Op.CREATE)
     if created == 0 and path != ROOT and may_write:
         by = msgspec.structs.replace(call.intent, witness=None)

@@ -144,7 +144,7 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
         """Whether the key is neither revoked nor expired."""
         return not self.is_revoked and now_ms < self.expires_at
 
-    def linking(self, link: PublicLink) -> "KeyRecord":
+    def with_public_link(self, link: PublicLink) -> "KeyRecord":
         """Return the record of a public link, with rules derived from the path that it shares.
 
         Raises `BadRequestError` if the path is too long for a rule.

@@ -204,7 +204,7 @@ def _is_impostor(draft: Draft, link: PublicLink, move: Move) -> bool:
 
 
 def _change(keys: Edit[KeyRecord], record: KeyRecord, link: PublicLink, **fields: object) -> None:
-    keys.put(str(record.key_id), record.linking(msgspec.structs.replace(link, **fields)))
+    keys.put(str(record.key_id), record.with_public_link(msgspec.structs.replace(link, **fields)))
 
 
 def require_room(link: PublicLink, use: LinkUse) -> None:
