@@ -82,7 +82,7 @@ class OwnCertificate:
         if shown is None:
             secret = randomness.token_bytes(KEY_SIZE)
             fresh = self._authority.issue(secret, self._node_id, names, now, revoked_until)
-        elif shown.is_due(now) or not shown.has(names):
+        elif shown.needs_renewal(now) or not shown.has(names):
             fresh = self._authority.renew(shown, names, now)
         else:
             return shown

@@ -63,7 +63,7 @@ class NodeCertificate:
         """Whether it is valid for all names and addresses that a certificate can have."""
         return {str(one.value) for one in _printable(names)} <= self.names
 
-    def is_due(self, now: datetime) -> bool:
+    def needs_renewal(self, now: datetime) -> bool:
         """Whether it should be renewed: a third of its life is left, or its times are wrong."""
         rest = (self.valid_until - self.valid_from) / 3
         return not self.valid_from <= max(now, _LAUNCH) <= self.valid_until - rest
