@@ -47,7 +47,7 @@ from aeorsync.core.hashing import HASH_SIZE, content_hash, parse_hash, parse_ids
 from aeorsync.core.kept_answers import Answer, ResponseKey
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, from_key, to_key
-from aeorsync.core.versions import Content, Kind, Vector, nearest_time
+from aeorsync.core.versions import Content, Kind, Vector, clamp_mtime
 from aeorsync.errors import (
     UNREADABLE,
     AeorError,
@@ -424,7 +424,7 @@ def _link(node: Node, caller: Caller, item: CommitLink) -> Put:
 
 
 def _time(mtime_ns: int | None) -> int | None:
-    return None if mtime_ns is None else nearest_time(mtime_ns)
+    return None if mtime_ns is None else clamp_mtime(mtime_ns)
 
 
 def _check_names(

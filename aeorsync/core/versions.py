@@ -200,7 +200,7 @@ class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return next((v for v in self.versions if v.id == version_id), None)
 
 
-def nearest_time(ns: int) -> int:
+def clamp_mtime(ns: int) -> int:
     """Clamp ``ns``, nanoseconds since the Unix epoch, to the allowed range."""
     return max(-MAX_TIME, min(MAX_TIME, ns))
 

@@ -20,7 +20,7 @@ import msgspec
 
 from aeorsync.core import modes
 from aeorsync.core.paths import TreePath, decode, parse
-from aeorsync.core.versions import nearest_time
+from aeorsync.core.versions import clamp_mtime
 from aeorsync.errors import BadRangeError, BadRequestError
 from aeorsync.wire.limits import MAX_ETAGS, MAX_HEADER
 
@@ -181,12 +181,12 @@ def parse_mtime(text: str) -> int:
     if not (found := _MTIME.match(text)):
         raise BadRequestError("A modification time must be decimal milliseconds.")
     ns = int(found[2]) * NS_PER_MS + int((found[3] or "").ljust(6, "0"))
-    return nearest_time(-ns if found[1] else ns)
+    return clamp_mtime(-ns if found[1] else ns)
 
 
 def print_mtime(ns: int) -> str:
     """Return the nearest time that a version can have, as decimal milliseconds."""
-    ns = nearest_time(ns)
+    ns = clamp_mtime(ns)
     ms, rest = divmod(abs(ns), NS_PER_MS)
     fraction = f".{rest:06}".rstrip("0") if rest else ""
     return f"{'-' if ns < 0 else ''}{ms}{fraction}"

@@ -40,7 +40,7 @@ from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import Visible
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.restored import RESTORED
-from aeorsync.core.versions import Kind, nearest_time
+from aeorsync.core.versions import Kind, clamp_mtime
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
@@ -201,7 +201,7 @@ def _read_mtime(headers: Headers) -> int | None:
     found = _SECONDS.match(headers.get(b"x-oc-mtime", b"").decode("latin-1").strip())
     if found is None:
         return None
-    return nearest_time(int(found[1] + (found[2] or "").ljust(9, "0")))
+    return clamp_mtime(int(found[1] + (found[2] or "").ljust(9, "0")))
 
 
 @routes.add(

@@ -28,7 +28,7 @@ from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core.auth.access import EVERYTHING, Op, missing
 from aeorsync.core.paths import TreePath
 from aeorsync.core.restored import RESTORED
-from aeorsync.core.versions import Kind, nearest_time
+from aeorsync.core.versions import Kind, clamp_mtime
 from aeorsync.errors import BadRequestError, FullError, LockedError, PreconditionError
 from aeorsync.runtime.bridge import await_result, run
 from aeorsync.storage.changes import operations
@@ -83,7 +83,7 @@ class Change:
             return None
         text = (self.element.text or "").strip()
         seconds = int(text) if _SECONDS.match(text) else parse_date(text)
-        return None if seconds is None else nearest_time(seconds * NS_PER_S)
+        return None if seconds is None else clamp_mtime(seconds * NS_PER_S)
 
     @property
     def executable(self) -> bool | None:

@@ -31,7 +31,7 @@ from aeorsync.client.calls.uploading import ChunkBatcher, Upload, pack_all
 from aeorsync.client.model import Written
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.modes import closed_by
-from aeorsync.core.versions import nearest_time
+from aeorsync.core.versions import clamp_mtime
 from aeorsync.errors import BadRequestError, NotFoundError, PreconditionError
 from aeorsync.remote.messages import Request, request_id_header
 from aeorsync.runtime import bridge
@@ -253,7 +253,7 @@ class WriteCalls(SyncCalls):
             content_hash=batcher.content_hash,
             size=batcher.size,
             base=_EMPTY_BASE if options.base == "" else options.base,
-            mtime_ns=None if options.mtime_ns is None else nearest_time(options.mtime_ns),
+            mtime_ns=None if options.mtime_ns is None else clamp_mtime(options.mtime_ns),
             executable=options.executable,
             mode=print_mode(is_executable=False, closed=options.closed),
         )

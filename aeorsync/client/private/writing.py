@@ -22,7 +22,7 @@ from aeorsync.core import paths
 from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.paths import TreePath
 from aeorsync.core.private.seals import bare
-from aeorsync.core.versions import MAX_TARGET, nearest_time
+from aeorsync.core.versions import MAX_TARGET, clamp_mtime
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime import bridge
 from aeorsync.wire.blobs import (
@@ -143,7 +143,7 @@ class PrivateWrites(PrivateReads):
             content_hash=batcher.content_hash,
             size=batcher.size,
             base=await self._base(path, options.base),
-            mtime_ns=None if options.mtime_ns is None else nearest_time(options.mtime_ns),
+            mtime_ns=None if options.mtime_ns is None else clamp_mtime(options.mtime_ns),
             executable=options.executable,
             mode=print_mode(is_executable=False, closed=options.closed),
         )

@@ -21,7 +21,7 @@ import msgspec
 from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.reconcile import FOLDER as FOLDER_STATE
 from aeorsync.core.reconcile import State
-from aeorsync.core.versions import Kind, nearest_time
+from aeorsync.core.versions import Kind, clamp_mtime
 from aeorsync.folder.model.permissions import Permissions
 
 REFERENCE: Final = struct.Struct(f">{HASH_SIZE}sI")
@@ -46,7 +46,7 @@ class Fingerprint(NamedTuple):
 
     Attributes:
         size: Size in bytes of a file or of a symlink's target.
-        mtime_ns: Modification time in nanoseconds since the Unix epoch. See `nearest_time`.
+        mtime_ns: Modification time in nanoseconds since the Unix epoch. See `clamp_mtime`.
         ctime_ns: Time of the last change to content or metadata. Programs cannot set it.
         inode: The lower 63 bits of the inode number.
         executable: Whether the owner may execute the entry. Only set for files.
@@ -81,7 +81,7 @@ class Fingerprint(NamedTuple):
         if kind is Kind.DIRECTORY:
             return FOLDER
         # Clamp times to the range that the server and the ledger can store.
-        mtime_ns = nearest_time(mtime_ns)
+        mtime_ns = clamp_mtime(mtime_ns)
         ctime_ns = min(_LARGEST, ctime_ns)
         executable = kind is Kind.FILE and mode & stat.S_IXUSR != 0
         return cls(kind, size, mtime_ns, ctime_ns, inode & _LARGEST, executable)
