@@ -215,7 +215,7 @@ def covers(vector: Vector, dot: Dot) -> bool:
     return False
 
 
-def is_sound_vector(vector: Vector, max_length: int) -> bool:
+def is_valid_vector(vector: Vector, max_length: int) -> bool:
     """Whether a vector from a peer is strictly sorted, in range, and no longer than ``max_length``."""
     members = [incarnation for incarnation, _ in vector]
     return (
@@ -317,7 +317,7 @@ def _text_problem(version: Version) -> str:
 
 
 def _vector_problem(version: Version) -> str:
-    if version.vector and not is_sound_vector(version.vector, MAX_VECTOR):
+    if version.vector and not is_valid_vector(version.vector, MAX_VECTOR):
         return "the vector is too long, not strictly sorted, or has a member out of range"
     if covers(version.vector, version.dot):
         return "the vector covers the version itself"

@@ -23,7 +23,7 @@ from typing import TypeAlias
 import msgspec
 
 from aeorsync.core.hlc import wall_ms
-from aeorsync.core.versions import Entry, Vector, is_sound_vector
+from aeorsync.core.versions import Entry, Vector, is_valid_vector
 
 Knowledge: TypeAlias = Mapping[int, int]
 """Highest n known of each incarnation."""
@@ -92,4 +92,4 @@ def to_vector(knowledge: Knowledge) -> Vector | None:
 
 def is_vector(vector: Vector) -> bool:
     """Whether a vector from a peer has the form of knowledge: sorted, in range, not too long."""
-    return is_sound_vector(vector, MAX_KNOWLEDGE)
+    return is_valid_vector(vector, MAX_KNOWLEDGE)

@@ -24,7 +24,7 @@ from blake3 import blake3
 
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import TreePath, to_key
-from aeorsync.core.versions import MAX_TARGET, Content, Dot, Entry, Kind, Vector, is_sound_vector
+from aeorsync.core.versions import MAX_TARGET, Content, Dot, Entry, Kind, Vector, is_valid_vector
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import State
 from aeorsync.storage.tree.snapshot_records import DAV_READS
@@ -158,8 +158,8 @@ def parse_slot(text: str) -> list[Read]:
     return [
         read
         for read in reads
-        if is_sound_vector(read.seen.context, MAX_CONTEXT)
-        and (read.reread is None or is_sound_vector(read.reread.before.context, MAX_CONTEXT))
+        if is_valid_vector(read.seen.context, MAX_CONTEXT)
+        and (read.reread is None or is_valid_vector(read.reread.before.context, MAX_CONTEXT))
     ]
 
 
