@@ -250,13 +250,13 @@ def parse_entry(data: bytes) -> Entry:
     for version in entry.versions:
         check_version(version)
     if len(entry.versions) > 1:
-        _check_beside(entry.versions)
+        _check_concurrent_versions(entry.versions)
     if encode_entry(entry) != data:
         raise BadRequestError("the bytes of an entry are not canonical")
     return entry
 
 
-def _check_beside(versions: tuple[Version, ...]) -> None:
+def _check_concurrent_versions(versions: tuple[Version, ...]) -> None:
     """Check the rules that apply between the versions of one entry."""
     dots = [version.dot for version in versions]
     if dots != sorted(set(dots)):
