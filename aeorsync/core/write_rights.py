@@ -42,7 +42,7 @@ def writable(table: PolicyTable, node_id: int) -> Filters:
         return NOTHING
 
 
-def check(table: PolicyTable) -> None:
+def check_writer_policies(table: PolicyTable) -> None:
     """Check that the write permissions of every node can be expressed as globs."""
     named = chain.from_iterable(policy.writers or () for policy in table.all.values())
     for node_id in {0, *named}:

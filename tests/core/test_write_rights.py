@@ -8,7 +8,7 @@ import pytest
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import TreePath, join
 from aeorsync.core.policies import Policy, PolicyTable
-from aeorsync.core.write_rights import EVERYTHING, NOTHING, both, check, writable
+from aeorsync.core.write_rights import EVERYTHING, NOTHING, both, check_writer_policies, writable
 from aeorsync.errors import BadRequestError
 
 FOLDERS = [
@@ -25,7 +25,7 @@ def test_a_filter_passes_just_the_paths_that_the_node_may_write() -> None:
             draw.randint(7, 9),
         )
         try:
-            check(known)
+            check_writer_policies(known)
         except BadRequestError:
             continue
         passing = Filter.parse(*writable(known, node))
@@ -61,10 +61,10 @@ def test_without_writers_there_is_no_filter() -> None:
 def test_what_is_too_deep_or_too_much_is_refused_and_stays_closed() -> None:
     deep = table(a=(8,), a_b=(), a_b_c=(8,), a_b_c_d=())
     with pytest.raises(BadRequestError, match="/a/b/c/d"):
-        check(deep)
+        check_writer_policies(deep)
     assert not Filter.parse(*writable(deep, 7)).passes("/a/b/c/d/x")
     assert Filter.parse(*writable(deep, 7)).passes("/a/b/x")
     many = table(**{f"f{number}": (8,) for number in range(200)})
     with pytest.raises(BadRequestError):
-        check(many)
+        check_writer_policies(many)
     assert writable(many, 7) == NOTHING

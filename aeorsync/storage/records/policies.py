@@ -32,7 +32,7 @@ from aeorsync.core.policies import (
     to_glob,
 )
 from aeorsync.core.protection import spellings, split_store_path, unicode_forms
-from aeorsync.core.write_rights import check
+from aeorsync.core.write_rights import check_writer_policies
 from aeorsync.errors import UNREADABLE, BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.draft import Draft
@@ -133,7 +133,7 @@ class Policies:
                     " it at another node, or remove that policy first"
                 )
             new = msgspec.structs.replace(old or Policy(folder=stated), **said)
-            check(_table_of(draft.view, [*table.stated.values(), new]))
+            check_writer_policies(_table_of(draft.view, [*table.stated.values(), new]))
             self._put(draft, new)
             return new
 
