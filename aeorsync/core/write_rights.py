@@ -57,7 +57,7 @@ def check_writer_policies(table: PolicyTable) -> None:
             raise BadRequestError(f"{text}; nothing was changed") from error
 
 
-def both(one: Filters, other: Filters) -> Filters:
+def intersect_filters(one: Filters, other: Filters) -> Filters:
     """Return the intersection of two filters, or no paths if globs cannot express it."""
     ours, theirs = one[0] or (), other[0] or ()
     excluded = (*(one[1] or ()), *(other[1] or ()))

@@ -8,7 +8,7 @@ import pytest
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import TreePath, join
 from aeorsync.core.policies import Policy, PolicyTable
-from aeorsync.core.write_rights import EVERYTHING, NOTHING, both, check_writer_policies, writable
+from aeorsync.core.write_rights import EVERYTHING, NOTHING, intersect_filters, check_writer_policies, writable
 from aeorsync.errors import BadRequestError
 
 FOLDERS = [
@@ -41,8 +41,8 @@ def test_two_filters_pass_what_both_pass() -> None:
     globs = [None, ("/a{,/**}",), ("/b,c/**", "/a"), ("!{/ab{,/**}}", "/ab/a/**")]
     filters = {lists: passed(lists) for lists in product(globs, repeat=2)}
     for one, other in product(filters, repeat=2):
-        if both(one, other) != NOTHING:
-            assert passed(both(one, other)) == filters[one] & filters[other], (one, other)
+        if intersect_filters(one, other) != NOTHING:
+            assert passed(intersect_filters(one, other)) == filters[one] & filters[other], (one, other)
 
 
 def table(**said: tuple[int, ...]) -> PolicyTable:

@@ -40,7 +40,7 @@ from aeorsync.core.auth import access
 from aeorsync.core.auth.access import Access
 from aeorsync.core.globs import Filter
 from aeorsync.core.policies import PolicyTable
-from aeorsync.core.write_rights import EVERYTHING, NOTHING, Filters, both, writable
+from aeorsync.core.write_rights import EVERYTHING, NOTHING, Filters, intersect_filters, writable
 from aeorsync.storage.records.roles import PLAIN, Role
 from aeorsync.wire.limits import MAX_FILTERS
 
@@ -177,7 +177,7 @@ def _narrowed(link: LinkRecord, rights: Filters, others: Filters) -> LinkRecord:
     if rights == others == EVERYTHING:
         return link
     said = (link.sync_paths, link.effective_excludes)
-    paths, excludes = both((link.sync_paths, link.excludes), rights)
+    paths, excludes = intersect_filters((link.sync_paths, link.excludes), rights)
     return msgspec.structs.replace(link, sync_paths=paths, excludes=excludes, said_filters=said)
 
 
@@ -187,4 +187,4 @@ def _given(
 ) -> PeerScope:
     if rights == EVERYTHING:
         return PeerScope(paths, excludes)
-    return PeerScope(*both((paths, excludes), rights), said_filters=(paths, excludes))
+    return PeerScope(*intersect_filters((paths, excludes), rights), said_filters=(paths, excludes))
