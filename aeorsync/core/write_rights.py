@@ -34,7 +34,7 @@ NOTHING: Final[Filters] = (None, ("/**",))
 _OPEN, _CLOSED, _REOPENED, _CLOSED_AGAIN, _TOO_DEEP = range(1, 6)
 
 
-def writable(table: PolicyTable, node_id: int) -> Filters:
+def writable_filter(table: PolicyTable, node_id: int) -> Filters:
     """Return where a node may change files; nowhere if that is too much for globs."""
     try:
         return _written(_layers(table, node_id))

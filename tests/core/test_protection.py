@@ -6,7 +6,7 @@ from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import parse
 from aeorsync.core.policies import Policy, PolicyTable
-from aeorsync.core.write_rights import NOTHING, writable
+from aeorsync.core.write_rights import NOTHING, writable_filter
 
 COMPOSED, DECOMPOSED = "/J\u00fcrgen/B\u00fcro", "/Ju\u0308rgen/Bu\u0308ro"
 MIXED = "/J\u00fcrgen/Bu\u0308ro"
@@ -64,13 +64,13 @@ def test_a_policy_and_its_write_rights_apply_to_every_form(stated: str, stored: 
         [Policy(folder=parse("/"), writers=(1,)), Policy(folder=parse(stated), writers=(2,))]
     )
     assert table.at(parse(f"{stored}/a")).writers == (2,)
-    passing = [Filter.parse(*writable(table, node)).passes(f"{stored}/a") for node in (1, 2)]
+    passing = [Filter.parse(*writable_filter(table, node)).passes(f"{stored}/a") for node in (1, 2)]
     assert passing == [False, True]
 
 
 def test_write_rights_that_are_too_long_in_every_form_keep_the_stated_form() -> None:
     folder = parse("/\u00fc" * 20)
-    rights = writable(PolicyTable([Policy(folder=folder, writers=(1,))]), 2)
+    rights = writable_filter(PolicyTable([Policy(folder=folder, writers=(1,))]), 2)
     assert rights != NOTHING
     assert not Filter.parse(*rights).passes(f"{folder}/a")
 

@@ -8,7 +8,7 @@ import pytest
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import TreePath, join
 from aeorsync.core.policies import Policy, PolicyTable
-from aeorsync.core.write_rights import EVERYTHING, NOTHING, intersect_filters, check_writer_policies, writable
+from aeorsync.core.write_rights import EVERYTHING, NOTHING, intersect_filters, check_writer_policies, writable_filter
 from aeorsync.errors import BadRequestError
 
 FOLDERS = [
@@ -28,7 +28,7 @@ def test_a_filter_passes_just_the_paths_that_the_node_may_write() -> None:
             check_writer_policies(known)
         except BadRequestError:
             continue
-        passing = Filter.parse(*writable(known, node))
+        passing = Filter.parse(*writable_filter(known, node))
         for path in (*FOLDERS[1:], *(join(one, "x") for one in said)):
             allowed = known.at(path).writers
             assert passing.passes(path) == (not allowed or node in allowed), (known.all, path)
@@ -52,19 +52,19 @@ def table(**said: tuple[int, ...]) -> PolicyTable:
 
 
 def test_without_writers_there_is_no_filter() -> None:
-    assert writable(PolicyTable(), 7) == EVERYTHING
-    assert writable(table(a=()), 7) == EVERYTHING
-    assert writable(table(a=(7,)), 7) == EVERYTHING
-    assert writable(table(_=(8,)), 7) == NOTHING
+    assert writable_filter(PolicyTable(), 7) == EVERYTHING
+    assert writable_filter(table(a=()), 7) == EVERYTHING
+    assert writable_filter(table(a=(7,)), 7) == EVERYTHING
+    assert writable_filter(table(_=(8,)), 7) == NOTHING
 
 
 def test_what_is_too_deep_or_too_much_is_refused_and_stays_closed() -> None:
     deep = table(a=(8,), a_b=(), a_b_c=(8,), a_b_c_d=())
     with pytest.raises(BadRequestError, match="/a/b/c/d"):
         check_writer_policies(deep)
-    assert not Filter.parse(*writable(deep, 7)).passes("/a/b/c/d/x")
-    assert Filter.parse(*writable(deep, 7)).passes("/a/b/x")
+    assert not Filter.parse(*writable_filter(deep, 7)).passes("/a/b/c/d/x")
+    assert Filter.parse(*writable_filter(deep, 7)).passes("/a/b/x")
     many = table(**{f"f{number}": (8,) for number in range(200)})
     with pytest.raises(BadRequestError):
         check_writer_policies(many)
-    assert writable(many, 7) == NOTHING
+    assert writable_filter(many, 7) == NOTHING
