@@ -37,7 +37,7 @@ _OPEN, _CLOSED, _REOPENED, _CLOSED_AGAIN, _TOO_DEEP = range(1, 6)
 def writable_filter(table: PolicyTable, node_id: int) -> Filters:
     """Return where a node may change files; nowhere if that is too much for globs."""
     try:
-        return _written(_layers(table, node_id))
+        return _build_filter(_layers(table, node_id))
     except BadRequestError:
         return NOTHING
 
@@ -51,7 +51,7 @@ def check_writer_policies(table: PolicyTable) -> None:
             text = f"{deep[0]} lies in too many folders with different writers"
             raise BadRequestError(f"{text}; nothing was changed")
         try:
-            _written(layers)
+            _build_filter(layers)
         except BadRequestError as error:
             text = "too many folders have writers, or their paths are too long"
             raise BadRequestError(f"{text}; nothing was changed") from error
@@ -93,7 +93,7 @@ def _layers(table: PolicyTable, node_id: int) -> dict[int, list[TreePath]]:
     return layers
 
 
-def _written(layers: dict[int, list[TreePath]]) -> Filters:
+def _build_filter(layers: dict[int, list[TreePath]]) -> Filters:
     """Return the filter for all Unicode forms of the folders; if that is too long, as stated."""
     try:
         return _filter_of(layers, _in_any_form)
