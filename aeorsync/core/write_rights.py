@@ -103,7 +103,7 @@ def _build_filter(layers: dict[int, list[TreePath]]) -> Filters:
 
 def _filter_of(layers: dict[int, list[TreePath]], to_glob: Callable[[str], str]) -> Filters:
     opened, closed, reopened, closed_again = (
-        [_reach(to_glob(folder)) for folder in layers.get(layer, ())]
+        [_subtree_glob(to_glob(folder)) for folder in layers.get(layer, ())]
         for layer in (_OPEN, _CLOSED, _REOPENED, _CLOSED_AGAIN)
     )
     outside: tuple[str, ...] = ()
@@ -120,7 +120,7 @@ def _in_any_form(folder: str) -> str:
     return "/".join(_one_of(forms) if len(forms) > 1 else forms[0] for forms in names)
 
 
-def _reach(folder: str) -> str:
+def _subtree_glob(folder: str) -> str:
     """Return a glob of a folder and all that is in it."""
     return "/**" if folder == ROOT else f"{folder}{{,/**}}"
 
