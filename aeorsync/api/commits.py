@@ -42,7 +42,7 @@ from aeorsync.api.web.idempotency import find_stored_response, response_of
 from aeorsync.api.web.json_body import convert_json
 from aeorsync.cluster.write_responses import query_peers_for_response
 from aeorsync.core import modes, paths
-from aeorsync.core.auth.access import Op, missing
+from aeorsync.core.auth.access import Op, not_found_error
 from aeorsync.core.hashing import HASH_SIZE, content_hash, parse_hash, parse_ids
 from aeorsync.core.kept_answers import Answer, ResponseKey
 from aeorsync.core.merge import visible_versions
@@ -387,7 +387,7 @@ def _path_and_base(
     try:
         path = _parsed(item.path)
         if not caller.access.is_everything and not any(caller.access.may(path, op) for op in ops):
-            raise missing(path)
+            raise not_found_error(path)
         return path, None if item.base is None else etag_headers.base(node, path, item.base)
     except AeorError as error:
         error.details.setdefault("path", item.path)

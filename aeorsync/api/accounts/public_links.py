@@ -17,7 +17,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core import paths
 from aeorsync.core.auth import delegation, public_links
-from aeorsync.core.auth.access import Access, Op, missing
+from aeorsync.core.auth.access import Access, Op, not_found_error
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.core.auth.public_links import USUAL_SPACE, PublicLink
 from aeorsync.core.paths import ROOT, TreePath
@@ -182,9 +182,9 @@ def _find(node: Node, access: Access, path: TreePath, *, hand_in: bool) -> int:
     if hand_in:
         is_known = access.may_enter(path) or access.may(path, Op.CREATE)
         if not (is_folder and is_known and access.may_near(path, Op.CREATE)):
-            raise missing(path)
+            raise not_found_error(path)
     elif not (access.may_enter(path) if is_folder else visible and access.may(path, Op.READ)):
-        raise missing(path)
+        raise not_found_error(path)
     if visible is not None and visible.winner.kind == Kind.SYMLINK:
         raise BadRequestError(f"{path} is a symlink; share what it leads to")
     if is_private:

@@ -19,7 +19,7 @@ from typing import Final, TypeAlias
 
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.state.path_index import IndexEntry
-from aeorsync.core.auth.access import Op, missing
+from aeorsync.core.auth.access import Op, not_found_error
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.errors import FullError
@@ -83,7 +83,7 @@ class DeadProperties:
             with self._node.tree.view() as view:
                 created = _created(view, path)
             if created is None:
-                raise missing(path)
+                raise not_found_error(path)
             old = self._index.get(_name(path, created))
             merged = {**(self._read(old) if old else {}), **changes}
             properties = {name: text for name, text in merged.items() if text is not None}

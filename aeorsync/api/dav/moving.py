@@ -34,7 +34,7 @@ from aeorsync.api.files.change_groups import prepare_if_large
 from aeorsync.api.files.changes import snapshot_before_delete
 from aeorsync.api.request.credentials import is_forwarded
 from aeorsync.api.web.endpoint import ID, Call, Routes
-from aeorsync.core.auth.access import Op, missing
+from aeorsync.core.auth.access import Op, not_found_error
 from aeorsync.core.merge import Visible
 from aeorsync.core.paths import TreePath, from_key, is_inside, to_key
 from aeorsync.core.versions import Entry, Kind
@@ -171,7 +171,7 @@ class _Transfer:
                 refuse_symlink_above(view, parse_dav_path(call.raw_path), access)
                 gate.require(path, Op.UPDATE, is_deep=True)
             elif not (access.may(path, Op.READ) or access.may_enter(path)):
-                raise missing(path)
+                raise not_found_error(path)
             if home != gate.path and is_inside(home, to):
                 raise DeniedError(f"{gate.path} is a symlink, and cannot replace what it leads to")
             is_respelled = to == path
@@ -240,7 +240,7 @@ class _Transfer:
             )
         else:
             if not all(access.may(one, Op.READ) for one in (self.path, conflict_copy.original)):
-                raise missing(self.path)
+                raise not_found_error(self.path)
             require_put(draft, self.to, access)
             version = conflict_copy.version
             file = FileState(

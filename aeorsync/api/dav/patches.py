@@ -25,7 +25,7 @@ from aeorsync.api.dav.properties import EXECUTABLE, FOUND
 from aeorsync.api.dav.resources import NS_PER_S, format_href, parse_dav_path
 from aeorsync.api.web.endpoint import ID, Call, Routes
 from aeorsync.api.web.problems import MediaTypeError
-from aeorsync.core.auth.access import EVERYTHING, Op, missing
+from aeorsync.core.auth.access import EVERYTHING, Op, not_found_error
 from aeorsync.core.paths import TreePath
 from aeorsync.core.restored import RESTORED
 from aeorsync.core.versions import Kind, clamp_mtime
@@ -182,7 +182,7 @@ def _check_proppatch(call: Call) -> TreePath:
         path = gate.home(gate.path)
         gate.require(path, Op.UPDATE)
         if resources.at(view, path, EVERYTHING) is None:
-            raise missing(path)
+            raise not_found_error(path)
         return path
 
 

@@ -20,7 +20,7 @@ from aeorsync.api.dav.gate import run_limited
 from aeorsync.api.dav.properties import PropertySerializer, PropfindRequest
 from aeorsync.api.dav.resources import Resource, is_walkable, locate, parse_dav_path
 from aeorsync.api.web.endpoint import Call
-from aeorsync.core.auth.access import missing
+from aeorsync.core.auth.access import not_found_error
 from aeorsync.core.paths import TreePath
 from aeorsync.runtime.bridge import raise_if_cancelled
 from aeorsync.wire.limits import KIB
@@ -76,7 +76,7 @@ class _Listing:
             top = resources.at(view, path, access) if copy is None else copy.resource
             link = resources.symlink_above(view, self._requested, access)
         if top is None:
-            raise missing(self._requested)
+            raise not_found_error(self._requested)
         self._folder = top.home
         self._is_behind_symlink = link is not None or top.home != top.path
         row = self._describer.print(top, self._requested)

@@ -29,7 +29,7 @@ from aeorsync.api.files.listing import HIDDEN, is_listed
 from aeorsync.api.request.credentials import DAV
 from aeorsync.api.request.etag_headers import Validators
 from aeorsync.core import paths
-from aeorsync.core.auth.access import Access, Op, missing
+from aeorsync.core.auth.access import Access, Op, not_found_error
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, join, parent, to_key
 from aeorsync.core.restored import modified_s
@@ -146,7 +146,7 @@ def require(access: Access, path: TreePath, *ops: Op) -> None:
     if not access.is_everything and not any(access.may(path, op) for op in ops):
         if access.may_know(path) or access.may_enter(parent(path)):
             raise DeniedError(f"this key may not change {path}")
-        raise missing(path)
+        raise not_found_error(path)
 
 
 # Resources

@@ -25,7 +25,7 @@ from aeorsync.api.state.caller_limits import Share
 from aeorsync.api.web.endpoint import Call, Json, Parameter
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.api.web.replies import FileReply
-from aeorsync.core.auth.access import Access, Op, missing
+from aeorsync.core.auth.access import Access, Op, not_found_error
 from aeorsync.core.json_documents import ALL, check_json, merge_patch
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, to_key
@@ -132,7 +132,7 @@ def _find(tree: Revision, upload: UploadRequest, access: Access) -> _Original:
     # The response includes the hash and size of the result, which reveal the document.
     ops = (Op.UPDATE, Op.READ) if is_there else (Op.CREATE,)
     if not all(access.may(upload.path, op) for op in ops):
-        raise missing(upload.path)
+        raise not_found_error(upload.path)
     if entry is None or sight is None:
         return _Original(None, None)
     base = upload.conditions.base

@@ -6,7 +6,7 @@ A symlink to a path that the caller may not read is treated as dangling.
 from dataclasses import dataclass
 
 from aeorsync.api.request.permissions import has_visible_entry
-from aeorsync.core.auth.access import EVERYTHING, Access, Op, missing
+from aeorsync.core.auth.access import EVERYTHING, Access, Op, not_found_error
 from aeorsync.core.merge import Visible, visible_versions
 from aeorsync.core.paths import TreePath, resolve_link, to_key
 from aeorsync.core.versions import Entry, Kind
@@ -51,7 +51,7 @@ def find(
     while len(passed) <= MAX_LINK_HOPS + 1:
         found = _at(view, requested_path, path, folder=folder)
         if not _may_read(view, found, access):
-            raise missing(requested_path)
+            raise not_found_error(requested_path)
         if not follow or found.visible is None or found.kind != Kind.SYMLINK:
             if folder and found.kind == Kind.FILE:
                 raise NotFoundError(f"{requested_path} is not a folder")
@@ -74,7 +74,7 @@ def _at(view: View, requested_path: TreePath, path: TreePath, *, folder: bool) -
         if view.has_inside(to_key(path)) or (visible is None and path == "/"):
             return ResolvedEntry(requested_path, path, None, None)
         if visible is None:
-            raise missing(requested_path)
+            raise not_found_error(requested_path)
     return ResolvedEntry(requested_path, path, entry, visible)
 
 

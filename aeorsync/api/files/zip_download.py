@@ -51,7 +51,7 @@ from aeorsync.api.web.endpoint import (
     Routes,
 )
 from aeorsync.core import paths
-from aeorsync.core.auth.access import Op, missing
+from aeorsync.core.auth.access import Op, not_found_error
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, fold, name
 from aeorsync.core.versions import Kind, Version, decode_entry, encode_entry
@@ -126,7 +126,7 @@ class _Plan:
         """Add the entry at a path, and everything below it, under the name ``top``."""
         found = resolve.find(self.view, path, follow=False, access=self.caller.access)
         if path.startswith(HIDDEN):
-            raise missing(path)
+            raise not_found_error(path)
         data = None if found.entry is None else encode_entry(found.entry)
         if found.visible is not None and found.kind != Kind.DIRECTORY:
             self._take_entry(top, path, data, found.visible.winner)

@@ -33,7 +33,7 @@ from aeorsync.api.state.unfinished_uploads import UploadMeter
 from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core import paths
-from aeorsync.core.auth.access import missing
+from aeorsync.core.auth.access import not_found_error
 from aeorsync.core.copy_names import numbered_quickly
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Kind
@@ -170,7 +170,7 @@ class _AddFile:
         """Store the file and return its size."""
         link_visit, path = self._here, TreePath(self._here.link.path)
         if not is_there(link_visit.link, draft.live(path)):
-            raise missing(path)  # do not recreate a deleted folder
+            raise not_found_error(path)  # do not recreate a deleted folder
         _refuse_private(draft.view, link_visit)
         names = link_visit.path[len(path) :].strip("/").split("/")
         *folders, name = (one.lstrip(".") or "file" for one in names)

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable
 
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.web.endpoint import Call
-from aeorsync.core.auth.access import Access, Op, missing
+from aeorsync.core.auth.access import Access, Op, not_found_error
 from aeorsync.core.paths import ROOT, TreePath, from_key
 from aeorsync.core.versions import Kind
 from aeorsync.errors import DeniedError, NotFoundError
@@ -32,7 +32,7 @@ _ANCESTOR_FLAGS = "rl"
 def require(call: Call, path: TreePath, op: Op, text: str | None = None) -> None:
     """Reject a caller that may not perform an operation on a path.
 
-    ``text`` is the handler's message for a missing path, if it differs from that of `missing`.
+    ``text`` is the handler's message for a missing path, if it differs from that of `not_found_error`.
     """
     require_any(call, path, (op,), text)
 
@@ -42,7 +42,7 @@ def require_any(call: Call, path: TreePath, ops: Iterable[Op], text: str | None 
     access = call.caller.access
     if access.is_everything or any(access.may(path, op) for op in ops):
         return
-    raise missing(path) if text is None else NotFoundError(text)
+    raise not_found_error(path) if text is None else NotFoundError(text)
 
 
 def require_person(call: Call, cannot: str) -> None:
@@ -57,7 +57,7 @@ def require_person(call: Call, cannot: str) -> None:
 def require_enter(call: Call, folder: TreePath) -> None:
     """Reject a caller that may not list a folder."""
     if not call.caller.access.may_enter(folder):
-        raise missing(folder)
+        raise not_found_error(folder)
 
 
 def require_login(call: Call) -> None:

@@ -372,7 +372,7 @@ EVERYTHING = Access()
 NOTHING = Access(is_nobody=True)
 
 
-def missing(path: str) -> NotFoundError:
+def not_found_error(path: str) -> NotFoundError:
     """Return the error for a path that does not exist or is hidden from the caller."""
     return NotFoundError(f"not found: {path}")
 

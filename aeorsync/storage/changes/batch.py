@@ -17,7 +17,7 @@ from dataclasses import dataclass
 
 import msgspec
 
-from aeorsync.core.auth.access import Access, Op, missing
+from aeorsync.core.auth.access import Access, Op, not_found_error
 from aeorsync.core.merge import Visible, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.core.replication.knowledge import Knowledge
@@ -138,7 +138,7 @@ def _delete(draft: Draft, batch: Batch, change: Delete) -> Done:
         if path == ROOT:
             raise BadRequestError("the root cannot be deleted")
         if not batch.access.may(path, Op.DELETE):
-            raise missing(path)
+            raise not_found_error(path)
         entry = draft.entry(to_key(path))
         base = known_by_now(draft, path, change.base, deletes=True)
         sight = live_versions(entry)

@@ -13,7 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.core import modes
-from aeorsync.core.auth.access import EVERYTHING, Access, Op, missing
+from aeorsync.core.auth.access import EVERYTHING, Access, Op, not_found_error
 from aeorsync.core.merge import Visible, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, is_inside, join, name, to_key
 from aeorsync.core.undeleting import series_start
@@ -236,7 +236,7 @@ def delete(
     keys = draft.inside(path) if recursive and not is_leaf(sight) else []
     inside = within(keys, access, Op.DELETE)
     if sight is None and not inside:
-        raise missing(path)
+        raise not_found_error(path)
     for one in reversed(inside):
         base = known_by_now(draft, one, bases.get(one), deletes=True) if bases else None
         delete_one(draft, one, base)
@@ -291,7 +291,7 @@ def move_entries(
     sight = draft.live(path)
     inside = within(draft.inside(path), access, Op.UPDATE)
     if sight is None and not inside:
-        raise missing(path)
+        raise not_found_error(path)
     moved = {source: TreePath(to + source[len(path) :]) for source in (path, *inside)}
     for source, target in moved.items():
         require_move(draft, source, target, access)
@@ -346,7 +346,7 @@ def _give_way(draft: Draft, path: TreePath, kind: Kind, access: Access, *, repla
             require_put(draft, path, access)
             return
         if not access.may(path, Op.DELETE):
-            raise missing(path)
+            raise not_found_error(path)
         delete(draft, path, recursive=True, access=access)
     if is_taken(draft, path, access, kind):
         raise ConflictError(f"{path} exists already")
@@ -389,7 +389,7 @@ def _source(draft: Draft, path: TreePath, access: Access) -> tuple[Visible | Non
     inside = within(draft.inside(path), access, Op.READ)
     may = access.may(path, Op.READ) or (not is_leaf(sight) and access.may_enter(path))
     if not may or (sight is None and not inside):
-        raise missing(path)
+        raise not_found_error(path)
     return sight, inside
 
 
@@ -476,7 +476,7 @@ def delete_one(draft: Draft, path: TreePath, base: Vector | None) -> Version | N
     """
     entry, sight = draft.entry(to_key(path)), draft.live(path)
     if entry is None or sight is None:
-        raise missing(path)
+        raise not_found_error(path)
     if is_gone(draft, path, entry, base) or delete_a_part(draft, path, entry, base):
         return None
     version = edited(entry, base)

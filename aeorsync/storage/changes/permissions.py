@@ -15,7 +15,7 @@ hidden file in place of a parent folder.
 
 from collections.abc import Iterable
 
-from aeorsync.core.auth.access import Access, Op, missing
+from aeorsync.core.auth.access import Access, Op, not_found_error
 from aeorsync.core.paths import TreePath, ancestors, from_key, to_key
 from aeorsync.core.versions import Kind
 from aeorsync.storage.commit.draft import Draft
@@ -37,10 +37,10 @@ def require_new(draft: Draft, path: TreePath, access: Access) -> None:
 
 def _require(draft: Draft, path: TreePath, access: Access, op: Op) -> None:
     if not access.may(path, op):
-        raise missing(path)
+        raise not_found_error(path)
     for folder in ancestors(path):
         if is_leaf(draft.live(folder)) and not access.may_know(folder):
-            raise missing(path)
+            raise not_found_error(path)
 
 
 def is_taken(draft: Draft, path: TreePath, access: Access, kind: int) -> bool:
@@ -69,14 +69,14 @@ def within(keys: Iterable[bytes], access: Access, op: Op) -> list[TreePath]:
         if access.may(path, op):
             chosen.append(path)
         elif access.may_know(path):
-            raise missing(path)
+            raise not_found_error(path)
     return chosen
 
 
 def require_move(draft: Draft, source: TreePath, target: TreePath, access: Access) -> None:
     """Check that the client may create the target, and cannot read more after the move."""
     if access.may(target, Op.READ) and not access.may(source, Op.READ):
-        raise missing(source)
+        raise not_found_error(source)
     require_new(draft, target, access)
 
 

@@ -28,7 +28,7 @@ from typing import Final, NamedTuple, TypeAlias
 import msgspec
 
 from aeorsync.core import dots
-from aeorsync.core.auth.access import Access, Op, missing
+from aeorsync.core.auth.access import Access, Op, not_found_error
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, parent, to_key
 from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry
@@ -372,7 +372,7 @@ def _remove(draft: Draft, then: Then, access: Access, when_ms: int) -> None:
     """Delete an entry. A folder with entries that stay gives way only to a file they were in."""
     path = then.path
     if not access.may(path, Op.DELETE):
-        raise missing(path)
+        raise not_found_error(path)
     kind = kind_of(draft.live(path))
     if kind == Kind.DIRECTORY and draft.has_inside(to_key(path)):
         if then.was is None:
