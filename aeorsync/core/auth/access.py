@@ -343,7 +343,7 @@ class Access:
     def stated(self) -> list[list[dict[str, str]]]:
         """The rule lists in the format of API keys: each rule maps a glob to its flags."""
         return [
-            [{rule.glob.text: print_flags(rule.flags)} for rule in rules.rules]
+            [{rule.glob.text: format_flags(rule.flags)} for rule in rules.rules]
             for rules in self.layers
         ]
 
@@ -365,7 +365,7 @@ class Access:
 
     def flags(self, path: str) -> str:
         """The eight flags of a path, as `effective_permissions` shows them."""
-        return print_flags([op for op in Op if self.may(path, op)])
+        return format_flags([op for op in Op if self.may(path, op)])
 
 
 EVERYTHING = Access()
@@ -389,7 +389,7 @@ def parse_flags(text: str) -> frozenset[Op]:
     return frozenset(Op(flag) for flag in text if flag != "-")
 
 
-def print_flags(ops: Collection[Op]) -> str:
+def format_flags(ops: Collection[Op]) -> str:
     """Return the eight flags that allow these operations."""
     return "".join(op.value if op in ops else "-" for op in Op)
 
