@@ -46,7 +46,7 @@ async def check_key(call: Call, text: str) -> KeyRecord:
     if record is None:
         node.limits.logins.take(key.half, node.wall.monotonic())
         node.count_failed_login(call.request.scope)
-        raise api_keys.refusal()
+        raise api_keys.invalid_key_error()
     node.limits.logins.take(str(record.key_id), node.wall.monotonic())
     await require_usable(call, record)
     return record

@@ -58,7 +58,7 @@ class ApiKey(msgspec.Struct, frozen=True):
         A malformed key raises the same `invalid_key_error` as any other bad key.
         """
         if not (form := _FORM.match(text)):
-            raise refusal()
+            raise invalid_key_error()
         return cls(half=form[1], text=text)
 
     def __repr__(self) -> str:
@@ -83,7 +83,7 @@ def secret_of(text: str) -> bytes:
     return blake3(text.encode(), derive_key_context=_HOLDER_CONTEXT).digest()
 
 
-def refusal() -> UnauthorizedError:
+def invalid_key_error() -> UnauthorizedError:
     """Return the error shared by malformed, unknown and wrong keys."""
     return UnauthorizedError("Invalid API key")
 

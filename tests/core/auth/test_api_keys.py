@@ -56,7 +56,7 @@ def test_a_record_survives_its_json(label: str | None) -> None:
     ],
 )
 def test_any_other_text_is_refused_like_a_wrong_key(text: str) -> None:
-    with pytest.raises(UnauthorizedError, match=str(api_keys.refusal())):
+    with pytest.raises(UnauthorizedError, match=str(api_keys.invalid_key_error())):
         ApiKey.parse(text)
 
 
