@@ -65,7 +65,7 @@ class ApiKey(msgspec.Struct, frozen=True):
         return f"ApiKey({PREFIX}{self.half}_…)"
 
 
-def make(key_id: UUID, secret: bytes) -> str:
+def make_key_text(key_id: UUID, secret: bytes) -> str:
     """Return the text of a new key.
 
     ``key_id`` is random, and so are the 32 bytes of ``secret``.

@@ -330,7 +330,7 @@ def no_key() -> NotFoundError:
 def new_key(record: KeyRecord) -> tuple[str, KeyRecord]:
     """Give a record an id and a digest; return the key's text, stored nowhere, and the record."""
     key_id = randomness.uuid()
-    text = api_keys.make(key_id, randomness.token_bytes(32))
+    text = api_keys.make_key_text(key_id, randomness.token_bytes(32))
     digest = api_keys.digest(text).hex()
     return text, msgspec.structs.replace(record, key_id=key_id, key_hash=digest)
 

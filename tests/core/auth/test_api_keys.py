@@ -27,7 +27,7 @@ RECORD = KeyRecord(
 
 
 def test_a_key_has_the_form_of_the_wire_and_never_prints_its_secret() -> None:
-    key = ApiKey.parse(api_keys.make(ID, SECRET))
+    key = ApiKey.parse(api_keys.make_key_text(ID, SECRET))
     assert (key.text, len(TEXT), key.half) == (TEXT, 88, ID.hex[:16])
     assert SECRET.hex()[:6] not in repr(key) + str(key) + RECORD.to_json().decode()
 
@@ -36,7 +36,7 @@ def test_only_its_own_key_opens_a_record_by_the_digest_of_the_format() -> None:
     # Stored in every cluster: another digest would lock everybody out.
     assert RECORD.key_hash == "6705b0e371126b717c1c777e735b4228361b00a59ef7a62b9371ccb7045aa2ca"
     assert RECORD.matches_key(ApiKey.parse(TEXT))
-    assert not RECORD.matches_key(ApiKey.parse(api_keys.make(ID, b"\xff" * 32)))
+    assert not RECORD.matches_key(ApiKey.parse(api_keys.make_key_text(ID, b"\xff" * 32)))
 
 
 @pytest.mark.parametrize("label", [None, "", 'Zoë\'s "NAS"\n\0\U0001f600'])

@@ -1029,7 +1029,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     Parser(
         "API key",
         spelled(api_keys.ApiKey.parse),
-        [api_keys.make(NAME, SECRET).encode()],
+        [api_keys.make_key_text(NAME, SECRET).encode()],
         ("core.auth.api_keys:ApiKey.parse",),
         lambda key: raw(key.text),
         is_canonical=True,
