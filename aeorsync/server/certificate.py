@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.config.settings import Exit
-from aeorsync.core.auth.certificates import KEY_SIZE, Authority, NodeCertificate
+from aeorsync.core.auth.certificates import KEY_SIZE, CertificateAuthority, NodeCertificate
 from aeorsync.errors import StartupError
 from aeorsync.runtime import bridge, randomness
 from aeorsync.runtime.clock import WallClock
@@ -33,7 +33,7 @@ class OwnCertificate:
     def __init__(
         self,
         file: Path,
-        authority: Authority,
+        authority: CertificateAuthority,
         node_id: int,
         names: Callable[[], Iterable[str]],
         wall: WallClock,
@@ -55,7 +55,7 @@ class OwnCertificate:
     async def renew(self, revoked_until: int = 0) -> None:
         """Issue a certificate unless the current one is usable.
 
-        ``revoked_until`` applies to a new key; see `Authority.issue`.
+        ``revoked_until`` applies to a new key; see `CertificateAuthority.issue`.
 
         Raises:
             StartupError: The certificate cannot be stored.

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.core.auth.certificates import KEY_SIZE, Authority
+from aeorsync.core.auth.certificates import KEY_SIZE, CertificateAuthority
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import RevokedError, UnavailableError, UntrustedError
 from aeorsync.remote.authorities import fetch_untrusted_ca
@@ -17,7 +17,7 @@ from tests.remote.servers import OK, Server, listening, serving
 from tests.support import certificates
 from tests.support.ports import free_port
 
-OURS, FOREIGN = (Authority(SigningKey(letter * 32)) for letter in (b"k", b"f"))
+OURS, FOREIGN = (CertificateAuthority(SigningKey(letter * 32)) for letter in (b"k", b"f"))
 
 
 def strict(cafile: Path | None = None) -> ssl.SSLContext:
@@ -35,7 +35,7 @@ def showing(cert: str | Path, key: str | None = None) -> ssl.SSLContext:
     return made
 
 
-def member(folder: Path, authority: Authority, name: str = "nas") -> ssl.SSLContext:
+def member(folder: Path, authority: CertificateAuthority, name: str = "nas") -> ssl.SSLContext:
     """That of a node of a cluster."""
     file = folder / "node.pem"
     file.write_bytes(authority.issue(b"s" * KEY_SIZE, 7, [name], datetime.now(UTC)).pem)
@@ -135,13 +135,13 @@ async def test_certificates_of_others_are_trusted_by_their_authority_and_name(
 async def test_no_second_authority_hides_behind_the_fingerprint_of_the_first(
     tmp_path: Path,
 ) -> None:
-    async def ask(shown: Authority, told: str) -> str | None:
+    async def ask(shown: CertificateAuthority, told: str) -> str | None:
         server = Server(b"HTTP/1.1 200 OK\r\n\r\n" + told.encode())
         async with listening(server, member(tmp_path, shown)) as port:
             return await fetch_untrusted_ca(f"https://127.0.0.1:{port}")
 
     # Decoding stops at the padding, which two of three certificates have.
-    all_ = (Authority(SigningKey(bytes([number]) * 32)) for number in range(256))
+    all_ = (CertificateAuthority(SigningKey(bytes([number]) * 32)) for number in range(256))
     first = next(one for one in all_ if "=" in one.certificate)
     assert await ask(first, first.certificate) == first.certificate
     assert await ask(first, first.certificate + FOREIGN.certificate) in {None, first.certificate}

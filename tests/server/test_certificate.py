@@ -8,7 +8,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.core.auth.certificates import Authority
+from aeorsync.core.auth.certificates import CertificateAuthority
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError
 from aeorsync.remote.trust import trust_cluster
@@ -17,7 +17,7 @@ from tests.support.clock import FakeClock
 
 DAY_MS = 86_400_000
 NOW = 1_800_000_000_000
-AUTHORITY = Authority(SigningKey(b"k" * 32))
+AUTHORITY = CertificateAuthority(SigningKey(b"k" * 32))
 
 
 class Kept:
@@ -81,7 +81,7 @@ async def test_after_a_start_the_certificate_is_the_same_unless_it_is_of_another
     before, kept.own = kept.serial, kept.begin()
     await kept.own.renew()
     assert kept.serial == before
-    for other in (Authority(SigningKey(b"o" * 32)).certificate.encode(), b"", b"\0garbage"):
+    for other in (CertificateAuthority(SigningKey(b"o" * 32)).certificate.encode(), b"", b"\0garbage"):
         kept.file.write_bytes(other)
         kept.own = kept.begin()
         await kept.own.renew()

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from aeorsync.cluster.members.join import dial
-from aeorsync.core.auth.certificates import Authority
+from aeorsync.core.auth.certificates import CertificateAuthority
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError
@@ -14,7 +14,7 @@ from aeorsync.server.first_contact import UnknownAuthorityError, dial_first
 from tests.support.loops import run
 
 ADDRESS = "https://nas:6830"
-SHOWN = Authority(SigningKey(b"k" * 32)).certificate
+SHOWN = CertificateAuthority(SigningKey(b"k" * 32)).certificate
 
 
 @pytest.fixture(autouse=True)

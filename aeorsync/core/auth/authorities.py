@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 from aeorsync.core.auth.tokens import SigningKey
 
 if TYPE_CHECKING:
-    from aeorsync.core.auth.certificates import Authority
+    from aeorsync.core.auth.certificates import CertificateAuthority
 
 
 @lru_cache(4)
-def authority_of(key: SigningKey) -> "Authority":
+def authority_of(key: SigningKey) -> "CertificateAuthority":
     """Return the certificate authority of the cluster with this signing key."""
     # The import is slow, and nodes without HTTPS never need it.
-    from aeorsync.core.auth.certificates import Authority  # noqa: PLC0415
+    from aeorsync.core.auth.certificates import CertificateAuthority  # noqa: PLC0415
 
-    return Authority(key)
+    return CertificateAuthority(key)

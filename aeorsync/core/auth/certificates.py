@@ -69,7 +69,7 @@ class NodeCertificate:
         return not self.valid_from <= max(now, _LAUNCH) <= self.valid_until - rest
 
 
-class Authority:
+class CertificateAuthority:
     """The certificate authority of one cluster."""
 
     def __init__(self, key: SigningKey) -> None:

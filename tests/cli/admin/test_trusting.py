@@ -8,13 +8,13 @@ from aeorsync.cli.admin import trusting
 from aeorsync.cli.admin.trusting import trusted_authority
 from aeorsync.cli.node_call import CommandError
 from aeorsync.config.profiles import Profile, Profiles
-from aeorsync.core.auth.certificates import Authority
+from aeorsync.core.auth.certificates import CertificateAuthority
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.remote.connection import Connection
 
 ADDRESS = "https://nas:6830"
-OLD, NEW = (Authority(SigningKey(letter * 32)).certificate for letter in (b"o", b"n"))
+OLD, NEW = (CertificateAuthority(SigningKey(letter * 32)).certificate for letter in (b"o", b"n"))
 
 
 class Server:

@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.api.web import problems
 from aeorsync.cluster.members.roster import SILENT_S, TWIN_S, DuplicateNodes, RejectionState
-from aeorsync.core.auth.certificates import Authority
+from aeorsync.core.auth.certificates import CertificateAuthority
 from aeorsync.core.auth.serials import Serial
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import AeorError, RemovedError, RevokedError, TwinError, UnavailableError
@@ -120,7 +120,7 @@ async def test_another_process_of_the_same_store_learns_of_a_removal(
 async def test_a_new_key_gets_in_though_the_old_one_was_revoked_under_a_clock_that_ran_ahead(
     ours: Repository, theirs: Repository
 ) -> None:
-    authority, now = Authority(SigningKey(b"k" * 32)), datetime(2027, 1, 1, tzinfo=UTC)
+    authority, now = CertificateAuthority(SigningKey(b"k" * 32)), datetime(2027, 1, 1, tzinfo=UTC)
     ahead, revoked = int(now.timestamp()) + 86_400, Revocations(theirs)
     revoked.add([int(Serial(1, ahead, ahead))])
     with pytest.raises(RevokedError) as refused:
