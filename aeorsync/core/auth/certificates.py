@@ -61,7 +61,7 @@ class NodeCertificate:
 
     def has(self, names: Iterable[str]) -> bool:
         """Whether it is valid for all names and addresses that a certificate can have."""
-        return {str(one.value) for one in _printable(names)} <= self.names
+        return {str(one.value) for one in _subject_alt_names(names)} <= self.names
 
     def needs_renewal(self, now: datetime) -> bool:
         """Whether it should be renewed: a third of its life is left, or its times are wrong."""
@@ -167,7 +167,7 @@ class CertificateAuthority:
                 ),
                 critical=False,
             )
-            .add_extension(x509.SubjectAlternativeName(_printable(names)), critical=False)
+            .add_extension(x509.SubjectAlternativeName(_subject_alt_names(names)), critical=False)
             .add_extension(
                 x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()),
                 critical=False,
@@ -228,7 +228,7 @@ def _usage(*, signs_certificates: bool) -> x509.KeyUsage:
     )
 
 
-def _printable(names: Iterable[str]) -> list[x509.GeneralName]:
+def _subject_alt_names(names: Iterable[str]) -> list[x509.GeneralName]:
     known = (_general(name) for name in dict.fromkeys(names))
     return [name for name in known if name is not None][:_MAX_NAMES]
 
