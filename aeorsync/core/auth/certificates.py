@@ -229,11 +229,11 @@ def _usage(*, signs_certificates: bool) -> x509.KeyUsage:
 
 
 def _subject_alt_names(names: Iterable[str]) -> list[x509.GeneralName]:
-    known = (_general(name) for name in dict.fromkeys(names))
+    known = (_general_name(name) for name in dict.fromkeys(names))
     return [name for name in known if name is not None][:_MAX_NAMES]
 
 
-def _general(name: str) -> x509.GeneralName | None:
+def _general_name(name: str) -> x509.GeneralName | None:
     """Convert a host name or address to an X.509 name. Return None if that is impossible."""
     try:
         return x509.IPAddress(ipaddress.ip_address(name.partition("%")[0]))
