@@ -145,7 +145,7 @@ class CertificateAuthority:
         key = load_pem_private_key(pem, None)
         if key.public_key() != certificate.public_key():
             raise ValueError("the key is not that of the certificate")
-        return _described(pem, certificate)
+        return _to_node_certificate(pem, certificate)
 
     def _issued(
         self,
@@ -176,7 +176,7 @@ class CertificateAuthority:
         certificate = self._sign(draft)
         private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
         chain = certificate.public_bytes(Encoding.PEM) + self.certificate.encode()
-        return _described(private + chain, certificate)
+        return _to_node_certificate(private + chain, certificate)
 
     def _sign(self, draft: x509.CertificateBuilder) -> x509.Certificate:
         try:
@@ -247,7 +247,7 @@ def _general_name(name: str) -> x509.GeneralName | None:
         return None
 
 
-def _described(pem: bytes, certificate: x509.Certificate) -> NodeCertificate:
+def _to_node_certificate(pem: bytes, certificate: x509.Certificate) -> NodeCertificate:
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     return NodeCertificate(
         pem=pem,
