@@ -86,7 +86,7 @@ class CertificateAuthority:
             ]
         )
         draft = (
-            _draft(self._name, self._name, self._key.public_key(), _FROM, _UNTIL)
+            _certificate_builder(self._name, self._name, self._key.public_key(), _FROM, _UNTIL)
             .serial_number(1)
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
             .add_extension(_usage(signs_certificates=True), critical=True)
@@ -157,7 +157,7 @@ class CertificateAuthority:
         who = x509.NameAttribute(NameOID.COMMON_NAME, f"node {serial.node_id}")
         begins = max(now, _LAUNCH).replace(microsecond=0) - BACKDATED
         draft = (
-            _draft(x509.Name([who]), self._name, key.public_key(), begins, begins + LIFE)
+            _certificate_builder(x509.Name([who]), self._name, key.public_key(), begins, begins + LIFE)
             .serial_number(int(serial))
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(_usage(signs_certificates=False), critical=True)
@@ -196,7 +196,7 @@ def _key(secret: bytes) -> ec.EllipticCurvePrivateKey:
     return ec.derive_private_key(number, ec.SECP256R1())
 
 
-def _draft(
+def _certificate_builder(
     subject: x509.Name,
     issuer: x509.Name,
     key: ec.EllipticCurvePublicKey,
