@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from aeorsync.core.auth.code_exchange import Exchange, Secret
+from aeorsync.core.auth.code_exchange import Exchange, SharedSecret
 from aeorsync.core.auth.codes import Code
 from aeorsync.errors import (
     UNREADABLE,
@@ -83,7 +83,7 @@ async def _redeem(connection: Connection, code: Code, guest: Guest) -> Welcome:
     prefix = f"/invitations/{code.number}"
     ours = await bridge.run(begun)
     hello = await _post(connection, f"{prefix}/hello", HelloRequest(ours.message), HelloReply)
-    secret: Secret = await bridge.run(ours.agree, hello.message)
+    secret: SharedSecret = await bridge.run(ours.agree, hello.message)
     request = TakeRequest(hello.exchange, secret.seal(msgspec.json.encode(guest)))
     plaintext = secret.open(
         (await _post_with_retries(connection, f"{prefix}/take", request)).sealed

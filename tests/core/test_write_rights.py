@@ -8,7 +8,13 @@ import pytest
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import TreePath, join
 from aeorsync.core.policies import Policy, PolicyTable
-from aeorsync.core.write_rights import EVERYTHING, NOTHING, intersect_filters, check_writer_policies, writable_filter
+from aeorsync.core.write_rights import (
+    EVERYTHING,
+    NOTHING,
+    check_writer_policies,
+    intersect_filters,
+    writable_filter,
+)
 from aeorsync.errors import BadRequestError
 
 FOLDERS = [
@@ -42,7 +48,10 @@ def test_two_filters_pass_what_both_pass() -> None:
     filters = {lists: passed(lists) for lists in product(globs, repeat=2)}
     for one, other in product(filters, repeat=2):
         if intersect_filters(one, other) != NOTHING:
-            assert passed(intersect_filters(one, other)) == filters[one] & filters[other], (one, other)
+            assert passed(intersect_filters(one, other)) == filters[one] & filters[other], (
+                one,
+                other,
+            )
 
 
 def table(**said: tuple[int, ...]) -> PolicyTable:

@@ -81,7 +81,11 @@ async def test_after_a_start_the_certificate_is_the_same_unless_it_is_of_another
     before, kept.own = kept.serial, kept.begin()
     await kept.own.renew()
     assert kept.serial == before
-    for other in (CertificateAuthority(SigningKey(b"o" * 32)).certificate.encode(), b"", b"\0garbage"):
+    for other in (
+        CertificateAuthority(SigningKey(b"o" * 32)).certificate.encode(),
+        b"",
+        b"\0garbage",
+    ):
         kept.file.write_bytes(other)
         kept.own = kept.begin()
         await kept.own.renew()

@@ -32,7 +32,8 @@ _ANCESTOR_FLAGS = "rl"
 def require(call: Call, path: TreePath, op: Op, text: str | None = None) -> None:
     """Reject a caller that may not perform an operation on a path.
 
-    ``text`` is the handler's message for a missing path, if it differs from that of `not_found_error`.
+    ``text`` is the handler's message for a missing path, if it differs from that of
+    `not_found_error`.
     """
     require_any(call, path, (op,), text)
 

@@ -16,7 +16,7 @@ from uuid import UUID
 import msgspec
 
 from aeorsync.core.auth.api_keys import KeyRecord
-from aeorsync.core.auth.code_exchange import Exchange, Secret
+from aeorsync.core.auth.code_exchange import Exchange, SharedSecret
 from aeorsync.core.auth.codes import Code, draw_words
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import NotFoundError, StaleError, UnauthorizedError
@@ -65,7 +65,9 @@ class Invitation:
         self.until = until  # when it ends, in monotonic seconds
         self.tries = TRIES  # remaining wrong attempts
         self.guest: Admission | None = None  # who used it; None if nobody did
-        self._secrets: dict[str, Secret] = {}  # of exchanges that nobody has used; oldest first
+        self._secrets: dict[
+            str, SharedSecret
+        ] = {}  # of exchanges that nobody has used; oldest first
         self._wrong: dict[str, int] = {}  # exchanges with another code, and the tries left then
         self._using: tuple[str, asyncio.Task[Admission]] | None = None
         self._repeat_until = 0.0
@@ -85,7 +87,7 @@ class Invitation:
         if not self.is_open(now):
             raise _ended()
 
-        def answered() -> tuple[Secret, bytes]:
+        def answered() -> tuple[SharedSecret, bytes]:
             ours = Exchange(self.code, is_host=True, random=randomness.token_bytes)
             return ours.agree(message), ours.message
 
@@ -96,7 +98,7 @@ class Invitation:
             del self._secrets[next(iter(self._secrets))]
         return name, answer
 
-    def open(self, exchange: str, sealed: bytes, now: float) -> tuple[Secret, bytes]:
+    def open(self, exchange: str, sealed: bytes, now: float) -> tuple[SharedSecret, bytes]:
         """Return the secret of an exchange, and what the other side sealed with it.
 
         Raises:

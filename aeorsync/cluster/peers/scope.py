@@ -40,7 +40,13 @@ from aeorsync.core.auth import access
 from aeorsync.core.auth.access import Access
 from aeorsync.core.globs import Filter
 from aeorsync.core.policies import PolicyTable
-from aeorsync.core.write_rights import EVERYTHING, NOTHING, Filters, intersect_filters, writable_filter
+from aeorsync.core.write_rights import (
+    EVERYTHING,
+    NOTHING,
+    Filters,
+    intersect_filters,
+    writable_filter,
+)
 from aeorsync.storage.records.roles import PLAIN, Role
 from aeorsync.wire.limits import MAX_FILTERS
 

@@ -157,7 +157,9 @@ class CertificateAuthority:
         who = x509.NameAttribute(NameOID.COMMON_NAME, f"node {serial.node_id}")
         begins = max(now, _LAUNCH).replace(microsecond=0) - BACKDATED
         draft = (
-            _certificate_builder(x509.Name([who]), self._name, key.public_key(), begins, begins + LIFE)
+            _certificate_builder(
+                x509.Name([who]), self._name, key.public_key(), begins, begins + LIFE
+            )
             .serial_number(int(serial))
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(_usage(signs_certificates=False), critical=True)

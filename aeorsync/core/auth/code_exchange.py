@@ -24,7 +24,7 @@ _TO_GUEST: Final = "aeorsync 2026 code exchange, to who has the code"
 Randomness = Callable[[int], bytes]
 
 
-class Secret:
+class SharedSecret:
     """The shared secret of an exchange with matching codes: one key for each direction."""
 
     def __init__(self, common: bytes, *, is_host: bool, random: Randomness) -> None:
@@ -64,7 +64,7 @@ class Exchange:
         self._random = random
         self.message: bytes = self._side.start()  # for the other side
 
-    def agree(self, message: bytes) -> Secret:
+    def agree(self, message: bytes) -> SharedSecret:
         """Derive the shared secret from the other side's message."""
         if len(message) != MESSAGE_SIZE:
             raise BadRequestError(f"the message of an exchange has {MESSAGE_SIZE} bytes")
@@ -72,4 +72,4 @@ class Exchange:
             common = self._side.finish(message)
         except Exception as error:  # the library has many kinds, and some are bare `Exception`
             raise BadRequestError("that is no message of an exchange") from error
-        return Secret(common, is_host=self._is_host, random=self._random)
+        return SharedSecret(common, is_host=self._is_host, random=self._random)

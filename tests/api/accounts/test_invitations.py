@@ -13,7 +13,7 @@ import pytest
 from aeorsync.api.accounts import invitations
 from aeorsync.api.state.invitations import LIFE_S, MAX_OPEN, REPEAT_S, TRIES
 from aeorsync.core.auth.api_keys import KeyRule
-from aeorsync.core.auth.code_exchange import Exchange, Secret
+from aeorsync.core.auth.code_exchange import Exchange, SharedSecret
 from aeorsync.core.auth.codes import Code
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.runtime import bridge
@@ -45,7 +45,7 @@ class Guest:
         greeting = {"message": base64.b64encode(ours.message).decode()}
         self.hello = call("POST", f"{self.place}/hello", json=greeting, token="")
         if self.hello.status_code == 200:
-            self.secret: Secret = ours.agree(base64.b64decode(self.hello.json()["message"]))
+            self.secret: SharedSecret = ours.agree(base64.b64decode(self.hello.json()["message"]))
 
     def take(self, said: bytes = b'{"name": "laptop"}') -> httpx.Response:
         sealed = base64.b64encode(self.secret.seal(said)).decode()

@@ -4,14 +4,14 @@ import os
 
 import pytest
 
-from aeorsync.core.auth.code_exchange import MESSAGE_SIZE, Exchange, Secret
+from aeorsync.core.auth.code_exchange import MESSAGE_SIZE, Exchange, SharedSecret
 from aeorsync.core.auth.codes import Code
 from aeorsync.errors import BadRequestError
 
 CODE = Code(7, "river-lamp")
 
 
-def exchanged(ours: Code, theirs: Code) -> tuple[Secret, Secret]:
+def exchanged(ours: Code, theirs: Code) -> tuple[SharedSecret, SharedSecret]:
     host = Exchange(ours, is_host=True, random=os.urandom)
     guest = Exchange(theirs, is_host=False, random=os.urandom)
     messages = guest.message, host.message
