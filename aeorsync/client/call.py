@@ -237,9 +237,9 @@ class Caller:
         self, call: Call, shape: type[T], consistency: Consistency | None = None
     ) -> T:
         """Make a call and decode its response as the given type."""
-        return self._decode(await self._request_bytes(call, consistency), shape)
+        return self._json_as(await self._request_bytes(call, consistency), shape)
 
-    def _decode(self, response: bytes, shape: type[T]) -> T:
+    def _json_as(self, response: bytes, shape: type[T]) -> T:
         try:
             return msgspec.json.decode(response, type=shape)
         except UNREADABLE as error:

@@ -276,7 +276,7 @@ class SyncCalls(Caller):
         The other chunks are durable when the call returns and are retained for a day.
         """
         framed = self._framed_request("/blobs/recipes", HEADER, *map(encode_recipe, recipes))
-        reply = self._decode(await self._send(framed, LONG_TIMEOUT_S), RecipesReply)
+        reply = self._json_as(await self._send(framed, LONG_TIMEOUT_S), RecipesReply)
         return set(map(parse_hash, reply.refused))
 
     async def commit(
@@ -375,7 +375,7 @@ class SyncCalls(Caller):
             is_sent = True
             return await self._read_body(asked, LONG_TIMEOUT_S if along is None else _DAY_S)
 
-        return self._decode(
+        return self._json_as(
             await self._with_retries(attempt, is_repeatable=True), blobs.CommitReply
         )
 
@@ -389,7 +389,7 @@ class SyncCalls(Caller):
             NotFoundError: The server has no record of the commit, because it never arrived or is
                 too old.
         """
-        return self._decode(
+        return self._json_as(
             await self._send(_commit_result_request(op), CALL_TIMEOUT_S), blobs.CommitReply
         )
 
