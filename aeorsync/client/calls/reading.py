@@ -364,9 +364,9 @@ def entry_from_headers(path: str, headers: Mapping[str, str]) -> Entry:
         path=path,
         name=path.rpartition("/")[2],
         entry_type=kind,
-        size=_parse_int(headers.get("x-aeordb-size")),
-        created_at=_parse_int(headers.get("x-aeordb-created")),
-        updated_at=_parse_int(headers.get("x-aeordb-updated")),
+        size=_int_or_zero(headers.get("x-aeordb-size")),
+        created_at=_int_or_zero(headers.get("x-aeordb-created")),
+        updated_at=_int_or_zero(headers.get("x-aeordb-updated")),
         mtime=0 if ns is None else ns // NS_PER_MS,
         content_type=headers.get("content-type") if kind == FILE else None,
         content_hash=headers.get("x-aeorsync-content-hash"),
@@ -389,5 +389,5 @@ def explain_not_found(path: str, error: NotFoundError) -> NotFoundError:
     return explained
 
 
-def _parse_int(text: str | None) -> int:
+def _int_or_zero(text: str | None) -> int:
     return int(text) if text and text.isdecimal() and len(text) < 20 else 0  # noqa: PLR2004
