@@ -150,7 +150,7 @@ def pack(name: bytes, plain: bytes | memoryview) -> Chunk:
     return Chunk(name, Codec.ZSTD, len(plain), small)
 
 
-def unpack(chunk: Chunk) -> bytes:
+def uncompressed_bytes(chunk: Chunk) -> bytes:
     """Return the plain bytes of a chunk from `pack`."""
     return (
         bytes(chunk.stored) if chunk.codec is Codec.RAW else decompress(chunk.stored, chunk.size)

@@ -14,7 +14,7 @@ import msgspec
 from aeorsync.client.calls.changes import diff_pages
 from aeorsync.client.calls.downloading import DownloadCalls
 from aeorsync.client.calls.syncing import SyncCalls
-from aeorsync.client.calls.uploading import unpack
+from aeorsync.client.calls.uploading import uncompressed_bytes
 from aeorsync.client.private.roots import store_of as store_of  # noqa: PLC0414
 from aeorsync.core.hashing import chunk_id, parse_hash, parse_ids
 from aeorsync.core.paths import literal
@@ -334,7 +334,7 @@ async def read_chunks(calls: SyncCalls, ids: Iterable[bytes]) -> dict[bytes, byt
         if missing := sorted(wanted - found.keys()):
             async for chunk in calls.chunks(missing, checked=is_checked):
                 with suppress(CorruptError):
-                    if isinstance(chunk, Chunk) and chunk_id(data := unpack(chunk)) == chunk.id:
+                    if isinstance(chunk, Chunk) and chunk_id(data := uncompressed_bytes(chunk)) == chunk.id:
                         found[chunk.id] = data
     return found
 

@@ -8,7 +8,7 @@ recipes are much smaller than the chunks.
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from aeorsync.client.calls.uploading import unpack
+from aeorsync.client.calls.uploading import uncompressed_bytes
 from aeorsync.core.chunks.delta_bases import find_replaced
 from aeorsync.core.chunks.signature import write_steps
 from aeorsync.folder.chunks import MIN_LOCAL_COPY_SIZE
@@ -92,7 +92,7 @@ def _write(chunks: Iterable[Chunk], bases: Bases, described: Mapping[bytes, byte
     for chunk in chunks:
         known = tuple(base for base in bases.get(chunk.id, ()) if base in described)
         if known:
-            steps = write_steps(unpack(chunk), [described[base] for base in known])
+            steps = write_steps(uncompressed_bytes(chunk), [described[base] for base in known])
             if len(steps) <= len(chunk.stored) // 2:
                 recipes.append(Delta(chunk.id, chunk.size, known, steps))
     return recipes
