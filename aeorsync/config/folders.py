@@ -138,7 +138,7 @@ def load(file: Path) -> tuple[SyncFolder, ...]:
     tables = document.get("sync", [])
     if not isinstance(tables, list) or not all(isinstance(table, dict) for table in tables):
         raise config_error(f"{file}: sync must be written as tables: [[sync]]")
-    folders = [_parse_folder(table, f"{file}: sync {n}") for n, table in enumerate(tables, 1)]
+    folders = [_folder_from_table(table, f"{file}: sync {n}") for n, table in enumerate(tables, 1)]
     _check_no_overlap(folders, file)
     return tuple(folders)
 
@@ -313,7 +313,7 @@ def parse_globs(texts: Sequence[str], origin: str) -> tuple[str, ...]:
     return tuple(texts)
 
 
-def _parse_folder(table: Mapping[str, object], origin: str) -> SyncFolder:
+def _folder_from_table(table: Mapping[str, object], origin: str) -> SyncFolder:
     for key, value in table.items():
         _check(key, value, origin)
     for key in ("local", "remote"):
