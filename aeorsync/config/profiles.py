@@ -140,7 +140,7 @@ class Profiles:
             )
         try:
             records = dict(json.loads(decode_text(body))["profiles"])
-            return {name: _parse_profile(name, one) for name, one in records.items()}
+            return {name: _profile_from_json(name, one) for name, one in records.items()}
         except (BadRequestError, ValueError, TypeError, LookupError, RecursionError) as error:
             # The message does not quote the file, because the wrong part may be a key.
             where = f"line {error.lineno}" if isinstance(error, json.JSONDecodeError) else "this"
@@ -168,7 +168,7 @@ def _write_error(file: Path, error: OSError) -> StartupError:
     return StartupError(text, Exit.FAILED)
 
 
-def _parse_profile(name: str, record: Mapping[str, object]) -> Profile:
+def _profile_from_json(name: str, record: Mapping[str, object]) -> Profile:
     """Return a stored login. Raises `TypeError` if a value has the wrong type."""
     url, key, ca = record["url"], record.get("key"), record.get("cluster_ca")
     if not (isinstance(url, str) and isinstance(key, str | None) and isinstance(ca, str | None)):
