@@ -184,7 +184,7 @@ def load(flags: Mapping[str, str | None], environment: Mapping[str, str] = os.en
     config = stated.get("config", given["config"])
     if config.text:
         given |= _from_file(values.parse_path(config))
-    settings = _check_consistency(_with_login(_parse_settings(given | stated), environment))
+    settings = _check_consistency(_with_login(_build_settings(given | stated), environment))
     if settings.shared is None:
         return settings
     return msgspec.structs.replace(
@@ -313,7 +313,7 @@ def _as_text(setting: Setting, value: object, origin: str) -> RawValue:
     return RawValue(str(value), origin)
 
 
-def _parse_settings(given: Mapping[str, RawValue]) -> Settings:
+def _build_settings(given: Mapping[str, RawValue]) -> Settings:
     auth, identity_file = values.parse_auth(given["auth"])
     return Settings(
         data=values.parse_path(given["data"]),

@@ -334,7 +334,10 @@ async def read_chunks(calls: SyncCalls, ids: Iterable[bytes]) -> dict[bytes, byt
         if missing := sorted(wanted - found.keys()):
             async for chunk in calls.chunks(missing, checked=is_checked):
                 with suppress(CorruptError):
-                    if isinstance(chunk, Chunk) and chunk_id(data := uncompressed_bytes(chunk)) == chunk.id:
+                    if (
+                        isinstance(chunk, Chunk)
+                        and chunk_id(data := uncompressed_bytes(chunk)) == chunk.id
+                    ):
                         found[chunk.id] = data
     return found
 
