@@ -1,1 +1,1 @@
-"""Finds files by their names and contents, with an index that follows the tree."""
+"""Searches files by name and content, using an index that tracks changes to the tree."""

@@ -1,7 +1,7 @@
-"""Opens the file of the index, ``search.sqlite3`` in the data folder.
+"""Opens the search index, ``search.sqlite3`` in the data folder.
 
-Everything in it can be read again from the tree, so a file that is damaged, or of another version,
-is removed and begun anew. One process writes (`search.process`); the node reads.
+The index can be rebuilt from the tree, so a damaged file or a file of another version is deleted
+and recreated. One process writes (`search.process`), and the node reads.
 """
 
 import sqlite3
@@ -16,13 +16,13 @@ import zstandard
 
 FILE_NAME: Final = "search.sqlite3"
 HARD: Final = 1
-"""When a text is due that was not read in a moment: at once, but after all new ones."""
+"""The due time of a text that was too slow to extract: immediately, but after all new texts."""
 _VERSION: Final = 4
-"""Goes up with the schema, and when files are read in another way."""
+"""Incremented when the schema or the text extraction changes."""
 _BUSY_S: Final = 10.0
 _CACHE_KIB: Final = 32 << 10
 _LOG_PAGES: Final = 8 << 10
-"""Pages of 4 KiB after which the log is copied and synced, which writes of the node may feel."""
+"""WAL size in 4 KiB pages that triggers a checkpoint, which can slow the node's writes."""
 _BROKEN: Final = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}
 _SCHEMA: Final = f"""
 BEGIN;
@@ -58,38 +58,38 @@ COMMIT;
 
 
 class State(IntEnum):
-    """What is known of a text."""
+    """The extraction state of a text."""
 
     WAITING = 0
     READ = 1
     FAILED = 2
-    """It cannot be read; ``reason`` says why."""
+    """Extraction failed. ``reason`` holds the cause."""
     LIBRARY = 3
-    """It needs a library that is not installed."""
+    """Extraction needs a library that is not installed."""
 
 
 class Wanted(msgspec.Struct, frozen=True, array_like=True):
-    """A text that has to be read."""
+    """A text that is waiting for extraction."""
 
-    text: int  # its id
-    key: bytes  # key of a path that has it
+    text: int  # row ID in ``texts``
+    key: bytes  # tree key of a path with this content
     hash: bytes  # as in ``texts``
-    due: int  # when it was to be read; 0 for a new one, or `HARD`
+    due: int  # scheduled time: 0 for a new text, or `HARD`
 
 
 class Counts(msgspec.Struct, frozen=True, array_like=True):
-    """How much there is."""
+    """The number of entries and texts in the index."""
 
-    entries: int = 0  # paths whose names can be found
-    texts: int = 0  # files with a text, equal ones counted once
-    waiting: int = 0  # those whose text is not read yet
-    failed: int = 0  # those whose text cannot be read
+    entries: int = 0  # paths that are searchable by name
+    texts: int = 0  # files with text, counting identical files once
+    waiting: int = 0  # texts not yet extracted
+    failed: int = 0  # texts whose extraction failed
 
 
 def open_writer(path: Path) -> sqlite3.Connection:
-    """Open the index to write, and begin it if there is none that can be used.
+    """Open the index for writing, and create it if it is missing or unusable.
 
-    Raises `sqlite3.Error` if the disk refuses.
+    Raises `sqlite3.Error` on a disk error.
     """
     try:
         return _connect(path)
@@ -101,13 +101,13 @@ def open_writer(path: Path) -> sqlite3.Connection:
 
 
 def _connect(path: Path) -> sqlite3.Connection:
-    # Whoever writes does so in turns, perhaps from several threads.
+    # Writes are serialized, but may come from different threads.
     database = sqlite3.connect(
         path, timeout=_BUSY_S, isolation_level=None, check_same_thread=False
     )
     try:
         database.execute("PRAGMA journal_mode=WAL")
-        # Only checkpoints are synced; a power cut may lose the last steps, which are done again.
+        # Only checkpoints are synced. A power failure may lose recent steps, which are redone.
         database.execute("PRAGMA synchronous=NORMAL")
         database.execute(f"PRAGMA wal_autocheckpoint={_LOG_PAGES}")
         database.execute(f"PRAGMA cache_size=-{_CACHE_KIB}")
@@ -129,9 +129,9 @@ def _check_version(database: sqlite3.Connection) -> None:
 
 @contextmanager
 def reading(path: Path) -> Iterator[sqlite3.Connection]:
-    """Open the index to read, as it is now.
+    """Open a read-only snapshot of the index.
 
-    Raises `sqlite3.Error` if there is none, or it cannot be read.
+    Raises `sqlite3.Error` if the index is missing or unreadable.
     """
     with closing(sqlite3.connect(f"{path.absolute().as_uri()}?mode=rw", uri=True)) as database:
         database.execute("PRAGMA query_only=ON")
@@ -140,9 +140,9 @@ def reading(path: Path) -> Iterator[sqlite3.Connection]:
 
 
 def is_broken(error: sqlite3.Error) -> bool:
-    """Whether an error means that the file has to be begun anew."""
+    """Whether an error means that the index must be rebuilt."""
     code = getattr(error, "sqlite_errorcode", None)
-    # Without a code, SQLite could read it, and Python or this module found fault with it.
+    # An error without a code comes from Python or this module, which rejected the data.
     return isinstance(error, sqlite3.OperationalError) if code is None else code & 0xFF in _BROKEN
 
 
@@ -153,13 +153,13 @@ def remove(path: Path) -> None:
 
 
 def size(path: Path) -> int:
-    """Return the bytes that the index takes."""
+    """Return the size of the index in bytes."""
     names = [path, path.with_name(f"{path.name}-wal")]
     return sum(name.stat().st_size for name in names if name.exists())
 
 
 def text_of(head: str | None, rest: bytes | None) -> str:
-    """Return the whole text that a row of ``texts`` has; empty if it was not read."""
+    """Return the full text of a row of ``texts``, or an empty string if not extracted."""
     try:
         return (head or "") + (zstandard.decompress(rest).decode() if rest else "")
     except (zstandard.ZstdError, UnicodeDecodeError) as error:

@@ -1,13 +1,13 @@
-"""Decodes texts, HTML pages and e-mails, whatever program wrote them.
+"""Decodes plain text, HTML pages and email in any common encoding.
 
-For the bytes of a text, the first rule that fits decides:
+The first matching rule determines the encoding:
 
     a byte-order mark               UTF-8, UTF-16 or UTF-32
-    ISO-2022 is stated              that; it looks like ASCII
+    ISO-2022 is declared            ISO-2022, which looks like ASCII
     many NULs, on one side          UTF-16 without a mark
-    many control characters         no text
-    UTF-8, but for a few bytes      UTF-8
-    anything else                   the most likely code page, by charset-normalizer if it is here
+    many control characters         binary, not text
+    UTF-8, except for a few bytes   UTF-8
+    anything else                   the most likely code page, by charset-normalizer if installed
 """
 
 import codecs
@@ -31,32 +31,32 @@ _MARKS: Final = (
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
 _SAMPLE: Final = 64 << 10
-"""Bytes by which a code page is guessed."""
+"""The number of bytes used to detect a code page."""
 _USUAL: Final = "cp1252"
-"""The code page of most old files, where nobody guesses."""
+"""The code page of most old files, used when detection is unavailable."""
 _PAGES: Final = [
     *("cp1252", "cp1250", "cp1251", "cp1253", "cp1254", "cp1255", "cp1256", "cp1257", "cp1258"),
     *("cp437", "cp850", "cp866", "cp874", "koi8_r"),
     *("cp932", "euc_jp", "gb18030", "big5", "euc_kr"),
 ]
-"""Code pages that are guessed."""
+"""Candidate code pages for detection."""
 _STATED: Final = re.compile("utf-16-|cp|iso8859-|koi8-|gb|big5|euc_|shift_|iso2022_|mac-|tis-")
-"""Codecs that a file is believed; Python has others as well, such as base64 and zlib."""
+"""Codecs that a file may declare. Python also has unsuitable codecs, such as base64 and zlib."""
 _MEANT: Final = {"iso8859-1": _USUAL, "gb2312": "gb18030", "shift_jis": "cp932", "euc_kr": "cp949"}
-"""The larger code pages that programs write under these names, and browsers read."""
+"""The superset code pages that programs and browsers actually use for these names."""
 _NOISE: Final = 0.02
-"""Largest part of control characters in a text."""
+"""The maximum fraction of control characters in a text."""
 _WRONG: Final = "\ufffd"
 _DOUBT: Final = 2
-"""In UTF-8, letters beyond ASCII take more bytes; so many more for each wrong one are enough."""
+"""Data counts as UTF-8 if it has more than this many continuation bytes per invalid character."""
 _CONTROLS: Final = bytes(set(range(32)) - set(b"\t\n\v\f\r\x1a\x1b"))
 _HOLE: Final = re.compile(rb"\0{64,}")
-"""What a power cut leaves in a log."""
+"""A run of NULs, as a power failure leaves in a log file."""
 _BEYOND_ASCII: Final = re.compile(rb"[\x80-\xff]")
 
 _CHARSET: Final = re.compile(rb"""<meta[^>]+charset=["']?([\w-]{1,40})""", re.IGNORECASE)
 _HEAD: Final = 4096
-"""Bytes in which a page states its encoding."""
+"""The number of leading bytes searched for a page's encoding declaration."""
 _MARKUP: Final = re.compile(
     r"<!--(?:-?>|.*?(?:--!?>|\Z))"
     r"|<(?P<unseen>script|style)(?![^\s>/])(?:[^<>]*/>|.*?(?:</(?P=unseen)[^>]*>?|\Z))"
@@ -64,23 +64,25 @@ _MARKUP: Final = re.compile(
     r"|<[!?/][^>]*>?",
     re.IGNORECASE | re.DOTALL | re.ASCII,
 )
-"""What is no text. All that begins also matches, be it to the end of the page, so nothing is read
-twice: the time goes with the size, which it does not in the parser of the standard library."""
+"""Matches markup. Every construct that starts also matches, if necessary to the end of the page,
+so no input is scanned twice. The run time is linear, unlike that of the standard library's parser.
+"""
 _INLINE: Final = re.compile(
     "a|abbr|b|bd[io]|cite|code|del|dfn|em|font|i|ins|kbd|mark|q|s|samp|small|span|strong|su[bp]|u"
     "|var|wbr"
 )
-"""Elements that stand within a line, so that a word may go on behind them."""
+"""Inline elements, which do not end a word."""
 
 _HEADERS: Final = ("Subject", "From", "To", "Cc", "Date")
 _LONGEST: Final = 32_000
-"""Characters of a header that are read: its time goes with the square of its length."""
+"""The maximum header length in characters. Parsing time is quadratic in the length."""
 
 
 def decode(data: bytes, stated: str | None = None) -> str | None:
-    """Return a text; None if the bytes are none.
+    """Decode bytes as text, or return None if they are binary.
 
-    ``data`` may end within a character; ``stated`` is the encoding that the file itself names.
+    ``data`` may end in the middle of a character. ``stated`` is the encoding that the file
+    declares.
     """
     for mark, encoding in _MARKS:
         if data.startswith(mark):
@@ -116,7 +118,7 @@ def _utf_16(sample: bytes) -> str | None:
 
 
 def _known(stated: str | None) -> str | None:
-    """Return the codec of an encoding that a file names; None if that is none for texts."""
+    """Return the codec for a declared encoding, or None if it is not a text encoding."""
     try:
         name = None if stated is None else codecs.lookup(stated).name
     except (LookupError, ValueError):
@@ -134,15 +136,15 @@ def _guess(data: bytes) -> str:
     if len(sample) == _SAMPLE:  # half a character would rule out its code page
         sample = sample[: max(map(sample.rfind, b" \n"))]
     found = [match.encoding for match in from_bytes(sample, cp_isolation=_PAGES)]
-    # Western texts are nearly the same in the page of Central Europe.
+    # Western text decodes almost identically in the Central European code page.
     is_western = not found or (found[0] == "cp1250" and _USUAL in found)
     return _USUAL if is_western else found[0]
 
 
 def page_text(data: bytes, stated: str | None = None) -> str | None:
-    """Return the text of a page, without its scripts and styles; None if it is no text.
+    """Return an HTML page's text without scripts and styles, or None if it is binary.
 
-    ``stated`` is its encoding, if something else than the page itself states one.
+    ``stated`` is an encoding declared outside the page, if any.
     """
     if stated is None and (found := _CHARSET.search(data[:_HEAD])):
         stated = found[1].decode("ascii", "replace")
@@ -151,7 +153,7 @@ def page_text(data: bytes, stated: str | None = None) -> str | None:
 
 
 def _texts(source: str) -> Iterator[str]:
-    """Yield the texts between the tags, and line breaks between words that a reader sees apart."""
+    """Yield the text between tags, with line breaks between visually separate words."""
     at = templates = 0
     for found in _MARKUP.finditer(source):
         if at < found.start() and not templates:
@@ -167,7 +169,7 @@ def _texts(source: str) -> Iterator[str]:
 
 
 class _ShortHeaders(Compat32):
-    """Reads the beginning of each header."""
+    """An email policy that truncates long headers."""
 
     def header_source_parse(self, sourcelines: list[str]) -> tuple[str, str]:
         """See `Compat32`."""
@@ -176,7 +178,7 @@ class _ShortHeaders(Compat32):
 
 
 def mail_text(data: bytes) -> Iterator[str]:
-    """Yield what a reader sees of a mail: its head, its texts and the names of attachments."""
+    """Yield the visible text of an email: headers, bodies and attachment names."""
     mail = message_from_bytes(data.removeprefix(codecs.BOM_UTF8), policy=_ShortHeaders())
     for part in mail.walk():
         for name in _HEADERS:
@@ -198,7 +200,7 @@ def _text(part: Message) -> str:
 
 
 def _readable(value: str) -> str:
-    """Return a header whose letters beyond ASCII are encoded as words like ``=?utf-8?Q?...?=``."""
+    """Decode a header that contains encoded words such as ``=?utf-8?Q?...?=``."""
     try:
         pieces = decode_header(value)
     except HeaderParseError:

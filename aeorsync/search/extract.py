@@ -1,4 +1,4 @@
-"""Reads the text of a file, by its kind. Runs in the process of the index (`search.process`)."""
+"""Extracts a file's text according to its type. Runs in the indexer (`search.process`)."""
 
 import re
 from collections.abc import Callable, Iterable, Iterator
@@ -11,21 +11,22 @@ from aeorsync.search.office import COMPOUND, office_text, old_office_text, rich_
 from aeorsync.search.words import plain
 
 MAX_TEXT: Final = 1_000_000
-"""Characters of a file that are read; of a longer one, its beginning is found."""
+"""The maximum number of characters extracted. Only the start of a longer file is searchable."""
 _HEAD: Final = 4096
-"""Bytes that tell the format."""
+"""The number of leading bytes used to detect the format."""
 _BROKEN: Final = "\x02"
-"""Where a word of a PDF goes on in the next line."""
+"""Marks a word in a PDF that continues on the next line."""
 _COLOURS: Final = re.compile("\x1b\\[[0-9;]*[mK]")
-"""Codes for terminals, which stand right before the words of a log."""
+"""Terminal escape codes, which directly precede words in log files."""
 
 
 def read_text(kind: Kind, data: bytes) -> str:
-    """Return the beginning of a file's text, in its usual characters; empty if it has none.
+    """Return the start of a file's text, normalized, or an empty string if it has none.
 
-    Raises `Exception` if the file is damaged or encrypted; each library has its own errors.
+    Raises `Exception` if the file is damaged or encrypted. Each library has its own exception
+    types.
     """
-    # One character may stand for eighteen.
+    # Normalization can expand one character to eighteen.
     return plain(_beginning(_READERS[kind](data)))[:MAX_TEXT]
 
 
@@ -38,7 +39,7 @@ def _page(data: bytes) -> Iterator[str]:
 
 
 def _document(data: bytes) -> Iterator[str]:
-    """Read what is called doc, rtf or ppt by what it is: many programs save others so."""
+    """Read a doc, rtf or ppt file by its content, since such files often hold other formats."""
     if data.startswith(COMPOUND):
         return old_office_text(data)
     if data.startswith(b"PK"):
@@ -67,7 +68,7 @@ def _beginning(parts: Iterable[str]) -> str:
 def _sheets(data: bytes) -> Iterator[str]:
     from python_calamine import CalamineWorkbook  # noqa: PLC0415  # an extra
 
-    if not data.startswith((COMPOUND, b"PK")):  # banks and shops export pages and texts so
+    if not data.startswith((COMPOUND, b"PK")):  # banks and shops export HTML or text as sheets
         yield from _document(data)
         return
     book = CalamineWorkbook.from_filelike(BytesIO(data))
@@ -78,7 +79,7 @@ def _sheets(data: bytes) -> Iterator[str]:
 
 
 def _cell(value: object) -> str:
-    """Return a value as people write it: 12, not 12.0."""
+    """Format a cell value for display: 12, not 12.0."""
     return str(int(value)) if isinstance(value, float) and value.is_integer() else str(value)
 
 

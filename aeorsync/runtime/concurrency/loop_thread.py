@@ -1,11 +1,11 @@
-"""Runs an event loop in a thread of its own, for callers that are not asynchronous.
+"""Runs an event loop in a dedicated thread, for synchronous callers.
 
-The first call starts the thread and `close` ends it. A program that forgets `close` can still end.
-A forked process does not have the thread, and its parent still uses the connections. So a portal
-refuses calls in a forked process, which has to make a new one.
+The first call starts the thread and `close` stops it. A program that never calls `close` can still
+exit. A forked process does not inherit the thread, and its parent still uses the connections. A
+portal therefore rejects calls in a forked process, which must create a new portal.
 
-anyio's blocking portal does not fit: a call goes on after its caller was interrupted, a program
-that forgets to close the portal never ends, and each call takes more than twice as long.
+anyio's blocking portal is unsuitable: a call continues after its caller is interrupted, a program
+that forgets to close the portal never exits, and each call takes more than twice as long.
 """
 
 import asyncio
@@ -21,11 +21,12 @@ Calls = SimpleQueue[Callable[[], object] | None]
 """Functions that a coroutine asks the waiting thread to call; None ends the queue."""
 
 _left: Final[list[object]] = []
-"""Objects of the parent process, kept here for ever: cleaning them up would close its loop."""
+"""Objects inherited from the parent process. They are never released, because finalizing them
+would close the parent's loop."""
 
 
 class Portal:
-    """Runs coroutines for other threads; safe from any thread except its own."""
+    """Runs coroutines for other threads. Callable from any thread except its own."""
 
     def __init__(self) -> None:
         self._process = os.getpid()
@@ -35,11 +36,11 @@ class Portal:
 
     @property
     def is_elsewhere(self) -> bool:
-        """Whether it belongs to the parent process, from which this one was forked."""
+        """Whether the portal was inherited from the parent process through a fork."""
         return self._process != os.getpid()
 
     def leave(self, *others: object) -> None:
-        """Keep this portal, and the objects that use it, from ever being cleaned up here."""
+        """Prevent this portal and the objects that use it from being finalized in this process."""
         _left.extend((self, *others))
 
     def run(self, work: Coroutine[Any, Any, T], calls: Calls | None = None) -> T:
@@ -73,16 +74,16 @@ class Portal:
     def end(
         self, closing: Callable[[], Coroutine[Any, Any, None]], *users: object, waits: bool = True
     ) -> None:
-        """Close something that a coroutine of this portal opened, unless it went with its loop.
+        """Close a resource that this portal opened, unless its loop is already closed.
 
-        ``closing`` has to be harmless when repeated. In a forked process nothing may be closed, so
-        ``users`` are kept for ever there. ``waits`` is False where the caller may be any thread at
-        any moment, such as one that collects garbage.
+        ``closing`` must be idempotent. A forked process must not close anything, so it retains
+        ``users`` forever. Pass ``waits=False`` if the call can come from any thread at any time,
+        such as during garbage collection.
         """
         if self.is_elsewhere:
             self.leave(*users)
             return
-        loop = self._loop  # without the lock, which this very thread may hold
+        loop = self._loop  # read without the lock, which this thread may already hold
         if loop is None or loop.is_closed():
             return
         if waits and threading.current_thread() is not self._thread:
@@ -91,11 +92,11 @@ class Portal:
         work = closing()
         try:
             asyncio.run_coroutine_threadsafe(work, loop)
-        except RuntimeError:  # closed just now
+        except RuntimeError:  # the loop has just closed
             work.close()
 
     def close(self) -> None:
-        """Cancel all running coroutines and end the thread; harmless when repeated."""
+        """Cancel all running coroutines and stop the thread. Idempotent."""
         with self._lock:
             loop, thread = self._loop, self._thread
             self._loop = self._thread = None

@@ -1,11 +1,12 @@
-"""Runs background loops, and starts a loop again after it fails.
+"""Runs background loops, and restarts a loop after it fails.
 
     async with Supervisor() as supervisor:
         supervisor.start("gc", collect_for_ever)
-        ...                                       # leaving cancels all of them and waits
+        ...                                       # exiting cancels all loops and waits
 
-A loop is an async function that runs for ever. When it returns, it has ended. When it raises, the
-supervisor logs the error and calls it again, after a pause that grows with each failure in a row.
+A loop is a long-running async function. A loop that returns is finished. If a loop raises, the
+supervisor logs the error and restarts the loop after a delay that grows with each consecutive
+failure.
 """
 
 import asyncio
@@ -25,10 +26,10 @@ _log = get_logger(__name__)
 
 
 class Supervisor:
-    """Owns named background loops; made and used in one event loop.
+    """Owns named background loops. Create and use it in one event loop.
 
-    Pauses grow from ``base`` to ``cap`` seconds; a loop that ran longer than that starts counting
-    again.
+    Restart delays grow from ``base`` to ``cap`` seconds. A loop that ran for longer than ``cap``
+    resets its failure count.
     """
 
     def __init__(
@@ -97,7 +98,7 @@ class Supervisor:
 
 
 async def _outcome(loop: Callable[[], Awaitable[None]]) -> BaseException | None:
-    """Return how ``loop`` failed; None if it returned."""
+    """Run ``loop`` and return its exception, or None if it returned normally."""
     try:
         await loop()
     except asyncio.CancelledError as error:
@@ -105,6 +106,6 @@ async def _outcome(loop: Callable[[], Awaitable[None]]) -> BaseException | None:
         if task is None or task.cancelling():
             raise
         return error  # something it waited for was cancelled, not the loop itself
-    except Exception as error:  # noqa: BLE001  # whatever it was, the loop must go on
+    except Exception as error:  # noqa: BLE001  # restart the loop after any error
         return error
     return None

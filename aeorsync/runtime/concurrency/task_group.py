@@ -1,8 +1,8 @@
-"""Runs several coroutines at the same time and ends them together.
+"""Runs several coroutines concurrently and stops them together.
 
-Before Python 3.13, ``asyncio.TaskGroup`` loses a cancellation that comes while it is failing, and
-leaves its caller marked as cancelled after a failure. So a link that is stopped just as its peer
-fails would never stop.
+Before Python 3.13, ``asyncio.TaskGroup`` loses a cancellation that arrives while the group is
+failing, and leaves its caller marked as cancelled after a failure. A peer connection that is
+stopped just as its peer fails would then never stop.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ async def task_group(*work: Coroutine[Any, Any, None]) -> None:
     tasks = [asyncio.create_task(one) for one in work]
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
-        # One failure is enough: others follow from it, or will come up again.
+        # One failure is enough: the others are consequences of it, or will recur.
         failure = next((f for task in tasks if task.done() and (f := task.exception())), None)
     finally:
         await end(tasks)
@@ -29,10 +29,10 @@ async def task_group(*work: Coroutine[Any, Any, None]) -> None:
 
 
 async def prepared(items: AsyncGenerator[T, None]) -> AsyncGenerator[T, None]:
-    """Yield the items of ``items``, and make the next one while the caller uses the current one.
+    """Yield from ``items``, prefetching the next item while the caller uses the current one.
 
-    The caller has to close this generator, which closes ``items``. An error while making an item
-    is raised when it is that item's turn, so the items before it are still yielded.
+    The caller must close this generator, which closes ``items``. An error in producing an item is
+    raised at that item's position, so earlier items are still yielded.
     """
 
     async def following() -> tuple[T, ...]:
@@ -65,6 +65,6 @@ async def end(tasks: Collection[asyncio.Task[Any]]) -> None:
             cancelled = error
     for task in tasks:
         if not task.cancelled():
-            task.exception()  # seen: the event loop need not complain about it
+            task.exception()  # mark as retrieved, so that asyncio does not log it
     if cancelled is not None:
         raise cancelled

@@ -1,14 +1,15 @@
 """Runs blocking work in threads.
 
-    a single call      `WorkerPool.submit`    runs in one of a pool of threads
-    a queue            `WorkerPool.attend`    is served by a thread of its own
+    a single call      `WorkerPool.submit`    runs in a pool thread
+    a queue            `WorkerPool.attend`    is served by a dedicated thread
 
-In the pool so many threads work, however many wait. Threads mostly wait for the disk, for moments.
-A server elsewhere may keep them waiting for long, and all others would stand still with them. So
-a thread that asks one says so (`waiting`), and another takes its place meanwhile. When it comes
-back there is one too many, which ends after its call.
+The pool limits the number of working threads, not counting threads that wait for a remote server.
+Disk waits are short, but a remote server may block threads for a long time and stall all other
+work. A thread that calls a remote server therefore declares it (`waiting`), and another thread
+replaces it meanwhile. When the thread resumes, the pool has a surplus thread, which exits after
+its current call.
 
-A simulation replaces the worker pool by one that does everything in a single thread, in an order
+A simulation replaces the worker pool with one that runs everything in a single thread, in an order
 that the simulation chooses.
 """
 
@@ -28,7 +29,7 @@ MAX_WORKING: Final = 16
 """Threads hash and compress without the interpreter lock; more would only compete for it."""
 
 _MAX_THREADS: Final = 128
-"""Beyond it, nobody takes the place of those who wait."""
+"""The limit on all threads. Beyond it, waiting threads are not replaced."""
 _LOOK_S: Final = 0.02
 
 
@@ -85,7 +86,7 @@ class _Thread:
 
 
 class Workers:
-    """The pool. Safe from any thread; its threads begin when they are needed."""
+    """A thread-safe pool that starts its threads on demand."""
 
     def __init__(self, name: str) -> None:
         self._name = name
@@ -93,7 +94,7 @@ class Workers:
         self._calls: deque[tuple[Future[Any], Callable[[], Any]]] = deque()
         self._threads = self._idle = self._waiting = 0
         self._process = os.getpid()
-        self._pause = threading.Event()  # never set: waiting for it is a pause
+        self._pause = threading.Event()  # never set, so waiting on it is a sleep
         atexit.register(self._finish)
 
     def submit(self, call: Callable[[], T]) -> Future[T]:
@@ -105,13 +106,13 @@ class Workers:
         return future
 
     def _call_one(self) -> None:
-        """Have somebody look after the newest call, if there may be one more."""
+        """Wake or start a thread for the newest call, if the limits allow."""
         if self._idle >= len(self._calls):
             self._changed.notify()
         elif self._threads - self._waiting < MAX_WORKING and self._threads < _MAX_THREADS:
             try:
                 threading.Thread(target=self._work, name=self._name, daemon=True).start()
-            except RuntimeError:  # the system allows no more; those that there are do the work
+            except RuntimeError:  # system thread limit reached: existing threads do the work
                 if not self._threads:
                     self._calls.clear()
                     raise
@@ -133,7 +134,7 @@ class Workers:
             del taken, future, call  # or an idle thread would keep them in memory
 
     def _take(self) -> tuple[Future[Any], Callable[[], Any]] | None:
-        """Return the next call; None if this thread is one too many."""
+        """Return the next call, or None if this thread is surplus and should exit."""
         with self._changed:
             while True:
                 if self._threads - self._waiting > MAX_WORKING:
@@ -147,19 +148,19 @@ class Workers:
                 self._idle -= 1
 
     def leave(self) -> None:
-        """Count the current thread among those who wait."""
+        """Count the current thread as waiting for a remote server."""
         with self._changed:
             self._waiting += 1
             if self._calls:
                 self._call_one()
 
     def come_back(self) -> None:
-        """Count it among those who work."""
+        """Count the current thread as working again."""
         with self._changed:
             self._waiting -= 1
 
     def _finish(self) -> None:
-        """At the end of the process, wait for all calls but those that wait themselves."""
+        """At process exit, wait for all calls except those blocked on a remote server."""
         if os.getpid() != self._process:
             return
         while self._calls or self._idle + self._waiting < self._threads:
@@ -222,7 +223,7 @@ _own: Final = _Own()
 
 @contextmanager
 def waiting() -> Iterator[None]:
-    """Say that this thread waits for a server elsewhere, which may take long."""
+    """Mark this thread as waiting for a remote server, which may take a long time."""
     pool = _own.pool
     if pool is None:
         yield

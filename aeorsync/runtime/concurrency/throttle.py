@@ -1,11 +1,11 @@
-"""Limits how many bytes a link fetches and sends per second, with a token bucket.
+"""Limits the transfer rate of a peer connection with a token bucket.
 
-`Bucket` computes the waiting times without doing any I/O. `Throttle` waits.
+`Bucket` computes delays without any I/O. `Throttle` sleeps for those delays.
 
-Bytes are paid for after they have passed. A piece is taken whole, even if it is larger than the
-bucket; the bucket goes into debt, and the next piece waits until the debt is gone. So the order of
-the waiting tasks does not matter. Between two moments without debt, at most one full bucket and
-the rate times the seconds between them have passed.
+Bytes are charged after they are transferred. A block is charged in full even if it exceeds the
+bucket's capacity. The bucket then goes into debt, and the next block waits until the debt is
+repaid, so the order of waiting tasks does not matter. Between two debt-free moments, the amount
+transferred is at most one full bucket plus the rate times the elapsed seconds.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ class Throttle:
     """
 
     def __init__(self, rate: int = 0) -> None:
-        """Let ``rate`` bytes pass a second; 0 for no limit."""
+        """Allow ``rate`` bytes per second. 0 means unlimited."""
         self._bucket = Bucket(rate, 0.0)
 
     def change(self, rate: int) -> None:
@@ -47,14 +47,14 @@ def _now() -> float:
 
 
 BURST_S = 0.25
-"""Size of the bucket, as the seconds in which that much passes at the rate."""
+"""The bucket's capacity, in seconds of transfer at the configured rate."""
 
 
 class Bucket:
-    """Computes how long to wait so that amounts pass at a limited rate.
+    """A token bucket that computes the delays needed to enforce a rate.
 
-    ``rate`` is the most per second on average; 0 for no limit. ``now`` is in seconds, always by
-    the same clock, which never goes back.
+    ``rate`` is the maximum average amount per second, or 0 for unlimited. ``now`` is in seconds
+    and must always come from the same monotonic clock.
     """
 
     def __init__(self, rate: float, now: float) -> None:

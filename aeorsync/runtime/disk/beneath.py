@@ -1,4 +1,4 @@
-"""Opens a folder far below an open one by a single system call, Linux' ``openat2``."""
+"""Opens a nested directory with a single system call, Linux's ``openat2``."""
 
 import ctypes
 import os
@@ -16,9 +16,9 @@ _syscall: Final = ctypes.CDLL(None).syscall if sys.platform == "linux" else None
 
 
 def open_folder(top: int, path: str) -> int | None:
-    """Open a folder through no symlink and no mount point; the caller closes it.
+    """Open a directory without crossing symlinks or mount points. The caller closes it.
 
-    None says nothing about the path: the system may not have the call, or may forbid it.
+    None does not imply that the path is invalid: the system call may be unavailable or forbidden.
     """
     if _syscall is None or "\0" in path:
         return None

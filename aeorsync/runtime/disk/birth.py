@@ -1,7 +1,7 @@
-"""Reads when a file or directory was created, by Linux' ``statx``.
+"""Reads the creation time of a file or directory with Linux's ``statx``.
 
-File systems reuse inode numbers at once. The birth time tells a new entry from the old one with
-that number, and survives a rename.
+File systems reuse inode numbers immediately. The birth time distinguishes a new entry from an old
+entry with the same number, and survives a rename.
 """
 
 import ctypes

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from ctypes import _NamedFuncPointer
 
 _NO_SYNC: Final = {errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP}
-"""What a disk answers that has no sync for folders; one that failed says EIO."""
+"""Errors that mean the file system cannot sync directories. A real failure is EIO."""
 _START_WRITING: Final = 2
 """SYNC_FILE_RANGE_WRITE of Linux."""
 _SYNCFS_TELLS: Final = (5, 8)
@@ -53,10 +53,10 @@ def start_writing(descriptor: int, start: int, size: int) -> None:
 
 
 def sync_folder(path: Path) -> None:
-    """Make the names in a folder durable: files created, renamed or removed there.
+    """Make a directory's entries durable: files created, renamed or removed there.
 
-    Some disks cannot do that (shared folders of VirtualBox, some network disks): names are as
-    durable there as the disk makes them by itself.
+    Some file systems cannot sync directories (VirtualBox shared folders, some network mounts).
+    Durability there depends on the file system alone.
     """
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
@@ -89,10 +89,10 @@ def sync_handle(folder: int) -> None:
 def sync_system(descriptor: int) -> None:
     """Make all changes durable on the file system that holds an open file or folder.
 
-    For many small files this is much faster than `sync_file` for each. It guarantees nothing
-    on file systems for which `mounts.honors_syncfs` is false.
+    For many small files this is much faster than calling `sync_file` on each. It guarantees
+    nothing on file systems for which `mounts.honors_syncfs` is false.
 
-    Raises `OSError` if the disk failed. Reported only where `sync_system_tells` is true.
+    Raises `OSError` on a write error, but only if `syncfs_reports_errors` is true.
     """
     if _syncfs(descriptor):
         number = ctypes.get_errno()

@@ -1,7 +1,7 @@
-"""Tells whether an encrypted folder is locked (fscrypt, as used by ext4, F2FS and systemd-homed).
+"""Detects locked encrypted folders (fscrypt, as used by ext4, F2FS and systemd-homed).
 
-A locked folder can be listed, but its names are scrambled, and the real ones are not found: who
-does not know takes everything in it for deleted.
+A locked folder can be listed, but its names are encrypted and the real names are not found.
+Without this check, all of its files would appear to be deleted.
 """
 
 import errno
@@ -16,14 +16,14 @@ _KEY_STATUS: Final = 0xC080661A
 """``FS_IOC_GET_ENCRYPTION_KEY_STATUS``: kind and name of a key; its status is at `_STATUS_AT`."""
 _SIZE: Final = 24
 _SECOND: Final = 2
-"""Version of policies that name their key by an identifier, and the kind of such a name."""
+"""The policy version that refers to its key by identifier, and also that key specifier type."""
 _IDENTIFIER: Final = slice(16, 32)
 _STATUS_AT: Final = 64
 _ABSENT, _PRESENT = 1, 2
 
 
 def is_locked(folder: int) -> bool:
-    """Whether the names in an open folder are scrambled, since its key is not there."""
+    """Whether the names in an open folder are encrypted because its key is not loaded."""
     policy = bytearray(struct.pack("Q", _SIZE) + bytes(_SIZE))
     try:
         fcntl.ioctl(folder, _POLICY, policy)
@@ -43,7 +43,7 @@ def _status(folder: int, policy: bytearray) -> int:
 
 
 def _needs_key(folder: int) -> bool:
-    """Whether a file without a name cannot be created for want of the key."""
+    """Whether creating an unnamed temporary file fails because the key is missing."""
     try:
         os.close(os.open(".", os.O_TMPFILE | os.O_WRONLY | os.O_CLOEXEC, dir_fd=folder))
     except OSError as error:

@@ -1,13 +1,13 @@
-"""Finds out whether another program has a file open for writing, by requesting a Linux lease.
+"""Detects whether another program has a file open for writing, using a Linux lease.
 
-The lease is returned at once. What the answer of the kernel means:
+The lease is released immediately. The kernel's result means:
 
-    answer             on a disk of this machine         on NFS, SMB
-    ------             -------------------------         -----------
+    result             on a local disk                   on NFS, SMB
+    ------             ---------------                   -----------
     granted            no program writes                 no program writes
     refused (EAGAIN)   a program has it open for         the same, or the server grants no leases
-                       writing                           (delegations, oplocks): then the programs
-                                                         of this user are searched for the file
+                       writing                           (delegations, oplocks): then this user's
+                                                         processes are searched for the file
     anything else      unknown                           unknown
 """
 
@@ -38,12 +38,12 @@ def is_open_for_writing(handle: int) -> bool:
 
 
 def date_next_write(handle: int) -> None:
-    """See to it that whoever writes to a file from now on changes its dates.
+    """Ensure that the next write to a file updates its timestamps.
 
-    A program that has mapped a file dates it by its first write to a page, and not by later ones,
-    until that page was written to the disk.
+    A write through a memory mapping updates the timestamps only when it first dirties a page.
+    Later writes do not, until that page has been written to disk.
 
-    ``handle`` has to be open for reading only.
+    ``handle`` must be open read-only.
     """
     if _is_refused(handle):
         with suppress(OSError):
@@ -79,7 +79,7 @@ def _is_written_here(handle: int) -> bool:
 def _numbers(folder: str) -> list[str]:
     with suppress(OSError), os.scandir(folder) as entries:
         return [entry.name for entry in entries if entry.name.isdecimal()]
-    return []  # it has ended, or is another user's
+    return []  # the process has exited or belongs to another user
 
 
 def _writes(process: str, number: str) -> bool:

@@ -1,4 +1,4 @@
-"""Finds what is mounted where: the file system an open file is on, and what its type supports."""
+"""Identifies the file system of an open file, and the capabilities of its type."""
 
 import os
 import re
@@ -46,11 +46,11 @@ def kind(handle: int) -> str:
 
 
 def number(handle: int) -> str:
-    """Return which mount an open file was reached through; empty where the system does not say.
+    """Return the mount ID of an open file, or an empty string if it is unavailable.
 
-    A bind mount has another number than the rest of its file system.
+    A bind mount has a different ID from the rest of its file system.
     """
-    # Asked whenever something is written, so it takes no detours.
+    # This runs on every write, so it uses low-level calls.
     with suppress(OSError, IndexError):
         facts = os.open(f"/proc/self/fdinfo/{handle}", os.O_RDONLY | os.O_CLOEXEC)
         try:
@@ -62,9 +62,9 @@ def number(handle: int) -> str:
 
 
 def place_on_disk(folder: str) -> tuple[str, str] | None:
-    """Return the device a folder is on, and its path there; None when there is no such folder.
+    """Return a folder's device and its path on that device, or None if it does not exist.
 
-    So a folder has one place, whatever symlinks and bind mounts lead to it.
+    The result is the same whichever symlinks and bind mounts lead to the folder.
     """
     try:
         handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
@@ -104,12 +104,12 @@ def _unescape(found: re.Match[bytes]) -> bytes:
 
 
 def is_linux(kind: str) -> bool:
-    """Whether it is a Linux file system: it keeps attributes, and inode numbers of files last."""
+    """Whether the type is Linux-native, with extended attributes and stable inode numbers."""
     return kind in _LINUX or kind in _MEMORY
 
 
 def is_numbered(kind: str) -> bool:
-    """Whether the id of the file system lasts; some report the number of their device instead."""
+    """Whether the file system ID is stable. Some types report the device number instead."""
     return kind in _LINUX and kind not in _ID_FROM_DEVICE
 
 
@@ -122,7 +122,7 @@ def honors_syncfs(kind: str) -> bool:
 
 
 def is_plain(kind: str) -> bool:
-    """Whether it comes from another operating system; most of these do not keep permissions."""
+    """Whether the type comes from another operating system. Most do not store permissions."""
     return kind in _OTHER_DISKS or kind in _SMB
 
 

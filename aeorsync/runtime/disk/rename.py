@@ -36,7 +36,7 @@ class NoExchangeError(OSError):
 _renameat2: Callable[..., int] | None = getattr(
     ctypes.CDLL(None, use_errno=True), "renameat2", None
 )
-"""Takes only ints and bytes, which ctypes passes rightly without being told."""
+"""Takes only ints and bytes, which ctypes passes correctly without ``argtypes``."""
 
 
 def rename_new(folder: int, name: str, to_folder: int, to_name: str) -> int:
