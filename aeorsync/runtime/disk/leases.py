@@ -83,8 +83,8 @@ def _numbers(folder: str) -> list[str]:
 
 
 def _writes(process: str, number: str) -> bool:
-    facts = Path(f"{_PROCESSES}/{process}/fdinfo/{number}").read_text(encoding="ascii")
+    fdinfo = Path(f"{_PROCESSES}/{process}/fdinfo/{number}").read_text(encoding="ascii")
     flags = next(
-        (line.split()[1] for line in facts.splitlines() if line.startswith("flags:")), "0"
+        (line.split()[1] for line in fdinfo.splitlines() if line.startswith("flags:")), "0"
     )
     return int(flags, 8) & os.O_ACCMODE != os.O_RDONLY
