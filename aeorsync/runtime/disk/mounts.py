@@ -52,11 +52,11 @@ def number(handle: int) -> str:
     """
     # This runs on every write, so it uses low-level calls.
     with suppress(OSError, IndexError):
-        facts = os.open(f"/proc/self/fdinfo/{handle}", os.O_RDONLY | os.O_CLOEXEC)
+        fdinfo = os.open(f"/proc/self/fdinfo/{handle}", os.O_RDONLY | os.O_CLOEXEC)
         try:
-            found = os.read(facts, 256).split(b"mnt_id:", 1)[1]
+            found = os.read(fdinfo, 256).split(b"mnt_id:", 1)[1]
         finally:
-            os.close(facts)
+            os.close(fdinfo)
         return found.split(None, 1)[0].decode()
     return ""
 
