@@ -58,7 +58,7 @@ class Supervisor:
         if name in self._tasks:
             message = f"{name} is running"
             raise ValueError(message)
-        task = asyncio.create_task(self._keep(name, loop), name=name)
+        task = asyncio.create_task(self._run_with_restarts(name, loop), name=name)
         self._tasks[name] = task
         self._stopped.discard(name)
         task.add_done_callback(lambda _: self._tasks.pop(name, None))
@@ -80,7 +80,7 @@ class Supervisor:
         if tasks:
             await asyncio.wait(tasks)
 
-    async def _keep(self, name: str, loop: Callable[[], Awaitable[None]]) -> None:
+    async def _run_with_restarts(self, name: str, loop: Callable[[], Awaitable[None]]) -> None:
         clock = asyncio.get_running_loop().time
         failures = 0
         while True:
