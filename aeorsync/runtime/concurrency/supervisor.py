@@ -48,7 +48,7 @@ class Supervisor:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        await self._end(list(self._tasks.values()))
+        await self._cancel_and_wait(list(self._tasks.values()))
 
     def start(self, name: str, loop: Callable[[], Awaitable[None]]) -> None:
         """Call ``loop`` in the background.
@@ -66,14 +66,14 @@ class Supervisor:
     async def stop(self, name: str) -> None:
         """Cancel a loop and wait until it has ended; does nothing if no loop has this name."""
         if task := self._tasks.get(name):
-            await self._end([task])
+            await self._cancel_and_wait([task])
 
     @property
     def names(self) -> list[str]:
         """Names of the loops that have not ended, in the order they were started."""
         return list(self._tasks)
 
-    async def _end(self, tasks: list[asyncio.Task[None]]) -> None:
+    async def _cancel_and_wait(self, tasks: list[asyncio.Task[None]]) -> None:
         for task in tasks:
             self._stopped.add(task.get_name())
             task.cancel()
