@@ -102,10 +102,10 @@ class Workers:
         future: Future[T] = Future()
         with self._changed:
             self._calls.append((future, call))
-            self._call_one()
+            self._dispatch()
         return future
 
-    def _call_one(self) -> None:
+    def _dispatch(self) -> None:
         """Wake or start a thread for the newest call, if the limits allow."""
         if self._idle >= len(self._calls):
             self._changed.notify()
@@ -152,7 +152,7 @@ class Workers:
         with self._changed:
             self._waiting += 1
             if self._calls:
-                self._call_one()
+                self._dispatch()
 
     def come_back(self) -> None:
         """Count the current thread as working again."""
