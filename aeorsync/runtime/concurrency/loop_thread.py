@@ -20,7 +20,7 @@ T = TypeVar("T")
 Calls = SimpleQueue[Callable[[], object] | None]
 """Functions that a coroutine asks the waiting thread to call; None ends the queue."""
 
-_left: Final[list[object]] = []
+_inherited_objects: Final[list[object]] = []
 """Objects inherited from the parent process. They are never released, because finalizing them
 would close the parent's loop."""
 
@@ -41,7 +41,7 @@ class Portal:
 
     def leave(self, *others: object) -> None:
         """Prevent this portal and the objects that use it from being finalized in this process."""
-        _left.extend((self, *others))
+        _inherited_objects.extend((self, *others))
 
     def run(self, work: Coroutine[Any, Any, T], calls: Calls | None = None) -> T:
         """Run a coroutine and return its result.
