@@ -60,7 +60,7 @@ class Portal:
                 if self.is_elsewhere
                 else "a call cannot be made from inside of another one"
             )
-        under_way = _UnderWay(work, self._running())
+        under_way = _PendingCall(work, self._running())
         try:
             if calls is not None:
                 under_way.result.add_done_callback(lambda _: calls.put(None))
@@ -118,7 +118,7 @@ class Portal:
             return self._loop
 
 
-class _UnderWay(Generic[T]):
+class _PendingCall(Generic[T]):
     """A coroutine that another thread waits for."""
 
     def __init__(self, work: Coroutine[Any, Any, T], loop: asyncio.AbstractEventLoop) -> None:
