@@ -26,7 +26,7 @@ from aeorsync.core.hashing import hasher
 from aeorsync.core.private.keys import FolderKey, piece_size
 from aeorsync.errors import BadRequestError, ForgedError
 from aeorsync.runtime import bridge
-from aeorsync.runtime.concurrency.task_group import prepared
+from aeorsync.runtime.concurrency.task_group import prefetch
 
 BATCH: Final = 32
 """Pieces that are fetched at a time, about 4 MiB."""
@@ -136,7 +136,7 @@ class PrivateDownload(Download):
         """Yield the decrypted content, starting at an offset."""
         number = await self._piece_index_before(at)
         offset = self._starts[number]
-        async with aclosing(prepared(self._fetch_batches(number))) as batches:
+        async with aclosing(prefetch(self._fetch_batches(number))) as batches:
             async for batch in batches:
                 parts = []
                 for part in await bridge.run(self._decrypt, batch):

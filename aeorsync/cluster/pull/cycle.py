@@ -36,7 +36,7 @@ from aeorsync.core.write_rights import Filters
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.remote.peer import DiffPage, PeerClient
 from aeorsync.runtime import bridge
-from aeorsync.runtime.concurrency.task_group import prepared
+from aeorsync.runtime.concurrency.task_group import prefetch
 from aeorsync.storage.repository import Applied, Repository
 from aeorsync.wire.brief import Mark, mark
 from aeorsync.wire.peers import CycleTold
@@ -167,8 +167,8 @@ async def run_cycle(
         cursor = await recorded_cursor(context)
     report = before
     # While one page is applied, the files of the next are fetched, and the peer reads a third.
-    pages = prepared(_pages(context, cursor))
-    async with aclosing(prepared(_completed(context, pages))) as taken:
+    pages = prefetch(_pages(context, cursor))
+    async with aclosing(prefetch(_completed(context, pages))) as taken:
         async for page, plan, complete in taken:
             applied = await apply(context, complete.new_entries)
             report = report.with_page(complete, applied, plan.entries_sent)

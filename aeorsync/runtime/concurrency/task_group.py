@@ -28,7 +28,7 @@ async def task_group(*work: Coroutine[Any, Any, None]) -> None:
         raise failure
 
 
-async def prepared(items: AsyncGenerator[T, None]) -> AsyncGenerator[T, None]:
+async def prefetch(items: AsyncGenerator[T, None]) -> AsyncGenerator[T, None]:
     """Yield from ``items``, prefetching the next item while the caller uses the current one.
 
     The caller must close this generator, which closes ``items``. An error in producing an item is

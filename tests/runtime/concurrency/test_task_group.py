@@ -7,7 +7,7 @@ from contextlib import aclosing
 import pytest
 
 from aeorsync.errors import UnavailableError
-from aeorsync.runtime.concurrency.task_group import prepared, task_group
+from aeorsync.runtime.concurrency.task_group import prefetch, task_group
 from tests.support.loops import run
 
 
@@ -64,7 +64,7 @@ async def test_the_next_one_is_made_while_one_is_used_and_no_more_than_that() ->
             yield number
 
     used = []
-    async with aclosing(prepared(items())) as numbers:
+    async with aclosing(prefetch(items())) as numbers:
         async for number in numbers:
             for _ in range(9):
                 await asyncio.sleep(0)
@@ -81,7 +81,7 @@ async def test_what_cannot_be_made_is_told_after_those_before_it_were_used() -> 
     used = []
 
     async def use() -> None:
-        async for number in prepared(items()):
+        async for number in prefetch(items()):
             await asyncio.sleep(0.001)
             used.append(number)
 
@@ -101,7 +101,7 @@ async def test_who_stops_half_way_ends_what_is_being_made() -> None:
         finally:
             ended.append("items")
 
-    async with aclosing(prepared(items())) as numbers:
+    async with aclosing(prefetch(items())) as numbers:
         async for _ in numbers:
             await asyncio.sleep(0)
             break
