@@ -30,7 +30,7 @@ MAX_WORKING: Final = 16
 
 _MAX_THREADS: Final = 128
 """The limit on all threads. Beyond it, waiting threads are not replaced."""
-_LOOK_S: Final = 0.02
+_POLL_INTERVAL_S: Final = 0.02
 
 
 class QueueWorker(Protocol):
@@ -164,7 +164,7 @@ class Workers:
         if os.getpid() != self._process:
             return
         while self._calls or self._idle + self._waiting < self._threads:
-            self._pause.wait(_LOOK_S)
+            self._pause.wait(_POLL_INTERVAL_S)
 
 
 class Threads:
