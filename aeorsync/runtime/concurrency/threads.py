@@ -189,13 +189,13 @@ class Threads:
 _workers: WorkerPool = Threads()
 
 
-def _begin_anew() -> None:
+def _reset_after_fork() -> None:
     """Replace the pool in a forked process: the threads exist only in the parent."""
     global _workers  # noqa: PLW0603
     _workers = Threads()
 
 
-os.register_at_fork(after_in_child=_begin_anew)
+os.register_at_fork(after_in_child=_reset_after_fork)
 
 
 def worker_pool() -> WorkerPool:
