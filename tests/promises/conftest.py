@@ -18,7 +18,7 @@ __all__ = ["loop"]
 @pytest.fixture(scope="module")
 def one_thread() -> Iterator[None]:
     """For thousands of requests, one after the other: to wake threads costs more than they do."""
-    with threads.done_by(InlineCrew()):
+    with threads.use_worker_pool(InlineCrew()):
         yield
 
 

@@ -22,7 +22,7 @@ class AtOnce(threads.Threads):
 @pytest.fixture(scope="module")
 def addresses() -> Iterator[Addresses]:
     """Where the nodes of all worlds answer."""
-    with threads.done_by(AtOnce()), Addresses() as made:
+    with threads.use_worker_pool(AtOnce()), Addresses() as made:
         yield made
 
 

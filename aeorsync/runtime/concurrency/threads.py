@@ -204,7 +204,7 @@ def worker_pool() -> WorkerPool:
 
 
 @contextmanager
-def done_by(other: WorkerPool) -> Iterator[None]:
+def use_worker_pool(other: WorkerPool) -> Iterator[None]:
     """Use another worker pool in the whole process; for simulations only."""
     global _workers  # noqa: PLW0603  # replaces the pool for all callers
     before, _workers = _workers, other

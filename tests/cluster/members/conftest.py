@@ -18,7 +18,7 @@ AGE_MS = RETENTION_S * 1000 + 1000
 @contextmanager
 def opened(size: int) -> Iterator[Cluster]:
     """Its nodes work without threads, which takes half the time."""
-    with threads.done_by(InlineCrew()), closing(Cluster(size)) as made:
+    with threads.use_worker_pool(InlineCrew()), closing(Cluster(size)) as made:
         yield made
 
 

@@ -70,7 +70,7 @@ def test_the_hash_does_not_depend_on_how_the_bytes_came(sizes: list[int]) -> Non
 
 def test_long_pieces_are_hashed_by_others_and_short_ones_here() -> None:
     crew = Counting()
-    with threads.done_by(crew):
+    with threads.use_worker_pool(crew):
         hashes([MIN_BACKGROUND_BYTES - 1] * 3)
         assert crew.asked == 0
         hashes([MIN_BACKGROUND_BYTES, 3 * MIN_BACKGROUND_BYTES, MIN_BACKGROUND_BYTES - 1])
@@ -79,7 +79,7 @@ def test_long_pieces_are_hashed_by_others_and_short_ones_here() -> None:
 
 def test_where_nobody_is_free_the_caller_does_it() -> None:
     crew = Busy()
-    with threads.done_by(crew):
+    with threads.use_worker_pool(crew):
         ahead, plain = hashes(SIZES)
     assert ahead == plain
     assert crew.asked > 1
@@ -87,7 +87,7 @@ def test_where_nobody_is_free_the_caller_does_it() -> None:
 
 def test_only_so_many_files_are_hashed_ahead_at_a_time() -> None:
     crew = Counting()
-    with threads.done_by(crew):
+    with threads.use_worker_pool(crew):
         with ExitStack() as turns:
             for _ in range(MAX_BACKGROUND_FILES):
                 turns.enter_context(HasherAhead())

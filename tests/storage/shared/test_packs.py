@@ -118,7 +118,7 @@ class Busy(threads.Threads):
 def test_two_who_read_the_same_while_all_threads_are_busy_both_get_it() -> None:
     others: list[Future[bytes]] = []
     at = 100 + RECORD_HEAD
-    with ThreadPoolExecutor() as pool, threads.done_by(Busy()):
+    with ThreadPoolExecutor() as pool, threads.use_worker_pool(Busy()):
 
         def fetch(_pack: int, start: int, size: int) -> bytes:
             if start == 0 and not others:

@@ -108,7 +108,7 @@ def act(
             _short_pages(),
             kind.scaled(),
             randomness.drawn_from(source),
-            threads.done_by(InlineCrew()),
+            threads.use_worker_pool(InlineCrew()),
         ):
             run = kind(schedule)
             loop.run_until_complete(story(run))
@@ -133,7 +133,7 @@ def run_whole(schedule: Schedule) -> Whole:
         with (
             _short_pages(),
             randomness.drawn_from(source),
-            threads.done_by(DelayedCrew(loop, ways)),
+            threads.use_worker_pool(DelayedCrew(loop, ways)),
         ):
             run = Whole(schedule, loop, ways)
             try:
