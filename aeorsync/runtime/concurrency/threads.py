@@ -214,11 +214,11 @@ def use_worker_pool(other: WorkerPool) -> Iterator[None]:
         _workers = before
 
 
-class _Own(threading.local):
+class _ThreadState(threading.local):
     pool: Workers | None = None
 
 
-_own: Final = _Own()
+_own: Final = _ThreadState()
 
 
 @contextmanager
