@@ -120,7 +120,7 @@ class Workers:
                 self._threads += 1
 
     def _work(self) -> None:
-        _own.pool = self
+        _thread_state.pool = self
         while (taken := self._take()) is not None:
             future, call = taken
             if future.set_running_or_notify_cancel():
@@ -218,13 +218,13 @@ class _ThreadState(threading.local):
     pool: Workers | None = None
 
 
-_own: Final = _ThreadState()
+_thread_state: Final = _ThreadState()
 
 
 @contextmanager
 def waiting() -> Iterator[None]:
     """Mark this thread as waiting for a remote server, which may take a long time."""
-    pool = _own.pool
+    pool = _thread_state.pool
     if pool is None:
         yield
         return
