@@ -25,7 +25,7 @@ _NO_SYNC: Final = {errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP}
 """Errors that mean the file system cannot sync directories. A real failure is EIO."""
 _START_WRITING: Final = 2
 """SYNC_FILE_RANGE_WRITE of Linux."""
-_SYNCFS_TELLS: Final = (5, 8)
+_SYNCFS_ERRORS_SINCE: Final = (5, 8)
 """First version of Linux in which `syncfs` reports data that could not be written."""
 
 
@@ -106,7 +106,7 @@ def sync_system_tells() -> bool:
     It does so on Linux since 5.8. On other systems only syncing each file reports the error.
     """
     release = re.match(r"(\d+)\.(\d+)", os.uname().release)
-    is_new = release is not None and (int(release[1]), int(release[2])) >= _SYNCFS_TELLS
+    is_new = release is not None and (int(release[1]), int(release[2])) >= _SYNCFS_ERRORS_SINCE
     return is_new and sys.platform == "linux" and _call("syncfs") is not None
 
 
