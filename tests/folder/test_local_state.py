@@ -115,8 +115,8 @@ def test_a_failing_disk_is_noticed_where_the_file_system_as_a_whole_does_not_tel
     a.make(*"0123456789")
     a.sync()
     monkeypatch.setattr(os, "uname", lambda: SimpleNamespace(release="5.4.0-200-generic"))
-    durable.sync_system_tells.cache_clear()
-    request.addfinalizer(durable.sync_system_tells.cache_clear)
+    durable.syncfs_reports_errors.cache_clear()
+    request.addfinalizer(durable.syncfs_reports_errors.cache_clear)
     with patch.object(durable, "sync_whole", side_effect=OSError(errno.EIO, "Input/output error")):
         b.sync()
     assert list(b.path.glob("[0-9]")) == []

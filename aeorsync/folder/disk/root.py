@@ -141,7 +141,7 @@ class SafeRoot:
     @cached_property
     def has_reliable_sync(self) -> bool:
         """Whether `sync` makes everything durable and reports errors; if not, use fsync."""
-        return durable.sync_system_tells() and mounts.honors_syncfs(mounts.kind(self._handle))
+        return durable.syncfs_reports_errors() and mounts.honors_syncfs(mounts.kind(self._handle))
 
     @cached_property
     def preserves_names(self) -> bool:

@@ -100,7 +100,7 @@ def sync_system(descriptor: int) -> None:
 
 
 @cache
-def sync_system_tells() -> bool:
+def syncfs_reports_errors() -> bool:
     """Whether `sync_system` raises an error when the disk failed to write some data.
 
     It does so on Linux since 5.8. On other systems only syncing each file reports the error.

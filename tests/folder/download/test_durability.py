@@ -47,7 +47,7 @@ def test_each_download_is_fsynced_unless_the_file_system_honors_syncfs(
     assert inodes_in(b.path) <= fsynced
 
 
-@pytest.mark.skipif(not durable.sync_system_tells(), reason="syncfs reports no errors here")
+@pytest.mark.skipif(not durable.syncfs_reports_errors(), reason="syncfs reports no errors here")
 def test_many_downloads_to_ext4_share_one_syncfs(
     a: Person, b: Person, fsynced: set[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
