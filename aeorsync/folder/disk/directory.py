@@ -252,7 +252,7 @@ class Directory:
     def open_for_hashing(self, name: str) -> Handle:
         """Open a file for hashing, so that a later write changes its fingerprint."""
         handle = self.open(name)
-        leases.date_next_write(handle)
+        leases.ensure_next_write_updates_times(handle)
         return handle
 
     def head(self, name: str, size: int) -> bytes:

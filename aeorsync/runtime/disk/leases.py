@@ -37,7 +37,7 @@ def is_open_for_writing(handle: int) -> bool:
     return not mounts.answers_for_server(mounts.kind(handle)) or _is_written_here(handle)
 
 
-def date_next_write(handle: int) -> None:
+def ensure_next_write_updates_times(handle: int) -> None:
     """Ensure that the next write to a file updates its timestamps.
 
     A write through a memory mapping updates the timestamps only when it first dirties a page.
