@@ -34,7 +34,7 @@ def is_open_for_writing(handle: int) -> bool:
     """
     if not _is_refused(handle):
         return False
-    return not mounts.answers_for_server(mounts.kind(handle)) or _is_written_here(handle)
+    return not mounts.answers_for_server(mounts.kind(handle)) or _has_local_writer(handle)
 
 
 def ensure_next_write_updates_times(handle: int) -> None:
@@ -64,7 +64,7 @@ def _is_refused(handle: int) -> bool:
     return False
 
 
-def _is_written_here(handle: int) -> bool:
+def _has_local_writer(handle: int) -> bool:
     """Whether a program of this user on this machine has a file open for writing."""
     wanted = Path(f"{_PROCESSES}/self/fd/{handle}").readlink()
     for process in _numbers(_PROCESSES):
