@@ -45,11 +45,11 @@ def refuse_overlaps(
     registry: FolderRegistry, folder: SyncFolder, place: FolderRecord, note: StatusRecord
 ) -> None:
     """Refuse a folder that overlaps with one that is or was synced. Blocking."""
-    here = mounts.place_on_disk(note.local)
+    here = mounts.physical_location(note.local)
     for record, other in registry.all() if here else ():
         if record.folder == place.folder or not _meet_on_server(note, other):
             continue
-        there = mounts.place_on_disk(other.local)
+        there = mounts.physical_location(other.local)
         if here is None or there is None or here[0] != there[0]:
             continue
         if not (record.is_running or identity.is_there(record.ledger, Path(other.local))):

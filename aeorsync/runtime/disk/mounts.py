@@ -61,7 +61,7 @@ def number(handle: int) -> str:
     return ""
 
 
-def place_on_disk(folder: str) -> tuple[str, str] | None:
+def physical_location(folder: str) -> tuple[str, str] | None:
     """Return a folder's device and its path on that device, or None if it does not exist.
 
     The result is the same whichever symlinks and bind mounts lead to the folder.
