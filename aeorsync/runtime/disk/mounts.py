@@ -108,7 +108,7 @@ def is_linux(kind: str) -> bool:
     return kind in _LINUX or kind in _MEMORY
 
 
-def is_numbered(kind: str) -> bool:
+def has_stable_id(kind: str) -> bool:
     """Whether the file system ID is stable. Some types report the device number instead."""
     return kind in _LINUX and kind not in _ID_FROM_DEVICE
 
