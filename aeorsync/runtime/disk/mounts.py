@@ -131,6 +131,6 @@ def is_shared(kind: str) -> bool:
     return bool(kind) and not is_linux(kind) and kind not in _OTHER_DISKS
 
 
-def answers_for_server(kind: str) -> bool:
+def leases_depend_on_server(kind: str) -> bool:
     """Whether a refused lease may only mean that the file server grants none to this machine."""
     return kind.startswith("nfs") or kind in _SMB
