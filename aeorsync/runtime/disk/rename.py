@@ -60,7 +60,7 @@ def rename_new(folder: int, name: str, to_folder: int, to_name: str) -> int:
     os.unlink(name, dir_fd=folder)
     with suppress(FileNotFoundError):
         after = os.stat(to_name, dir_fd=to_folder, follow_symlinks=False)
-        if after.st_ino != before.st_ino and _looks(after) == _looks(before):
+        if after.st_ino != before.st_ino and _stat_signature(after) == _stat_signature(before):
             return after.st_ino
     return 0
 
@@ -88,7 +88,7 @@ def _rename_free(folder: int, name: str, to_folder: int, to_name: str) -> None:
     os.rename(name, to_name, src_dir_fd=folder, dst_dir_fd=to_folder)
 
 
-def _looks(found: os.stat_result) -> tuple[int, int, int]:
+def _stat_signature(found: os.stat_result) -> tuple[int, int, int]:
     return found.st_mode, found.st_size, found.st_mtime_ns
 
 
