@@ -32,7 +32,7 @@ _MARKS: Final = (
 )
 _SAMPLE: Final = 64 << 10
 """The number of bytes used to detect a code page."""
-_USUAL: Final = "cp1252"
+_DEFAULT_CODE_PAGE: Final = "cp1252"
 """The code page of most old files, used when detection is unavailable."""
 _PAGES: Final = [
     *("cp1252", "cp1250", "cp1251", "cp1253", "cp1254", "cp1255", "cp1256", "cp1257", "cp1258"),
@@ -42,7 +42,7 @@ _PAGES: Final = [
 """Candidate code pages for detection."""
 _STATED: Final = re.compile("utf-16-|cp|iso8859-|koi8-|gb|big5|euc_|shift_|iso2022_|mac-|tis-")
 """Codecs that a file may declare. Python also has unsuitable codecs, such as base64 and zlib."""
-_MEANT: Final = {"iso8859-1": _USUAL, "gb2312": "gb18030", "shift_jis": "cp932", "euc_kr": "cp949"}
+_MEANT: Final = {"iso8859-1": _DEFAULT_CODE_PAGE, "gb2312": "gb18030", "shift_jis": "cp932", "euc_kr": "cp949"}
 """The superset code pages that programs and browsers actually use for these names."""
 _NOISE: Final = 0.02
 """The maximum fraction of control characters in a text."""
@@ -129,7 +129,7 @@ def _known(stated: str | None) -> str | None:
 def _guess(data: bytes) -> str:
     first = _BEYOND_ASCII.search(data)
     if first is None or not HAS_GUESSES:
-        return _USUAL
+        return _DEFAULT_CODE_PAGE
     from charset_normalizer import from_bytes  # noqa: PLC0415  # most texts do not need it
 
     sample = data[max(0, first.start() - _HEAD) :][:_SAMPLE]
@@ -137,8 +137,8 @@ def _guess(data: bytes) -> str:
         sample = sample[: max(map(sample.rfind, b" \n"))]
     found = [match.encoding for match in from_bytes(sample, cp_isolation=_PAGES)]
     # Western text decodes almost identically in the Central European code page.
-    is_western = not found or (found[0] == "cp1250" and _USUAL in found)
-    return _USUAL if is_western else found[0]
+    is_western = not found or (found[0] == "cp1250" and _DEFAULT_CODE_PAGE in found)
+    return _DEFAULT_CODE_PAGE if is_western else found[0]
 
 
 def page_text(data: bytes, stated: str | None = None) -> str | None:
