@@ -42,7 +42,7 @@ _PAGES: Final = [
 """Candidate code pages for detection."""
 _STATED: Final = re.compile("utf-16-|cp|iso8859-|koi8-|gb|big5|euc_|shift_|iso2022_|mac-|tis-")
 """Codecs that a file may declare. Python also has unsuitable codecs, such as base64 and zlib."""
-_MEANT: Final = {"iso8859-1": _DEFAULT_CODE_PAGE, "gb2312": "gb18030", "shift_jis": "cp932", "euc_kr": "cp949"}
+_SUPERSETS: Final = {"iso8859-1": _DEFAULT_CODE_PAGE, "gb2312": "gb18030", "shift_jis": "cp932", "euc_kr": "cp949"}
 """The superset code pages that programs and browsers actually use for these names."""
 _NOISE: Final = 0.02
 """The maximum fraction of control characters in a text."""
@@ -123,7 +123,7 @@ def _known(stated: str | None) -> str | None:
         name = None if stated is None else codecs.lookup(stated).name
     except (LookupError, ValueError):
         return None
-    return _MEANT.get(name, name) if name is not None and _STATED.match(name) else None
+    return _SUPERSETS.get(name, name) if name is not None and _STATED.match(name) else None
 
 
 def _guess(data: bytes) -> str:
