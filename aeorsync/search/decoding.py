@@ -46,7 +46,7 @@ _SUPERSETS: Final = {"iso8859-1": _DEFAULT_CODE_PAGE, "gb2312": "gb18030", "shif
 """The superset code pages that programs and browsers actually use for these names."""
 _NOISE: Final = 0.02
 """The maximum fraction of control characters in a text."""
-_WRONG: Final = "\ufffd"
+_REPLACEMENT_CHAR: Final = "\ufffd"
 _DOUBT: Final = 2
 """Data counts as UTF-8 if it has more than this many continuation bytes per invalid character."""
 _CONTROLS: Final = bytes(set(range(32)) - set(b"\t\n\v\f\r\x1a\x1b"))
@@ -98,7 +98,7 @@ def decode(data: bytes, stated: str | None = None) -> str | None:
     if len(sample) - len(sample.translate(None, _CONTROLS)) > _NOISE * len(sample):
         return None
     text = _read(data, "utf-8")
-    wrong = text.count(_WRONG)
+    wrong = text.count(_REPLACEMENT_CHAR)
     if not wrong or len(data) - len(text) > _DOUBT * wrong:
         return text
     return _read(data, known or _guess(data))
