@@ -42,7 +42,12 @@ _PAGES: Final = [
 """Candidate code pages for detection."""
 _STATED: Final = re.compile("utf-16-|cp|iso8859-|koi8-|gb|big5|euc_|shift_|iso2022_|mac-|tis-")
 """Codecs that a file may declare. Python also has unsuitable codecs, such as base64 and zlib."""
-_SUPERSETS: Final = {"iso8859-1": _DEFAULT_CODE_PAGE, "gb2312": "gb18030", "shift_jis": "cp932", "euc_kr": "cp949"}
+_SUPERSETS: Final = {
+    "iso8859-1": _DEFAULT_CODE_PAGE,
+    "gb2312": "gb18030",
+    "shift_jis": "cp932",
+    "euc_kr": "cp949",
+}
 """The superset code pages that programs and browsers actually use for these names."""
 _NOISE: Final = 0.02
 """The maximum fraction of control characters in a text."""
@@ -74,7 +79,7 @@ _INLINE: Final = re.compile(
 """Inline elements, which do not end a word."""
 
 _HEADERS: Final = ("Subject", "From", "To", "Cc", "Date")
-_LONGEST: Final = 32_000
+_MAX_HEADER_CHARS: Final = 32_000
 """The maximum header length in characters. Parsing time is quadratic in the length."""
 
 
@@ -174,7 +179,7 @@ class _ShortHeaders(Compat32):
     def header_source_parse(self, sourcelines: list[str]) -> tuple[str, str]:
         """See `Compat32`."""
         name, value = super().header_source_parse(sourcelines)
-        return name, value[:_LONGEST]
+        return name, value[:_MAX_HEADER_CHARS]
 
 
 def mail_text(data: bytes) -> Iterator[str]:

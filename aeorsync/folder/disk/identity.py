@@ -87,7 +87,9 @@ class RootId(msgspec.Struct, frozen=True):
             return True
         kind = mounts.kind(folder)
         is_other_inode = self.inode != found.inode and mounts.is_linux(kind)
-        return not is_other_inode and (self.system == found.system or not mounts.has_stable_id(kind))
+        return not is_other_inode and (
+            self.system == found.system or not mounts.has_stable_id(kind)
+        )
 
 
 def read(folder: int) -> str:

@@ -297,7 +297,11 @@ def founded(size: int, kind: type[Small]) -> Small:
         loop = Loop()
         try:
             source = Random(f"founded {size}")
-            with kind.scaled(), randomness.drawn_from(source), threads.use_worker_pool(InlineCrew()):
+            with (
+                kind.scaled(),
+                randomness.drawn_from(source),
+                threads.use_worker_pool(InlineCrew()),
+            ):
                 run = kind(Schedule(0, size, (), is_founded=False))
                 loop.run_until_complete(run.heal())
         finally:
