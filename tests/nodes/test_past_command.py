@@ -101,7 +101,7 @@ def test_a_folder_is_fetched_as_it_was_also_after_it_was_renamed(run: Run, tmp_p
     assert run("cat", path).stdout == b"first\nof yesterday\n"
 
 
-@pytest.mark.parametrize("step", ["listed", "made"])
+@pytest.mark.parametrize("step", ["list_remote_folder", "create_target_folder"])
 def test_what_is_written_while_a_folder_is_fetched_is_not_taken_for_its_past(
     run: Run, node: NodeProcess, monkeypatch: pytest.MonkeyPatch, step: str
 ) -> None:
@@ -125,7 +125,7 @@ def test_one_file_is_never_deleted_by_asking_for_its_past(run: Run) -> None:
     run("put", "-", "/late", give=b"late")
     for words in (("restore",), ("cat",), ("diff",)):
         done = run(*words, "/late", "--at", "yesterday", code=Exit.NOT_FOUND)
-        assert b"/late was not there then" in done.stderr
+        assert b"/late did not exist at that time" in done.stderr
     assert run("cat", "/late").stdout == b"late"
     run("restore", "/none", "--at", "yesterday", code=Exit.NOT_FOUND)
     run("restore", "/late", "--snapshot", "s", "--dry-run", code=Exit.USAGE)
@@ -233,7 +233,7 @@ def test_snapshots_are_made_shown_brought_back_and_forgotten(run: Run, empty: No
     [shown] = json.loads(said("list", "--json"))["items"]
     assert shown["name"] == "first one"
     assert b"already" in run("snapshots", "create", "first one", code=Exit.FAILED).stderr
-    for words in (b"there now", b"replaced", b"snapshot first one"):
+    for words in (b"current", b"replaced", b"snapshot first one"):
         assert words in run("history", "/a b.txt").stdout
 
     back = said("restore", "first one", "--path", "a b.txt")

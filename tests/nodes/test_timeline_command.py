@@ -154,7 +154,7 @@ def test_a_server_without_the_route_is_reported_and_the_versions_are_still_shown
     ):
         client.timeline(home.remote)
     done = run("history", home.remote)
-    assert (b"is there now" in done.stdout, b"too old" in done.stderr) == (True, True)
+    assert (b"current" in done.stdout, b"too old" in done.stderr) == (True, True)
 
 
 def test_a_private_folder_has_a_timeline_with_plain_names(

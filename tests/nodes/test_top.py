@@ -137,7 +137,7 @@ def test_a_node_is_removed_only_after_a_yes(nodes: Pair) -> None:
 def test_it_runs_at_a_terminal_and_says_so_where_there_is_none(
     run: Run, environment: dict[str, str]
 ) -> None:
-    assert b"needs a terminal; use aeorsync cluster status" in run("top", code=2).stderr
+    assert b"needs a terminal; aeorsync cluster status" in run("top", code=2).stderr
     with Terminal([*COMMAND, "top"], environment) as terminal:
         terminal.await_text("2 nodes")
         terminal.await_text("Conflicts")

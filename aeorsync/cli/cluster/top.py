@@ -27,8 +27,8 @@ def top(*, server: Server) -> None:
     """
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
         text = (
-            "this command needs a terminal; use aeorsync cluster status for the current "
-            "state, or aeorsync events to follow changes"
+            "this command needs a terminal; aeorsync cluster status shows the current "
+            "state, and aeorsync events shows changes as they happen"
         )
         raise CommandError(text, Exit.USAGE)
     node = server.node
